@@ -33,27 +33,27 @@ if TYPE_CHECKING:
 SLICE_NS = 5_000_000
 """How long entries are applied before ticks, heartbeats and reads get their turn."""
 APPLIED_TOGETHER = 64
-"""So many entries are applied before their answers leave."""
+"""Entries that are applied before their answers are sent."""
 ANSWERED_TOGETHER = 32
-"""The same for a single member: its clients go on while the rest is applied. They come back in
-portions then, each of which would cost other members a message."""
+"""The same for a single member, whose clients can then work while the rest is applied. Their next
+requests arrive in smaller batches, each of which would cost a cluster another round of messages."""
 ALONE_ENTRIES_MAX = 4
-"""So few entries are written by this thread on a quick disk: waking another costs more."""
+"""Largest batch written on the event loop if the disk is fast; waking the writer costs more."""
 
 
 class TurnLoop:
     """Drives one replica on the running event loop.
 
     Args:
-        replica: What to drive.
-        log: Where appends become durable; None if the order of the replica gives none.
-        environment: Where time comes from.
-        group: Sends messages, and whatever else is for the other members.
+        replica: The replica to drive.
+        log: Makes appends durable; None on a shared log, which produces none.
+        environment: The clocks.
+        group: Communicates with the other members.
         commit: Installs a snapshot that the log has made durable; `persisted` waits for it.
         after_apply: Called after entries were applied, before anything else happens.
         on_tick: Called several times a second.
-        persistence: Tells whether the disk can't keep up, or is full.
-        on_failure: Called once with the error after which nothing may go on.
+        persistence: Reports whether the disk is behind, or full.
+        on_failure: Called once with a fatal error.
     """
 
     def __init__(
@@ -85,16 +85,16 @@ class TurnLoop:
         self._is_scheduled = False
         self._is_stopped = False
         self._is_turning = False
-        self._at_end: list[Callable[[], None]] = []
+        self._deferred: list[Callable[[], None]] = []
         self._writes: deque[tuple[Append, list[bool]]] = deque()
-        """What was given to the log, in order, each with whether it is durable by now."""
+        """Appends in flight, in order, each with a flag that is set once it is durable."""
         self._ticker: asyncio.TimerHandle | None = None
-        self._clock_timer: asyncio.TimerHandle | None = None
+        self._expiry_timer: asyncio.TimerHandle | None = None
         self._next_tick = 0.0
 
     @property
     def oldest_write(self) -> Append | None:
-        """What was given to the log first of all that is not durable yet."""
+        """The oldest append that is not durable yet."""
         return self._writes[0][0] if self._writes else None
 
     def start(self) -> None:
@@ -103,9 +103,9 @@ class TurnLoop:
         self._tick()
 
     def stop(self) -> None:
-        """Stop; what is under way in the log goes on without anyone listening."""
+        """Stop; writes in flight complete, but their results are ignored."""
         self._is_stopped = True
-        for timer in (self._ticker, self._clock_timer):
+        for timer in (self._ticker, self._expiry_timer):
             if timer is not None:
                 timer.cancel()
 
@@ -116,13 +116,12 @@ class TurnLoop:
             self._loop.call_soon(self._run)
 
     def soon(self, work: Callable[[], None]) -> None:
-        """Call ``work`` before anything else is waited for.
+        """Call ``work`` at the end of the current turn, or in the loop's next iteration.
 
-        What a turn has caused is done at its end, at once: an answer leaves before the member
-        goes on with its own affairs.
+        So an answer is sent before the event loop runs any background work.
         """
         if self._is_turning:
-            self._at_end.append(work)
+            self._deferred.append(work)
         else:
             self._loop.call_soon(work)
 
@@ -140,31 +139,31 @@ class TurnLoop:
             # However far apart heartbeats are: leases and requests end in time.
             look = partial(self._tick, is_beat=False)
             self._ticker = self._loop.call_later(LOOK_MS / 1000, look)
-        if self._clock_timer is None:
-            self._look_soon()
+        if self._expiry_timer is None:
+            self._schedule_expiry_poll()
 
-    def _look_soon(self) -> None:
-        """While much ends together, look at the leader's clocks between ticks as well."""
+    def _schedule_expiry_poll(self) -> None:
+        """While many leases or timers expire together, poll them between ticks as well."""
         is_busy = self._replica.clock.is_busy and not self._is_stopped
-        self._clock_timer = (
-            self._loop.call_later(BUSY_LOOK_MS / 1000, self._look_at_clocks) if is_busy else None
+        self._expiry_timer = (
+            self._loop.call_later(BUSY_LOOK_MS / 1000, self._poll_expiries) if is_busy else None
         )
 
-    def _look_at_clocks(self) -> None:
-        self._tell_time()
+    def _poll_expiries(self) -> None:
+        self._update_time()
         if not self._persistence.is_behind:
             self.guarded(partial(self._replica.tick, is_beat=False))
             self.schedule()
-        self._look_soon()
+        self._schedule_expiry_poll()
 
     def look(self, *, is_beat: bool = False) -> None:
-        """See what is due by now."""
-        self._tell_time()
+        """Run the timers, expiries and periodic work that are due."""
+        self._update_time()
         self.guarded(partial(self._replica.tick, is_beat=is_beat))
         self.guarded(self._on_tick)
         self.schedule()
 
-    def _tell_time(self) -> None:
+    def _update_time(self) -> None:
         environment = self._environment
         now_ms = environment.monotonic_ns() // 1_000_000
         self._replica.set_time(now_ms, environment.wall_ms())
@@ -175,12 +174,12 @@ class TurnLoop:
             self._is_turning = True
             self.guarded(self._turn)
             self._is_turning = False
-            self._finish()
+            self._run_deferred()
 
-    def _finish(self) -> None:
-        """Do what the turn has caused so far."""
-        while self._at_end:
-            due, self._at_end = self._at_end, []
+    def _run_deferred(self) -> None:
+        """Run the callbacks that were deferred with `soon`."""
+        while self._deferred:
+            due, self._deferred = self._deferred, []
             for work in due:
                 try:
                     work()
@@ -197,7 +196,7 @@ class TurnLoop:
 
     def _turn(self) -> None:
         replica = self._replica
-        self._tell_time()
+        self._update_time()
         group = self._group
         group.gather()
         while True:
@@ -207,7 +206,7 @@ class TurnLoop:
             for append in effects.appends:
                 self._write(append)
             if effects.appends and not self._writes and replica.has_work:
-                continue  # What is durable by now is acknowledged before anything is applied.
+                continue  # Acknowledge durable entries before applying any.
             if not replica.has_committed:
                 return
             if self._apply():
@@ -224,10 +223,10 @@ class TurnLoop:
         is_single = len(replica.machine.conf_state.voters) == 1
         portion = ANSWERED_TOGETHER if is_single else APPLIED_TOGETHER
         more = replica.apply(portion)
-        self._finish()
+        self._run_deferred()
         while more and now_ns() < deadline:
             more = replica.apply(portion)
-            self._finish()
+            self._run_deferred()
         self._after_apply()
         return more
 
@@ -244,7 +243,7 @@ class TurnLoop:
         self._writes.append((append, state))
         if needs_disk:
             batch = LogBatch(None, append.entries, append.hard_state)
-            # On a full disk only what must go on is proposed: it may use the reserve.
+            # On a full disk only essential commands are proposed; they may use the reserve.
             reserve = self._persistence.is_disk_full
             self._log.submit(batch, partial(self._written, state), reserve=reserve)
 
@@ -256,7 +255,7 @@ class TurnLoop:
         )
 
     def _write_snapshot(self, append: Append) -> None:
-        """Note a snapshot in the log; what it holds then takes the place of the state."""
+        """Record a snapshot in the log, then install it in place of the state."""
         assert append.snapshot is not None
         state = [False]
         self._writes.append((append, state))
@@ -280,7 +279,7 @@ class TurnLoop:
         self._log.submit(batch, noted, reserve=self._persistence.is_disk_full)
 
     async def settle(self) -> None:
-        """Wait for an installation under way: it can't be left half done while this runs."""
+        """Wait until a snapshot that is being installed is complete."""
         while self._installing is not None:
             await asyncio.wait((self._installing,))
 
@@ -289,7 +288,7 @@ class TurnLoop:
         self._on_failure(error)
 
     def _written(self, state: list[bool], error: StorageError | None) -> None:
-        """The log has made a batch durable, or never will."""
+        """Handle the result of a write: report durable appends in order, or fail."""
         if self._is_stopped:
             return
         if error is not None:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from coordinator.wire.raft import Entry
 
 READ_RETRY_MS: Final = 150
-"""When the question for a read index, or its answer, counts as lost: it is asked anew."""
+"""A request for a read index that has no answer after this time is sent again."""
 PROMISES_NOTHING: Final = frozenset(
     (MessageType.MSG_APP, MessageType.MSG_HEARTBEAT, MessageType.MSG_SNAP)
 )
@@ -50,18 +50,18 @@ class RaftOrder:
         self._in_flight: dict[int, Proposal] = {}
         self._claimed_term = 0
         self._context_start = incarnation.to_bytes(8, "big") + raw.id.to_bytes(8, "big")
-        self._questions = 0
+        self._read_requests = 0
         self._read_context = b""
-        """That of the question for a read index under way; empty if there is none."""
-        self._asked_ms = 0
+        """Context of the pending request for a read index; empty if there is none."""
+        self._read_sent_ms = 0
         self._knows_commit_of = 0
         self._voted = (0, 0)
         self._unsynced: Append | None = None
         self._outgoing: list[Message] = []
         self._appended_alone: Append | None = None
-        """What the next turn gives to be stored first of all."""
+        """Entries of a sole member's shortcut; the next turn returns them first."""
         self._is_settled = False
-        """Whether the last turn gave only that, after which the core has nothing more to do."""
+        """Whether the last turn returned only those entries, and the core has no other work."""
 
     def attach(self, replica: Replica) -> None:
         """Begin to serve a replica."""
@@ -69,7 +69,7 @@ class RaftOrder:
         self.log.machine = replica.machine
 
     def tick(self) -> None:
-        """Bring elections and heartbeats nearer by one tick."""
+        """Advance the election and heartbeat timers by one tick."""
         self.raw.tick()
 
     @property
@@ -125,7 +125,7 @@ class RaftOrder:
     def _note_in_flight(self, proposals: list[Proposal], first: int) -> None:
         term = self.raw.term
         if len(proposals) > 1 and None not in map(_answer_all_of, proposals):
-            # Of clients: each has somebody who waits for its entry, and none is placed.
+            # A run from local clients: all have a `done` callback, and none has `placed`.
             for proposal in proposals:
                 proposal.term = term
             self._in_flight.update(zip(count(first), proposals, strict=False))
@@ -146,7 +146,7 @@ class RaftOrder:
             term: Term of that entry; any other there means that the command was not applied.
 
         Returns:
-            False if it is too late: what has become of the command can't be told from here.
+            False if it is too late for this member to learn the command's outcome.
         """
         replica = self._replica
         earlier = self._in_flight.get(index)
@@ -164,7 +164,7 @@ class RaftOrder:
         return True
 
     def claim(self, entry: Entry) -> Proposal | None:
-        """Give the proposal that an applied entry is; refuse those that it rules out."""
+        """Return the proposal of an applied entry; refuse the proposals that it supersedes."""
         if entry.term != self._claimed_term:
             self._refuse_superseded(entry)
         proposal = self._in_flight.pop(entry.index, None)
@@ -201,14 +201,14 @@ class RaftOrder:
                 self._replica.refuse(in_flight.pop(index), superseded())
 
     def claim_until(self, index: int) -> list[Proposal]:
-        """Give the proposals that await an entry up to an index."""
+        """Remove and return the proposals whose entries are at or below an index."""
         in_flight = self._in_flight
         return [in_flight.pop(each) for each in list(in_flight) if each <= index]
 
     def give_up(self, oldest_ms: int) -> None:
-        """Refuse what has waited for a quorum since before a moment.
+        """Time out the proposals that have waited for a quorum since before ``oldest_ms``.
 
-        Whatever has a request id gets its outcome however late.
+        Proposals with a request id never time out: they get their outcome however late.
         """
         # In about the order in which they came.
         for index, proposal in list(self._in_flight.items()):
@@ -221,39 +221,39 @@ class RaftOrder:
     # ------------------------------------------------------------ reads
 
     def ask_read_index(self) -> bool:
-        """Ask the leader for a read index, unless a question is under way that may be answered.
+        """Ask the leader for a read index, unless a recent request is still pending.
 
         A leader knows what was committed before it once it has committed an entry of its own term.
         The core waits for that only where there are other voters. But a leader without others does
         not know either: after a crash its log may hold more that was acknowledged than the commit
-        index on disk tells.
+        index on disk says.
         """
         raw, now_ms = self.raw, self._replica.now_ms
         if self._knows_commit_of != raw.term and raw.is_leader:
             if not raw.raft.committed_in_term():
                 return False
             self._knows_commit_of = raw.term
-        if self._read_context and now_ms - self._asked_ms < READ_RETRY_MS:
+        if self._read_context and now_ms - self._read_sent_ms < READ_RETRY_MS:
             return False
         if raw.lead == 0:
             return False
-        self._questions += 1
-        self._read_context = self._context_start + self._questions.to_bytes(8, "big")
-        self._asked_ms = now_ms
+        self._read_requests += 1
+        self._read_context = self._context_start + self._read_requests.to_bytes(8, "big")
+        self._read_sent_ms = now_ms
         raw.read_index(self._read_context)
         return True
 
     # ------------------------------------------------------------ turns
 
     def turn(self) -> Effects:
-        """Give what is to be stored and sent, and the replica what is committed."""
+        """Return the appends to store and the messages to send; pass on committed entries."""
         effects = Effects([], self._outgoing)
         self._outgoing = []
         if self._appended_alone is not None:
             effects.appends.append(self._appended_alone)
             self._appended_alone = None
             if not self._read_context:
-                self._is_settled = True  # Else something would be under way.
+                self._is_settled = True  # Only a pending read could give the core work.
                 return effects
         self._is_settled = False
         raw = self.raw
@@ -272,12 +272,12 @@ class RaftOrder:
                 else:
                     promises.append(message)
             if promises:
-                # Nothing is said in a term, or about a vote, that a crash would make us forget.
+                # These wait until the term and vote that they rest on are durable.
                 held = self._unsynced
                 (effects.messages if held is None else held.responses).extend(promises)
             if not ready.read_states:
-                # It has taken along all there was, but for committed entries, if they are too many:
-                # the others come once these are applied.
+                # That was all, except for committed entries beyond the limit of one `Ready`:
+                # those come once these are applied.
                 break
             for state in ready.read_states:
                 if state.context == self._read_context:
@@ -286,8 +286,8 @@ class RaftOrder:
         return effects
 
     def _note_role(self) -> None:
-        # Whoever led then may not know of the question any more.
-        self._asked_ms = self._replica.now_ms - READ_RETRY_MS
+        # A pending request for a read index may have been lost with the old leader.
+        self._read_sent_ms = self._replica.now_ms - READ_RETRY_MS
         self._replica.take_role(leads=self.raw.is_leader)
 
     def _append_of(self, message: Message, *, must_sync: bool) -> Append:
@@ -299,7 +299,7 @@ class RaftOrder:
         return append
 
     def persisted(self, append: Append) -> None:
-        """Tell that an append is durable. In the order in which they were given."""
+        """Report that an append is durable; call it in the order in which `turn` returned them."""
         if append.alone:
             entries = append.entries
             self.log.append(entries)
@@ -337,7 +337,7 @@ class RaftOrder:
     # ------------------------------------------------------------ what has been applied
 
     def apply_change(self, entry: Entry) -> Applied:
-        """Apply a change of the members, as the replicated state judges it."""
+        """Apply a change of the members, if the replicated state accepts it."""
         machine, change = self._replica.machine, decode_conf_change(entry)
         assert change is not None
         decision = membership.decide(machine, change)
@@ -354,6 +354,6 @@ class RaftOrder:
             self.raw.step(message)
 
     def continue_from(self, machine: Machine) -> None:
-        """Go on behind a state that has taken the place of the applied one."""
+        """Continue from a state machine that has replaced the previous one."""
         self.log.machine = machine
         self.raw.take_configuration(machine.conf_state)

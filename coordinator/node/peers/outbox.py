@@ -1,8 +1,8 @@
-"""Gathers what is sent to the other members: one frame for each at the end of a turn.
+"""Batches messages to the other members: one frame for each at the end of a turn.
 
-What only tells a follower how far entries are committed can wait for a moment. While writes come
-one after the other, the next entries tell it as well: so each write costs a follower one turn and
-one answer, and not two of each.
+A message that carries only a new commit index is held back for a moment. Under a steady stream of
+writes the next entries carry that index too, so each write costs a follower one turn and one
+answer, not two of each.
 """
 
 from __future__ import annotations
@@ -30,21 +30,21 @@ if TYPE_CHECKING:
     from coordinator.wire.raft import Message
 
 FRAME_BYTES: Final = 4 << 20
-"""A frame that would be larger goes in parts; one command or message is never divided."""
+"""Larger frames are split; a single command or message never is."""
 BUSY_MS: Final = 20
-"""Entries that follow others within this time are taken for a row, in which more come at once."""
+"""Entries that follow each other within this time count as a steady stream of writes."""
 MSG_APP: Final = MessageType.MSG_APP
 
 
 class Outbox:
-    """Collects what is sent to the other members: one frame for each at the end of a turn.
+    """Collects the outgoing messages of one turn.
 
     Args:
         network: Carries the frames.
 
     Attributes:
-        frames: What waits to be sent, by member.
-        commits: Messages that only tell of a commit, and wait for the next frame, by member.
+        frames: The unsent frames, by member.
+        commits: Held-back messages that carry only a commit index, by member.
     """
 
     def __init__(self, network: Links) -> None:
@@ -52,7 +52,7 @@ class Outbox:
         self.frames: dict[int, PeerFrame] = {}
         self.commits: dict[int, Message] = {}
         self._placed: dict[int, int] = {}
-        """The last entry of each follower's own commands, until it was told of its commit."""
+        """Index of the last command that each follower forwarded, until it is sent its commit."""
         self._has_entries = self._is_busy = False
         self._entries_ms = 0
 
@@ -96,7 +96,7 @@ class Outbox:
         self._frame(member).status_replies.append(reply)
 
     def tell_chain(self, member: int, chain: ChainAt) -> None:
-        """Tell a member the chain of this one's state, if there is a link to it."""
+        """Send this member's hash chain to another, if there is a link to it."""
         if self._network.is_linked(member):
             self._frame(member).chains.append(chain)
 
@@ -106,35 +106,35 @@ class Outbox:
             self._frame(member).states_wanted.append(wanted)
 
     def add(self, message: Message) -> None:
-        """Send a message of Raft; one that only tells of a commit may wait for the next frame."""
+        """Send a Raft message; one that carries only a commit index may be held back."""
         member = message.to
         if message.type is MSG_APP:
             if message.entries:
                 self._has_entries = True
-                self.commits.pop(member, None)  # This one tells as much.
+                self.commits.pop(member, None)  # This message carries the commit index too.
             elif self._is_busy and not self._awaits_commit(member, message.commit):
                 self.commits[member] = message
                 return
         self._frame(member).messages.append(message)
 
     def _awaits_commit(self, member: int, commit: int) -> bool:
-        """Whether callers of a follower wait for a commit; up to ``commit`` it is told now."""
+        """Whether a follower's clients wait for a commit; notes that ``commit`` is sent now."""
         placed = self._placed.get(member, 0)
         if 0 < placed <= commit:
             del self._placed[member]
         return placed > 0
 
     def send_commits(self) -> None:
-        """Let what only tells of a commit leave with the next turn, whatever else does."""
+        """Send the held-back commit messages with the next flush."""
         commits, self.commits = self.commits, {}
         for member, message in commits.items():
             self._frame(member).messages.append(message)
 
     def flush(self, clock_ms: int) -> list[tuple[int, PeerFrame]]:
-        """Send everything; give what could not be sent, and to whom.
+        """Send all frames; return those that could not be sent, each with its member.
 
         Args:
-            clock_ms: What the clock of this member says.
+            clock_ms: This member's clock, which every frame carries.
         """
         if self._has_entries:
             self._has_entries = False
@@ -149,14 +149,14 @@ class Outbox:
             frame.clocks.append(clock_ms)
             data = encode_frame(frame)
             if len(data) > FRAME_BYTES:
-                frame.clocks.clear()  # The next frame tells the time.
+                frame.clocks.clear()  # The next frame carries the time.
                 lost += [(member, part) for part in self._send_parts(member, frame)]
             elif not send(member, data):
                 lost.append((member, frame))
         return lost
 
     def _send_parts(self, member: int, frame: PeerFrame) -> list[PeerFrame]:
-        """Send a frame in parts, in order; give those from the first that could not be sent."""
+        """Send a frame in parts, in order; return the first that failed and all after it."""
         lost: list[PeerFrame] = []
         for part, data in _parts(frame):
             if lost or not self._network.send(member, data):
@@ -165,7 +165,7 @@ class Outbox:
 
 
 def _parts(frame: PeerFrame) -> Iterator[tuple[PeerFrame, bytes]]:
-    """Divide a frame, in the order in which it would be taken, until its parts are small."""
+    """Split a frame until its parts are small, keeping the order in which it is processed."""
     data = encode_frame(frame)
     kinds = tuple(getattr(frame, name) for name in PeerFrame.__struct_fields__)
     last = max(position for position, things in enumerate(kinds) if things)
