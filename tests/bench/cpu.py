@@ -52,6 +52,8 @@ CLIENT = 77
 SESSION = 78
 KEYS = 6400
 RUNS = 200
+TRACED_RUNS = 8
+"""The run with the fewest byte codes counts: in some, a batch goes to the state database."""
 PUTS = 256
 """Requests of one run."""
 OWNERS = 10
@@ -293,12 +295,13 @@ async def of_member(
             began = time.thread_time()
             await ask(client, batch)
             best = min(best, time.thread_time() - began)
-        tracer = _Tracer()
-        batch = [client.frame(requests) for _ in range(PUTS // requests)]
-        sys.settrace(tracer)
-        await ask(client, batch)
-        sys.settrace(None)
-        return best / PUTS * 1e6, tracer
+        tracers = [_Tracer() for _ in range(TRACED_RUNS)]
+        for tracer in tracers:
+            batch = [client.frame(requests) for _ in range(PUTS // requests)]
+            sys.settrace(tracer)
+            await ask(client, batch)
+            sys.settrace(None)
+        return best / PUTS * 1e6, min(tracers, key=lambda tracer: tracer.codes.total())
 
 
 @contextlib.asynccontextmanager
