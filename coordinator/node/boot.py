@@ -6,27 +6,25 @@ import asyncio
 import logging
 import random
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from coordinator.config import ConfigError
-from coordinator.node.environment import DiskDirectory
 from coordinator.node.membership.bootstrap import (
     CannotJoin,
     Inquire,
     Origin,
     find_origin,
     note_changed_flags,
+    parse_initial_cluster,
     rejoin,
 )
-from coordinator.node.membership.initial_cluster import InitialCluster
+from coordinator.node.opened import Opened
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.restore import force_new_cluster, write_batch
 from coordinator.raft import MemoryStorage, RaftConfig, RawNode
 from coordinator.replica import membership
 from coordinator.replica.log import ReplicaLog
-from coordinator.replica.machine import Machine
 from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
 from coordinator.storage.errors import (
@@ -35,9 +33,7 @@ from coordinator.storage.errors import (
     FactsDamaged,
     StateDamaged,
 )
-from coordinator.storage.identity import MemberIdentity
 from coordinator.storage.record import LogBatch
-from coordinator.storage.state import StateStore
 from coordinator.storage.wal import LogWriter
 from coordinator.wire.raft import ConfState, HardState, Snapshot, SnapshotMetadata
 
@@ -48,8 +44,11 @@ if TYPE_CHECKING:
     from coordinator.node.environment import Environment
     from coordinator.replica.domain import Domain
     from coordinator.replica.effects import OnEvents
+    from coordinator.replica.machine import Machine
     from coordinator.replica.members import Member
+    from coordinator.storage.identity import MemberIdentity
     from coordinator.storage.recovery import LogContents
+    from coordinator.storage.state import StateStore
 
 _log = logging.getLogger("coordinator.node")
 
@@ -60,44 +59,23 @@ UNCOMMITTED_BYTES_MAX: Final = 64 << 20
 """Payload that a leader has proposed and no majority has yet; more is refused."""
 
 
-@dataclass(slots=True)
-class Booted:
-    """A member whose data directory is open and whose replica has not begun to run."""
+@dataclass
+class Booted(Opened):
+    """An opened member of a Raft cluster.
 
-    directory: DiskDirectory
-    identity: MemberIdentity
+    Attributes:
+        order: Gives access to the Raft core, for membership, elections and snapshots.
+        peers: The peer URLs of the other members by id, as far as known.
+    """
+
     log: LogWriter
-    store: StateStore
-    machine: Machine
-    replica: Replica
     order: RaftOrder
-    """For what is Raft's own: members, elections, snapshots, the log in memory."""
-    peers: dict[int, tuple[str, ...]] = field(default_factory=dict)
-    """The other members and their peer URLs, as far as they are known."""
-
-    @property
-    def recent_log(self) -> ReplicaLog:
-        """What of the log is in memory."""
-        return self.order.log
-
-    @property
-    def is_joining(self) -> bool:
-        """Whether its cluster exists and it still has nothing of its state."""
-        return self.machine.index == 0
+    peers: dict[int, tuple[str, ...]]
 
     @property
     def is_only_voter(self) -> bool:
         """Whether the group has no other voter."""
         return self.machine.conf_state.voters == (self.identity.member_id,)
-
-    def facts(self) -> dict[str, object]:
-        """Give what is kept with the state, beside the facts of the machine: nothing."""
-        return {}
-
-    def close(self) -> None:
-        """Close the log and give the directory free; blocks."""
-        self.log.close()
-        self.directory.close()
 
 
 async def boot(
@@ -161,7 +139,7 @@ async def boot(
         order = RaftOrder(raw, memory, incarnation=draw(63))
         replica = Replica(order, machine, on_events=on_events)
         opened.pop_all()
-    return Booted(directory, identity, log, store, machine, replica, order, peers)
+    return Booted(directory, identity, store, machine, replica, log, memory, order, peers)
 
 
 async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberIdentity) -> Machine:
@@ -272,16 +250,12 @@ async def _find_again(
     Raises:
         CannotJoin: The flags do not say where they are, or they do not know this member.
     """
-    text = config.initial_cluster
-    if not text or config.initial_cluster_state == "new":
+    if not config.initial_cluster or config.initial_cluster_state == "new":
         raise CannotJoin(
             f"member {identity.member_id:016x} has not caught up with its cluster yet: start it "
             "with --initial-cluster-state existing and --initial-cluster, as the first time"
         )
-    try:
-        cluster = InitialCluster.parse(text, config.initial_cluster_token)
-    except ValueError as error:
-        raise ConfigError([f"--initial-cluster {text}: {error}"]) from None
+    cluster = parse_initial_cluster(config)
     assert inquire is not None, "nobody can be asked without a network"
     return await rejoin(cluster, config.name, identity, inquire)
 

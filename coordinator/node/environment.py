@@ -63,15 +63,17 @@ class DiskDirectory:
     Args:
         directory: The directory.
         sync_times: Counts how long the syncs of its log take.
-
-    Attributes:
-        on_commit: Told how many seconds each transaction of its state database takes.
+        commit_times: Records the durations of state database transactions.
     """
 
-    on_commit: Callable[[float], None] | None = None
-
-    def __init__(self, directory: DataDirectory, sync_times: Histogram | None = None) -> None:
+    def __init__(
+        self,
+        directory: DataDirectory,
+        sync_times: Histogram | None = None,
+        commit_times: Histogram | None = None,
+    ) -> None:
         self._directory = directory
+        self._on_commit = commit_times.observe if commit_times is not None else None
         self._on_sync = sync_times.observe if sync_times is not None else None
         self.create_identity = directory.create_identity
         self.close = directory.close
@@ -93,8 +95,7 @@ class DiskDirectory:
     async def open_log(self, notify: Notify) -> tuple[LogWriter, LogContents]:
         """Open the log, or begin one."""
         path = self._directory.log_path
-        opening = partial(open_log, path, notify=notify, on_sync=self._on_sync)
-        return await asyncio.to_thread(opening)
+        return await asyncio.to_thread(open_log, path, notify=notify, on_sync=self._on_sync)
 
     async def finish_install(self, index: int | None) -> bool:
         """Put the received snapshot that the log notes in the place of the state database.
@@ -114,7 +115,7 @@ class DiskDirectory:
     async def open_state(self) -> StateStore:
         """Open the state database, or make one."""
         store = await StateStore.open(self._directory.state_path)
-        store.on_commit = self.on_commit
+        store.on_commit = self._on_commit
         return store
 
 
@@ -131,9 +132,7 @@ class SystemEnvironment:
     async def open_directory(self, path: str) -> DiskDirectory:
         """Lock a data directory, creating it if need be."""
         directory = await asyncio.to_thread(DataDirectory.open, path)
-        opened = DiskDirectory(directory, self.sync_times)
-        opened.on_commit = self.commit_times.observe
-        return opened
+        return DiskDirectory(directory, self.sync_times, self.commit_times)
 
     def open_network(self, config: Config) -> PeerNetwork:
         """Give the network between members; it is not started yet."""

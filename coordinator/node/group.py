@@ -1,180 +1,260 @@
-"""What a member does together with the others of its cluster, as the node and the API see it.
+"""A member's view of its cluster: the interface for the node and the API, whatever the engine.
 
-`coordinator.node.raft_group.RaftGroup` keeps a log of its own with them;
+`coordinator.node.raft_group.RaftGroup` replicates a log with the other members;
 `coordinator.node.shared_log.group.SharedGroup` reads a log that another system keeps.
 """
 
 from __future__ import annotations
 
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from coordinator.config import Config
+from coordinator.keyspace.watch import WatchHub
+from coordinator.node.environment import Environment
+from coordinator.node.faults.comparison import Comparison
+from coordinator.node.peers.member_status import StatusExchange
+from coordinator.node.peers.outbox import Outbox
+from coordinator.node.peers.relay import Relay
+from coordinator.node.persistence import Persistence
+from coordinator.node.snapshots.replacement import Replacement
+from coordinator.node.upgrade import Upgrade
+from coordinator.replica.domain import Domain
+from coordinator.replica.machine import Machine
+from coordinator_sdk.errors import NotApplied
 
-    from coordinator.metrics import Histogram
-    from coordinator.node.faults.comparison import Comparison
-    from coordinator.node.peers.member_status import StatusExchange
-    from coordinator.node.peers.relay import Relay
+if TYPE_CHECKING:
+    from coordinator.node.opened import Opened
+    from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
+    from coordinator.transport.interfaces import Links
     from coordinator.transport.traffic import LinkState
     from coordinator.wire.raft import Message
     from coordinator_sdk.errors import CoordinatorError, NoLeader
 
 
 class MembershipEnded(Exception):
-    """This member can't go on in its cluster, and has to be added anew if nothing else is said."""
+    """This member can't stay in its cluster. Unless a subclass says otherwise, add it again."""
 
 
 class ReleaseTooOld(MembershipEnded):
-    """The cluster uses a format that this release can't read; a newer one goes on from here."""
+    """The cluster uses a format that this release can't read; a newer release can take over."""
 
 
 class MemberRemoved(MembershipEnded):
-    """This member was removed from the cluster on purpose: starting it again is of no use."""
+    """This member was removed from the cluster on purpose, so restarting it is pointless."""
 
 
 class LogUnusable(MembershipEnded):
-    """The log that another system keeps for this member can't be used; it says what to do."""
+    """The shared log can't be used; the message says what to do."""
 
 
-class LeaderState(Protocol):
-    """Whether this member has a leader; if it shares a log, whether that answers.
+class LeaderState(ABC):
+    """Tracks whether this member has a leader or, with a shared log, whether the log answers.
 
-    Without, it can serve neither changes nor linearizable reads.
+    Otherwise the member can serve neither writes nor linearizable reads.
 
     Attributes:
-        on_lost: Called once whenever there has been none for too long.
-        on_found: Called once when there is one again after that.
-        leaders_seen: How often another leader was seen, or one after there was none.
+        on_lost: Called once each time `is_leaderless` becomes true.
+        on_found: Called once each time it becomes false again.
+        leaders_seen: Number of leader changes seen, including from no leader to one.
     """
 
-    on_lost: list[Callable[[], None]]
-    on_found: list[Callable[[], None]]
-    leaders_seen: int
+    def __init__(self) -> None:
+        self.on_lost: list[Callable[[], None]] = []
+        self.on_found: list[Callable[[], None]] = []
+        self.leaders_seen = 0
 
     @property
+    @abstractmethod
     def is_leaderless(self) -> bool:
         """Whether there has been no leader for so long that requests are refused."""
 
     @property
+    @abstractmethod
     def leaderless_ms(self) -> int:
-        """For how long there has been no leader, as of the last tick; 0 while there may be one."""
+        """Time without a leader as of the last tick; 0 unless `is_leaderless`."""
 
     @property
+    @abstractmethod
     def error(self) -> NoLeader:
-        """The error for requests meanwhile."""
+        """The error that requests get while `is_leaderless`."""
+
+    def _notify(self, *, is_lost: bool) -> None:
+        for callback in self.on_lost if is_lost else self.on_found:
+            callback()
 
 
 class LeaderTransfer(Protocol):
-    """Hands leadership over."""
+    """Transfers leadership."""
 
     def transfer(self, to: int, done: Callable[[int | CoordinatorError], None]) -> None:
-        """Have another member lead; 0 for any.
-
-        ``done`` is told who leads now, or why the former leader still does.
-        """
+        """Transfer leadership to a member; 0 for any. ``done`` gets the new leader or an error."""
 
 
-class Group(Protocol):
-    """What a member does together with the others of its cluster.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupHost:
+    """The parts and callbacks that a node provides to its `Group`.
 
     Attributes:
-        engine: What keeps the log: ``raft``, or the system whose log it shares.
-        comparison: Whether all members have the same state.
-        statuses: How the others stand, as far as anybody here wants to know.
-        relay: Takes to the others what skips the state.
-        sync_times: How long the syncs of this member's log take.
-        commit_times: How long the transactions of its state database take.
+        persistence: The state database, which snapshots read and replace.
+        domains: Needed to build a state machine from a snapshot.
+        schedule: Requests a turn of the node's loop.
+        on_machine: Called with the state machine of an installed snapshot.
+        on_diverged: Called with the error for all requests once this member's state differs from
+            the majority's, and with None once it is rebuilt.
+        on_failure: Called with an error after which the member must stop.
+    """
+
+    config: Config
+    environment: Environment
+    persistence: Persistence
+    hub: WatchHub
+    domains: Sequence[Domain]
+    schedule: Callable[[], None]
+    on_machine: Callable[[Machine], None]
+    on_diverged: Callable[[NotApplied | None], None]
+    on_failure: Callable[[BaseException], None]
+
+
+class Group(ABC):
+    """Everything a member does together with the other members.
+
+    Attributes:
+        engine: What keeps the log, as ``--engine`` names it.
+        membership: Transfers leadership.
+        leader_watch: Whether writes and linearizable reads are possible here.
+        comparison: Checks that all members have the same state.
+        statuses: The status of the other members, fetched on demand.
+        relay: Carries messages of the domains that are not commands, such as signals.
+        sync_times: Durations of log syncs; empty with a shared log, which its own system syncs.
+        commit_times: Durations of state database transactions.
     """
 
     engine: str
-    comparison: Comparison
-    relay: Relay
-    statuses: StatusExchange
-    sync_times: Histogram
-    commit_times: Histogram
+    membership: LeaderTransfer
+    leader_watch: LeaderState
 
-    @property
-    def membership(self) -> LeaderTransfer:
-        """The transfer of leadership."""
+    def __init__(self, booted: Opened, links: Links, host: GroupHost) -> None:
+        self._host = host
+        self._schedule = schedule = host.schedule
+        self._replica = replica = booted.replica
+        self._member_id = booted.identity.member_id
+        self._is_linked = links.is_linked
+        self._outbox = outbox = Outbox(links)
+        self.comparison = Comparison(replica, outbox, is_linked=links.is_linked, schedule=schedule)
+        self.statuses = StatusExchange(outbox, schedule, asyncio.get_running_loop().time)
+        self.relay = Relay(links)
+        self.sync_times = host.environment.sync_times
+        self.commit_times = host.environment.commit_times
+        self._upgrade = Upgrade(replica, booted.directory, on_failure=host.on_failure)
+        self._replacement = Replacement(
+            booted,
+            host.persistence,
+            host.hub,
+            stop_readers=self._stop_snapshots,
+            on_machine=self._switch_machine,
+            schedule=schedule,
+        )
 
-    @property
-    def leader_watch(self) -> LeaderState:
-        """Whether changes and linearizable reads are possible here."""
+    # ------------------------------------------------------------ lifecycle
 
-    # Coming and going.
-
+    @abstractmethod
     async def start(self) -> None:
-        """Begin to talk to the others, or to read the log."""
+        """Connect to the other members, or start reading the shared log."""
 
+    @abstractmethod
     async def leave(self) -> None:
-        """Let others do what only this member does, before it goes."""
+        """Hand leadership, or the duties of a shared log, to another member before stopping."""
 
+    @abstractmethod
     async def stop(self) -> None:
-        """End what is under way with the others."""
+        """Stop all work in progress."""
 
+    @abstractmethod
     async def install(self, append: Append) -> None:
-        """Put the snapshot of an append, which is durable, in the place of the state."""
+        """Replace the state by the snapshot of a durable append."""
 
-    # How they stand.
+    @abstractmethod
+    async def _stop_snapshots(self) -> None:
+        """Cancel outgoing snapshots, which keep the state database open."""
 
+    def _switch_machine(self, machine: Machine) -> None:
+        self.comparison.restart()
+        self._host.on_machine(machine)
+
+    # ------------------------------------------------------------ status
+
+    @abstractmethod
     def awaited(self) -> str:
-        """Say what a starting member waits for; empty if for nothing that is known."""
+        """Describe what a starting member waits for; empty if unknown."""
 
     @property
+    @abstractmethod
     def leader(self) -> int:
-        """Who leads, as people are told: who does what must be done by one alone; 0 if unknown."""
+        """The leader as shown to users; 0 if unknown."""
 
     @property
+    @abstractmethod
     def behind(self) -> int:
-        """How much of the log is known to be there, and not applied here yet."""
+        """How much of the log is known to be committed but not yet applied here."""
 
     @property
     def lacks_space(self) -> bool:
-        """Whether the system that keeps the log takes nothing more."""
+        """Whether the system that keeps a shared log is out of space."""
+        return False
 
     @property
+    @abstractmethod
     def has_successor(self) -> bool:
-        """Whether another member could take over what this one does."""
+        """Whether another member could take over from this one."""
 
     def links(self) -> list[LinkState]:
-        """Tell of the links to the others, for metrics."""
+        """Return the state of the connections to the other members, for metrics."""
+        return []
 
+    @abstractmethod
     def reaches_leader(self) -> bool:
-        """Tell whether changes from here would come through."""
+        """Return whether writes sent to this member would get through."""
 
     def reached(self) -> list[int]:
-        """Give the other members that this one can talk to."""
+        """Return the other members that this one can reach."""
+        members = self._replica.machine.members
+        return [each for each in members if each != self._member_id and self._is_linked(each)]
 
-    # What users ask for.
+    # ------------------------------------------------------------ client requests
 
+    @abstractmethod
     def propose(self, proposal: Proposal) -> None:
-        """Have a command proposed."""
+        """Propose a command, or refuse it."""
 
     @property
+    @abstractmethod
     def takes_all(self) -> bool:
-        """Whether this member proposes whatever changes no members as it comes."""
+        """Whether commands other than membership changes can be proposed here without checks."""
 
-    def ask_leases(
-        self,
-        leases: list[int],
-        done: Callable[[list[int] | CoordinatorError], None],
-        *,
-        only_look: bool,
-    ) -> None:
-        """Renew leases, or tell how long they live on."""
+    @abstractmethod
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
+        """Renew leases or, with ``only_look``, report their remaining time."""
 
-    # What the loop calls.
+    # ------------------------------------------------------------ called by the loop
 
+    @abstractmethod
     def gather(self) -> None:
-        """Pass on what has waited; before each turn."""
+        """Dispatch requests that wait for a leader; called before each turn."""
 
     @property
+    @abstractmethod
     def has_frames(self) -> bool:
-        """Whether anything besides messages is to be sent."""
+        """Whether anything besides Raft messages waits to be sent."""
 
+    @abstractmethod
     def send(self, messages: list[Message]) -> None:
-        """Send messages, and whatever else there is."""
+        """Send Raft messages and everything else that is queued."""
 
+    @abstractmethod
     def tick(self) -> None:
-        """Let one tick pass."""
+        """Run the periodic checks and timeouts."""

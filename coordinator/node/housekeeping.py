@@ -100,6 +100,14 @@ class Housekeeping:
         self._quota_bytes = quota_bytes
         self._next_ms = 0
 
+    @classmethod
+    def of(cls, machine: Machine, config: Config) -> Housekeeping:
+        """Create one with the retention and quota of the settings."""
+        retention = HistoryRetention(
+            config.auto_compaction_age_ms, config.auto_compaction_revisions, config.history_bytes
+        )
+        return cls(machine, retention, config.quota_backend_bytes)
+
     def due(self, now_ms: int, *, is_leader: bool = True) -> list[tuple[object, str]]:
         """Give the commands to propose now, each with its cause.
 
@@ -137,12 +145,3 @@ class Housekeeping:
             # deleted last is kept until the very revision that deleted it.
             targets.append((keyspace.compact_revision + keyspace.revision + 1) // 2)
         return min(max(targets), keyspace.revision)
-
-
-def retention_of(config: Config) -> HistoryRetention:
-    """Give how much history the settings keep."""
-    return HistoryRetention(
-        age_ms=config.auto_compaction_age_ms,
-        revisions=config.auto_compaction_revisions,
-        history_bytes=config.history_bytes,
-    )

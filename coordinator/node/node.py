@@ -9,19 +9,22 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.keyspace.watch import WatchHub
-from coordinator.node.engines import make_group, open_member
+from coordinator.node.boot import Booted, boot
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.faults.disk_stall import DiskStall
-from coordinator.node.group import MemberRemoved, MembershipEnded
-from coordinator.node.housekeeping import Housekeeping, retention_of
+from coordinator.node.group import Group, GroupHost, MemberRemoved, MembershipEnded
+from coordinator.node.housekeeping import Housekeeping
 from coordinator.node.loop import TurnLoop
 from coordinator.node.membership.changes import publication
 from coordinator.node.persistence import Persistence
+from coordinator.node.raft_group import RaftGroup
 from coordinator.node.serving.connected_clients import ConnectedClients
 from coordinator.node.serving.freshness import Freshness
 from coordinator.node.serving.refusals import refusal_of
 from coordinator.node.serving.turns import Turns
 from coordinator.node.serving.watch_catchup import WatchCatchup
+from coordinator.node.shared_log.boot import BootedReplica, boot_replica
+from coordinator.node.shared_log.group import SharedGroup
 from coordinator.node.status import status_of
 from coordinator.replica import membership
 from coordinator.replica.commands import LARGE
@@ -48,7 +51,7 @@ if TYPE_CHECKING:
     from coordinator.config import Config
     from coordinator.keyspace.records import Events
     from coordinator.node.environment import Environment
-    from coordinator.node.opened import Opened
+    from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.domain import Domain
     from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
@@ -90,11 +93,11 @@ class Node:
         self.config = config
         self._shared_log = shared_log
         self._environment = environment or SystemEnvironment()
-        self.started_at = self._environment.monotonic_ns() / 1e9
+        self._started_ms = self._environment.monotonic_ns() // 1_000_000
         self.failure: BaseException | None = None
         self.stopped = asyncio.Event()
         self._domains = domains
-        self._booted: Opened | None = None
+        self._booted: Booted | BootedReplica | None = None
         self._network: PeerNetwork | None = None
         self.on_machine: list[Callable[[], None]] = []
         """Told when a snapshot has replaced machine and keyspace."""
@@ -120,16 +123,7 @@ class Node:
         Raises:
             StorageError: The data directory can't be used; the message says what to do.
         """
-        if self._shared_log is None:
-            self._network = self._environment.open_network(self.config)
-        self._booted = booted = await open_member(
-            self.config,
-            self._domains,
-            self._environment,
-            self._publish,
-            network=self._network,
-            shared_log=self._shared_log,
-        )
+        self._booted = booted = await self._boot()
         self.name = self.config.name
         self.cluster_id = booted.identity.cluster_id
         self.member_id = booted.identity.member_id
@@ -137,12 +131,10 @@ class Node:
         self.machine = booted.machine
         self.machine.on_fault = _log_fault
         self.replica.on_broken_answer = _log_broken_answer
-        self.replica.on_run = self._publish_run
         self.keyspace = booted.machine.keyspace
         self.hub = WatchHub(self.keyspace.log, self.keyspace.compact_revision)
-        self._housekeeping = Housekeeping(
-            self.machine, retention_of(self.config), self.config.quota_backend_bytes
-        )
+        self.replica.on_run = self.hub.publish_run
+        self._housekeeping = Housekeeping.of(self.machine, self.config)
         self._persistence = Persistence(
             booted, entries_kept=self.config.snapshot_count, on_failure=self._fail
         )
@@ -155,19 +147,7 @@ class Node:
             on_failure=self._fail,
         )
         self.catch_up = self._watch_catchup.catch_up
-        self.group = make_group(
-            booted,
-            self._network,
-            self._persistence,
-            self.hub,
-            self.config,
-            self._domains,
-            self._environment,
-            schedule=lambda: self._loop.schedule(),
-            on_machine=self._take_machine,
-            on_wrong=self._refuse,
-            on_failure=self._fail,
-        )
+        self.group = self._make_group(booted)
         self._loop = TurnLoop(
             self.replica,
             booted.log,
@@ -189,6 +169,30 @@ class Node:
         self._loop.start()
         await self.group.start()
         await self._unless_failed(self._join())
+
+    async def _boot(self) -> Booted | BootedReplica:
+        config, domains, environment = self.config, self._domains, self._environment
+        if self._shared_log is not None:
+            return await boot_replica(config, domains, environment, self._publish, self._shared_log)
+        self._network = environment.open_network(config)
+        return await boot(config, domains, environment, self._publish, self._network.inquire)
+
+    def _make_group(self, booted: Booted | BootedReplica) -> Group:
+        host = GroupHost(
+            config=self.config,
+            environment=self._environment,
+            persistence=self._persistence,
+            hub=self.hub,
+            domains=self._domains,
+            schedule=lambda: self._loop.schedule(),
+            on_machine=self._take_machine,
+            on_diverged=self._refuse,
+            on_failure=self._fail,
+        )
+        if isinstance(booted, BootedReplica):
+            return SharedGroup(booted, host)
+        assert self._network is not None
+        return RaftGroup(booted, self._network, host)
 
     def awaited(self) -> str:
         """Say what a starting member waits for; empty if for nothing that is known."""
@@ -401,9 +405,7 @@ class Node:
             (self._freshness if max_staleness_ms else self.replica).read(done)
             self._loop.schedule()
 
-    def keepalive(
-        self, leases: list[int], done: Callable[[list[int] | CoordinatorError], None]
-    ) -> None:
+    def keepalive(self, leases: list[int], done: OnLeaseTimes) -> None:
         """Renew leases, once this member has proved that it leads.
 
         Args:
@@ -413,9 +415,7 @@ class Node:
         """
         self._ask_leader(leases, done, only_look=False)
 
-    def read_lease_times(
-        self, leases: list[int], done: Callable[[list[int] | CoordinatorError], None]
-    ) -> None:
+    def read_lease_times(self, leases: list[int], done: OnLeaseTimes) -> None:
         """Ask the leader for the remaining time of leases.
 
         Args:
@@ -425,13 +425,7 @@ class Node:
         """
         self._ask_leader(leases, done, only_look=True)
 
-    def _ask_leader(
-        self,
-        leases: list[int],
-        done: Callable[[list[int] | CoordinatorError], None],
-        *,
-        only_look: bool,
-    ) -> None:
+    def _ask_leader(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
         if self.refusal is not None:
             done(self.refusal)
             return
@@ -444,7 +438,7 @@ class Node:
     @property
     def uptime_ms(self) -> int:
         """For how long this member has run."""
-        return self._environment.monotonic_ns() // 1_000_000 - int(self.started_at * 1000)
+        return self._environment.monotonic_ns() // 1_000_000 - self._started_ms
 
     async def old_values(self, wanted: list[tuple[int, int]]) -> list[bytes | None]:
         """Fetch old values by (mod_revision, sub); None for those that were compacted."""
@@ -527,9 +521,7 @@ class Node:
         self.machine = machine
         self.keyspace = machine.keyspace
         self._tell_swept()
-        self._housekeeping = Housekeeping(
-            machine, retention_of(self.config), self.config.quota_backend_bytes
-        )
+        self._housekeeping = Housekeeping.of(machine, self.config)
         for callback in self.on_machine:
             callback()
 
@@ -540,9 +532,6 @@ class Node:
             return self.hub.publish_steps(revision, events)
         self.hub.publish(revision, events)
         return None
-
-    def _publish_run(self, first: int, changes: list[Events]) -> None:
-        self.hub.publish_run(first, changes)
 
     def _after_apply(self) -> None:
         self._persistence.collect()

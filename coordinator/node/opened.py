@@ -1,48 +1,43 @@
-"""What a member has before it begins to run, whichever way its log is kept."""
+"""The result of opening a data directory, whatever the engine."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from dataclasses import dataclass
 
-if TYPE_CHECKING:
-    from coordinator.node.environment import DiskDirectory
-    from coordinator.replica.log import ReplicaLog
-    from coordinator.replica.machine import Machine
-    from coordinator.replica.replica import Replica
-    from coordinator.storage.identity import MemberIdentity
-    from coordinator.storage.state import StateStore
-    from coordinator.storage.wal import LogWriter
+from coordinator.node.environment import DiskDirectory
+from coordinator.replica.log import ReplicaLog
+from coordinator.replica.machine import Machine
+from coordinator.replica.replica import Replica
+from coordinator.storage.identity import MemberIdentity
+from coordinator.storage.state import StateStore
+from coordinator.storage.wal import LogWriter
 
 
-class Opened(Protocol):
-    """A member whose data directory is open and whose replica has not begun to run.
+@dataclass
+class Opened:
+    """A member whose data directory is open and whose replica has not started yet.
 
     Attributes:
-        directory: Its data directory.
         store: The state database.
-        machine: The state machine, built from it.
-        replica: The replica around that.
+        machine: The state machine, loaded from the database.
+        log: The member's log on disk; None with a shared log.
+        recent_log: The part of that log that is in memory; None with a shared log.
     """
 
     directory: DiskDirectory
+    identity: MemberIdentity
     store: StateStore
     machine: Machine
     replica: Replica
-
-    @property
-    def identity(self) -> MemberIdentity:
-        """Who this member is."""
-
-    @property
-    def log(self) -> LogWriter | None:
-        """The member's own log; None if it reads one that another system keeps."""
-
-    @property
-    def recent_log(self) -> ReplicaLog | None:
-        """What of its own log is in memory."""
+    log: LogWriter | None
+    recent_log: ReplicaLog | None
 
     def facts(self) -> dict[str, object]:
-        """Give what is kept with the state, beside the facts of the machine."""
+        """Return metadata of the engine, to be stored with that of the state machine."""
+        return {}
 
     def close(self) -> None:
-        """Close the log and give the directory free; blocks."""
+        """Close the log and unlock the directory. Blocks."""
+        if self.log is not None:
+            self.log.close()
+        self.directory.close()

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import time
 from collections import deque
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
     from coordinator.replica.log import ReplicaLog
     from coordinator.replica.machine import Machine
     from coordinator.storage.backup import BackupStatus
-    from coordinator.storage.state import StateStore
     from coordinator.storage.wal import LogWriter
     from coordinator.wire.raft import Entry
 
@@ -309,12 +309,8 @@ class Persistence:
         while first <= last:
             if len(rows) >= rows_max or size >= REVISIONS_BYTES:
                 return rows, first - 1
-            start = first
-            chunk = await self._read(
-                lambda queue, start=start: queue.fetch_revisions(  # type: ignore[misc]
-                    start, last, rows_max
-                )
-            )
+            fetch = partial(WriteBehind.fetch_revisions, first=first, last=last, limit=rows_max)
+            chunk = await self._read(fetch)
             if not chunk:
                 break
             rows += chunk

@@ -7,41 +7,30 @@ import contextlib
 import logging
 from typing import TYPE_CHECKING
 
-from coordinator.node.faults.comparison import Comparison
 from coordinator.node.faults.failover import Failover
 from coordinator.node.faults.leader_watch import LeaderWatch
 from coordinator.node.faults.rebuild import Rebuild
-from coordinator.node.group import MemberRemoved, MembershipEnded, ReleaseTooOld
+from coordinator.node.group import Group, MemberRemoved, MembershipEnded, ReleaseTooOld
 from coordinator.node.membership.bootstrap import goes_on_without_peers, own_peer_urls
 from coordinator.node.membership.changes import Membership
 from coordinator.node.peers.exchange import OLD_RELEASE, REMOVED, Peers
 from coordinator.node.peers.forward import Forwarding
 from coordinator.node.peers.keepalive import Keepalive
-from coordinator.node.peers.member_status import StatusExchange
-from coordinator.node.peers.outbox import Outbox
-from coordinator.node.peers.relay import Relay
 from coordinator.node.snapshots.installation import Installation
-from coordinator.node.snapshots.replacement import Replacement
 from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
-from coordinator.node.upgrade import Upgrade
 from coordinator.replica import formats
 from coordinator.transport.errors import CannotListenForPeers
 from coordinator.transport.network import StreamNetwork
 from coordinator.wire.command import FORMAT
-from coordinator_sdk.errors import CoordinatorError, NotApplied
+from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Callable, Sequence
 
-    from coordinator.config import Config
-    from coordinator.keyspace.watch import WatchHub
     from coordinator.node.boot import Booted
-    from coordinator.node.environment import Environment
-    from coordinator.node.persistence import Persistence
-    from coordinator.replica.domain import Domain
+    from coordinator.node.group import GroupHost
+    from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
-    from coordinator.replica.machine import Machine
     from coordinator.transport.interfaces import PeerNetwork
     from coordinator.transport.traffic import LinkState
     from coordinator.wire.raft import Message
@@ -52,107 +41,41 @@ PATIENCE_MS = 2000
 """How long requests wait for a leader, beside two election timeouts."""
 
 
-class RaftGroup:
-    """The group of members that keep a log by Raft; a `coordinator.node.group.Group`.
+class RaftGroup(Group):
+    """A member's part in a cluster that replicates its log with Raft."""
 
-    Args:
-        booted: The member.
-        network: The links to the others.
-        persistence: Its state database, to make snapshots of and to replace.
-        hub: Its watches.
-        config: Its settings.
-        domains: The domains of a state machine that a snapshot brings.
-        environment: Where chance comes from.
-        schedule: Asks for a turn.
-        on_machine: Told of the machine that a snapshot has brought.
-        on_wrong: Told why nobody may be answered, because this member's state is wrong, and None
-            once it is right again.
-        on_failure: Told of an error after which the member must stop.
+    engine = "raft"
+    membership: Membership
+    leader_watch: LeaderWatch
 
-    Attributes:
-        engine: What keeps the log.
-        comparison: Whether all members have the same state.
-        membership: Changes of the members, and the transfer of leadership.
-        leader_watch: Whether there has been no leader for long.
-        installation: Takes in the snapshots of others.
-        statuses: How the others stand, as far as anybody here wants to know.
-        relay: Takes to the others what skips the log.
-        sync_times: How long the syncs of this member's log take.
-        commit_times: How long the transactions of its state database take.
-    """
-
-    def __init__(
-        self,
-        booted: Booted,
-        network: PeerNetwork,
-        persistence: Persistence,
-        hub: WatchHub,
-        config: Config,
-        domains: Sequence[Domain],
-        environment: Environment,
-        *,
-        schedule: Callable[[], None],
-        on_machine: Callable[[Machine], None],
-        on_wrong: Callable[[NotApplied | None], None],
-        on_failure: Callable[[BaseException], None],
-    ) -> None:
-        self.engine = "raft"
+    def __init__(self, booted: Booted, network: PeerNetwork, host: GroupHost) -> None:
+        super().__init__(booted, network, host)
         self._booted = booted
-        self._replica = replica = booted.replica
-        self._raw = raw = booted.order.raw
+        self._raw = booted.order.raw
         self._network = network
-        self._config = config
-        self._schedule = schedule
-        self._on_failure = on_failure
-        draw, timeout_ms = environment.random, config.election_timeout_ms
-        self.sync_times = environment.sync_times
-        self.commit_times = environment.commit_times
-        self._outbox = Outbox(network)
-        self.relay = Relay(network)
-        self.statuses = StatusExchange(self._outbox, schedule, asyncio.get_running_loop().time)
-        self._upgrade = Upgrade(replica, booted.directory, on_failure=on_failure)
-        self._build_forwarding(draw, 2 * timeout_ms + PATIENCE_MS)
-        self._sender = SnapshotSender(
-            network, persistence, match_of=self._match_of, last_index=lambda: raw.last_index
-        )
-        replacement = Replacement(
-            booted,
-            persistence,
-            hub,
-            let_go=self._sender.stop,
-            on_machine=self._replaced(on_machine),
-            schedule=schedule,
-        )
-        self.installation = Installation(
-            booted, replacement, schedule=schedule, on_failure=on_failure
-        )
-        self._receiver = SnapshotReceiver(
-            booted.directory,
-            domains,
-            # A frozen member has to accept a snapshot of the very index that it has already.
-            applied_index=lambda: replica.machine.index - (1 if replica.is_frozen else 0),
-            offer=self.installation.offer,
-        )
+        self._election_timeout_ms = host.config.election_timeout_ms
         self.membership = Membership(
-            replica,
-            raw,
+            self._replica,
+            self._raw,
             is_linked=network.is_linked,
-            schedule=schedule,
-            election_timeout_ms=timeout_ms,
-            strict=config.strict_reconfig_check,
-            learners_max=config.max_learners,
+            schedule=host.schedule,
+            election_timeout_ms=self._election_timeout_ms,
+            strict=host.config.strict_reconfig_check,
+            learners_max=host.config.max_learners,
         )
-        self._build_comparison(on_wrong)
-        self._build_peers(draw)
+        self._build_forwarding(host.environment.random)
+        self._build_snapshots(host)
+        self._build_peers(host)
         self.leader_watch = LeaderWatch(
-            raw,
+            self._raw,
             self._peers.heard_ms,
-            timeout_ms=timeout_ms,
-            sleepless_ns=environment.sleepless_ns,
+            timeout_ms=self._election_timeout_ms,
+            sleepless_ns=host.environment.sleepless_ns,
         )
 
-    def _build_forwarding(self, draw: random.Random, patience_ms: int) -> None:
-        """Build the parts that forward to the leader what only it can do."""
+    def _build_forwarding(self, draw: random.Random) -> None:
+        """Build the parts that forward requests to the leader, and replace a dead leader."""
+        patience_ms = 2 * self._election_timeout_ms + PATIENCE_MS
         self._forwarding = Forwarding(
             self._replica,
             self._outbox,
@@ -161,59 +84,53 @@ class RaftGroup:
             patience_ms=patience_ms,
         )
         self._keepalive = Keepalive(
-            self._replica,
-            self._outbox,
-            first_call=draw.getrandbits(62),
-            patience_ms=patience_ms,
+            self._replica, self._outbox, first_call=draw.getrandbits(62), patience_ms=patience_ms
         )
-        self._failover = Failover(
-            self._raw,
-            draw,
-            call_later=asyncio.get_running_loop().call_later,
-            schedule=self._schedule,
+        call_later = asyncio.get_running_loop().call_later
+        self._failover = Failover(self._raw, draw, call_later=call_later, schedule=self._schedule)
+
+    def _build_snapshots(self, host: GroupHost) -> None:
+        """Build the parts that send, receive and install snapshots, and rebuild a wrong state."""
+        replica, raw = self._replica, self._raw
+        self._sender = SnapshotSender(
+            self._network,
+            host.persistence,
+            match_of=self._match_of,
+            last_index=lambda: raw.last_index,
         )
-
-    def _replaced(self, on_machine: Callable[[Machine], None]) -> Callable[[Machine], None]:
-        """Wrap the callback for a replaced state, so that the comparison begins anew as well."""
-
-        def replaced(machine: Machine) -> None:
-            self.comparison.restart()
-            on_machine(machine)
-
-        return replaced
-
-    def _build_comparison(self, on_wrong: Callable[[NotApplied | None], None]) -> None:
-        """Build the parts that compare the members' states and replace a wrong one."""
-        self.comparison = Comparison(
-            self._replica,
-            self._outbox,
-            is_linked=self._network.is_linked,
-            schedule=self._schedule,
+        self._installation = Installation(
+            self._booted, self._replacement, schedule=host.schedule, on_failure=host.on_failure
+        )
+        self._receiver = SnapshotReceiver(
+            self._booted.directory,
+            host.domains,
+            # A frozen member must also accept a snapshot at the index that it already has.
+            applied_index=lambda: replica.machine.index - (1 if replica.is_frozen else 0),
+            offer=self._installation.offer,
         )
         self._rebuild = Rebuild(
-            self._replica,
-            self._raw,
+            replica,
+            raw,
             self.comparison,
             self._sender,
             self._outbox,
-            is_linked=self._network.is_linked,
+            is_linked=self._is_linked,
             is_receiving=lambda: self._receiver.is_busy,
             transfer_leadership=lambda: self.membership.transfer(0, lambda answer: None),
-            on_wrong=on_wrong,
-            election_timeout_ms=self._config.election_timeout_ms,
+            on_wrong=host.on_diverged,
+            election_timeout_ms=self._election_timeout_ms,
         )
         self.comparison.on_wrong = self._rebuild.tick
 
-    def _build_peers(self, draw: random.Random) -> None:
-        """Build the handler of everything that other members send."""
+    def _build_peers(self, host: GroupHost) -> None:
         self._peers = Peers(
             identity=self._booted.identity,
-            incarnation=draw.getrandbits(62) + 1,
+            incarnation=host.environment.random.getrandbits(62) + 1,
             replica=self._replica,
             raw=self._raw,
             network=self._network,
             outbox=self._outbox,
-            own_urls=own_peer_urls(self._config),
+            own_urls=own_peer_urls(host.config),
             forwarding=self._forwarding,
             keepalive=self._keepalive,
             failover=self._failover,
@@ -223,9 +140,9 @@ class RaftGroup:
             comparison=self.comparison,
             rebuild=self._rebuild,
             relay=self.relay,
-            schedule=self._schedule,
+            schedule=host.schedule,
             on_refused=self._refused,
-            on_failure=self._on_failure,
+            on_failure=host.on_failure,
         )
         self._peers.set_peers(self._booted.peers)
 
@@ -240,7 +157,7 @@ class RaftGroup:
         try:
             await self._network.start(self._peers)
         except CannotListenForPeers as error:
-            if not goes_on_without_peers(self._config, self._booted.peers):
+            if not goes_on_without_peers(self._host.config, self._booted.peers):
                 raise
             _log.warning("serving alone, as no other member can connect: %s", error)
             await self._network.start(self._peers, listens=False)
@@ -279,30 +196,19 @@ class RaftGroup:
         return network.links() if isinstance(network, StreamNetwork) else []
 
     @property
-    def lacks_space(self) -> bool:
-        """Whether others have no space for the log: it lies on this member's own disk."""
-        return False
-
-    @property
     def has_successor(self) -> bool:
         """Whether another voter could lead."""
-        own = self._booted.identity.member_id
         voters = self._replica.machine.conf_state.voters
-        return any(voter != own and self._network.is_linked(voter) for voter in voters)
+        return any(voter != self._member_id and self._is_linked(voter) for voter in voters)
 
     def reaches_leader(self) -> bool:
         """Tell whether there are links to the leader, or from it to a majority."""
-        own, lead = self._booted.identity.member_id, self._replica.standing.lead
+        own, lead = self._member_id, self._replica.standing.lead
         if lead != own:
             return lead != 0 and self._network.is_linked(lead)
         voters = self._replica.machine.conf_state.voters
         linked = sum(voter == own or self._network.is_linked(voter) for voter in voters)
         return 2 * linked > len(voters)
-
-    def reached(self) -> list[int]:
-        """Give the other members that this one is linked to."""
-        own, members = self._booted.identity.member_id, self._replica.machine.members
-        return [member for member in members if member != own and self._network.is_linked(member)]
 
     async def leave(self) -> None:
         """Let another member lead before this one goes, if there is one."""
@@ -319,7 +225,10 @@ class RaftGroup:
 
     async def install(self, append: Append) -> None:
         """Put the snapshot of an append, which is durable, in the place of the state."""
-        await self.installation.commit(append)
+        await self._installation.commit(append)
+
+    async def _stop_snapshots(self) -> None:
+        await self._sender.stop()
 
     # ------------------------------------------------------------ what users ask for
 
@@ -362,13 +271,7 @@ class RaftGroup:
             self._forwarding.submit(proposal)
         self._schedule()
 
-    def ask_leases(
-        self,
-        leases: list[int],
-        done: Callable[[list[int] | CoordinatorError], None],
-        *,
-        only_look: bool,
-    ) -> None:
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
         """Have the leader renew leases, or tell how long they live on; see `Keepalive.ask`."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)
@@ -395,7 +298,7 @@ class RaftGroup:
     def tick(self) -> None:
         """Let one tick pass."""
         self.leader_watch.tick(self._replica.now_ms)
-        self._failover.tick(self._replica.now_ms, self._config.election_timeout_ms)
+        self._failover.tick(self._replica.now_ms, self._election_timeout_ms)
         self._forwarding.tick()
         self._keepalive.tick()
         self.membership.tick()
@@ -403,13 +306,13 @@ class RaftGroup:
         self.comparison.tick()
         self._rebuild.tick()
         self._peers.follow_members()
-        if self._booted.identity.member_id in self._replica.machine.removed:
-            self._on_failure(MemberRemoved("this member was removed from the cluster"))
+        if self._member_id in self._replica.machine.removed:
+            self._host.on_failure(MemberRemoved("this member was removed from the cluster"))
 
     def _refused(self, reason: str) -> None:
         kinds = {REMOVED: MemberRemoved, OLD_RELEASE: ReleaseTooOld}
         kind = next((kinds[start] for start in kinds if reason.startswith(start)), MembershipEnded)
-        self._on_failure(kind(reason))
+        self._host.on_failure(kind(reason))
 
     def _match_of(self, member: int) -> int | None:
         its = self._raw.progress.get(member)

@@ -147,7 +147,7 @@ class Target:
             self.booted,
             self.persistence,
             self.hub,
-            let_go=self._let_go,
+            stop_readers=self._let_go,
             on_machine=self.seen_machines.append,
             schedule=self.scheduled.set,
         )

@@ -76,7 +76,7 @@ async def test_every_prefix_of_the_first_start_starts(
             patch.setattr(
                 DiskDirectory,
                 "__init__",
-                lambda self, directory, times: self.__dict__.update(
+                lambda self, directory, times, commit_times: self.__dict__.update(
                     _directory=directory,
                     _on_sync=times.observe,
                     create_identity=crash_now,

@@ -68,7 +68,7 @@ async def test_first_members_begin_alike(tmp_path: Path):
         assert one.machine.members == found[0].machine.members
         assert (one.machine.index, one.machine.term) == (boot.FIRST_INDEX, boot.FIRST_TERM)
         assert not one.is_only_voter
-        assert not one.is_joining
+        assert one.machine.index != 0
         assert set(one.peers) == set(voters) - {one.identity.member_id}
     assert sorted(found[0].peers.values()) == [(URLS["b"],), (URLS["c"],)]
     names = {known.name: known.peer_urls for known in found[0].machine.members.values()}
@@ -183,7 +183,7 @@ async def test_refused_flags_leave_nothing_behind(tmp_path: Path):
     """After a start that was refused for its flags, the next one begins the cluster."""
     with pytest.raises(ConfigError):
         await booted(config(tmp_path, initial_cluster="a"))
-    assert not (await closed(await booted(config(tmp_path)))).is_joining
+    assert (await closed(await booted(config(tmp_path)))).machine.index != 0
 
 
 # ---------------------------------------------------------------- joining
@@ -225,7 +225,7 @@ async def test_a_joining_member_is_told_who_it_is(tmp_path: Path):
     assert (member.identity.cluster_id, member.identity.member_id) == (5, 3)
     assert set(asked) == {URLS["a"], URLS["b"]}
     assert member.peers == {1: (URLS["a"],), 2: (URLS["b"],)}
-    assert member.is_joining
+    assert member.machine.index == 0
     assert not member.is_only_voter
     assert member.machine.conf_state == ConfState()
     raw = raw_of(member.replica)
@@ -241,7 +241,7 @@ async def test_a_joining_member_that_restarts_joins_on(tmp_path: Path):
     asked.clear()
     again = await closed(await booted(joining(tmp_path), inquire))
     assert again.identity == first.identity
-    assert again.is_joining
+    assert again.machine.index == 0
     assert asked
     for flags in (lone_config(tmp_path), config(tmp_path, "c")):
         with pytest.raises(CannotJoin, match="has not caught up"):

@@ -299,7 +299,7 @@ def test_a_snapshot_goes_by_another_way():
 def test_placed_entries_come_before_what_might_apply_them():
     """The parts of a frame are taken in an order in which no answer comes too late."""
     one = One()
-    one.peers._raw = one.book  # type: ignore[assignment]
+    one.peers.raw = one.book  # type: ignore[assignment]
     message = Message(MessageType.MSG_HEARTBEAT_RESP, 1, 2, 2)
     frame = PeerFrame(
         [Placed(1, 2, 3)], [Forward(2, b"")], [Renew(3, [])], [Renewed(4, [])], [message]
@@ -358,8 +358,8 @@ def test_a_broken_invariant_stops_the_member():
     """A message that can't be true, such as a commit beyond the log of this member, stops it."""
     one = One()
     replica = one.group.by_id[2]
-    one.peers._raw = raw_of(replica)
-    one.peers._identity = MemberIdentity(member_id=2, directory_id=2, cluster_id=CLUSTER)
+    one.peers.raw = raw_of(replica)
+    one.peers.identity = MemberIdentity(member_id=2, directory_id=2, cluster_id=CLUSTER)
     beyond = Message(MessageType.MSG_HEARTBEAT, 2, 1, replica.standing.term, commit=1000)
     one.peers.received(1, encode_frame(PeerFrame(messages=[beyond])))
     [failure] = one.failures

@@ -21,7 +21,11 @@ from coordinator.node.environment import SystemEnvironment
 from coordinator.node.membership.bootstrap import Origin, founder, initial_cluster
 from coordinator.node.node import Node
 from coordinator.node.snapshots import restore as restore_module
-from coordinator.node.snapshots.restore import Restored, force_new_cluster, restore_directory
+from coordinator.node.snapshots.restore import (
+    RestoredDirectory,
+    force_new_cluster,
+    restore_directory,
+)
 from coordinator.replica.restore import REVISIONS_SKIPPED
 from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import (
@@ -87,7 +91,7 @@ async def backed_up(tmp_path: Path) -> tuple[Path, int, int]:
     return tmp_path / "backup.db", status.revision, token
 
 
-async def restored(backup: Path, target: Path, origin: Origin = ALONE) -> Restored:
+async def restored(backup: Path, target: Path, origin: Origin = ALONE) -> RestoredDirectory:
     return await restore_directory(str(backup), str(target), DOMAINS, origin)
 
 

@@ -7,7 +7,7 @@ waits behind the disk.
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from coordinator.replica.deadlines import LOOK_MS
 
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _log = logging.getLogger("coordinator.node.stall")
-_NOTHING: Final = object()
 
 
 class DiskStall:
@@ -37,7 +36,7 @@ class DiskStall:
         self._limit_ms = limit_ms
         self._is_leader = is_leader
         self._transfer_leadership = transfer_leadership
-        self._oldest_write: object = _NOTHING
+        self._oldest_write: object | None = None
         self._oldest_since_ms = 0
         self._now_ms = 0
         self._full_handed_over_ms = -limit_ms
@@ -59,7 +58,7 @@ class DiskStall:
             _log.warning("the disk is full: another member should lead")
             self._transfer_leadership()
         if oldest is None or oldest is not self._oldest_write:
-            self._oldest_write = _NOTHING if oldest is None else oldest
+            self._oldest_write = oldest
             self._oldest_since_ms = now_ms
         elif now_ms - self._oldest_since_ms > self._limit_ms and self._is_leader():
             self._oldest_since_ms = now_ms  # Tried again after as long a while, should it fail.

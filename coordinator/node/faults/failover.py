@@ -9,7 +9,7 @@ round of messages.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from coordinator.raft import StateType
 
@@ -30,13 +30,6 @@ UNDECIDED_TRIES_MAX: Final = 3
 """How often it stands again when nobody was elected: most likely two stood at the same time."""
 
 
-class CallLater(Protocol):
-    """A way to have something called after a while, as `loop.call_later` is."""
-
-    def __call__(self, delay: float, callback: Callable[[], None], /) -> object:
-        """Call ``callback`` after ``delay`` seconds."""
-
-
 class Failover:
     """Stands for election when the leader has died.
 
@@ -52,7 +45,7 @@ class Failover:
         raw: RawNode,
         draw: random.Random,
         *,
-        call_later: CallLater,
+        call_later: Callable[[float, Callable[[], None]], object],
         schedule: Callable[[], None],
     ) -> None:
         self._raw = raw

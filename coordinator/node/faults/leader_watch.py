@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from coordinator.node.group import LeaderState
 from coordinator.raft.quorum import joint_committed
 from coordinator_sdk.errors import NoLeader
 
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node")
 
 
-class LeaderWatch:
+class LeaderWatch(LeaderState):
     """Checks with every tick whether this member still has a leader, or leads a majority.
 
     A follower counts from the last sign of its leader, not from when it gave it up, and has the
@@ -30,11 +31,6 @@ class LeaderWatch:
         last_contact_ms: When each member was heard of last, in milliseconds of the replica's clock.
         timeout_ms: The election timeout.
         sleepless_ns: A clock that goes on while the machine sleeps.
-
-    Attributes:
-        on_lost: Called once whenever this member has been without a leader for too long.
-        on_found: Called once when there is a leader again after that.
-        leaders_seen: How often another leader was seen, or one after there was none.
     """
 
     def __init__(
@@ -45,13 +41,11 @@ class LeaderWatch:
         timeout_ms: int,
         sleepless_ns: Callable[[], int],
     ) -> None:
+        super().__init__()
         self._raw = raw
         self._last_contact_ms = last_contact_ms
         self._timeout_ms = timeout_ms
         self._limit_ms = 2 * timeout_ms
-        self.on_lost: list[Callable[[], None]] = []
-        self.on_found: list[Callable[[], None]] = []
-        self.leaders_seen = 0
         self._leaderless_ms = 0
         self._leader_seen_ms = -1
         """When the leader was last heard of; if this member leads, a majority."""
@@ -131,8 +125,7 @@ class LeaderWatch:
             max(1, (clock_ns - self._leader_seen_ns) // 1_000_000) if self._is_lost else 0
         )
         if self._is_lost != was_lost:
-            for callback in self.on_lost if self._is_lost else self.on_found:
-                callback()
+            self._notify(is_lost=self._is_lost)
 
     def _majority_heard_ms(self, now_ms: int) -> int:
         """Give since when a majority, with this member, has not been silent at once."""

@@ -17,6 +17,7 @@ import msgspec
 from coordinator.config import ConfigError
 from coordinator.node.membership.discovery import discover
 from coordinator.node.membership.initial_cluster import InitialCluster, peer_url
+from coordinator.node.membership.srv import advertised_peer_urls
 from coordinator.replica import membership
 from coordinator.replica.members import Member
 from coordinator.wire.peer_description import (
@@ -69,9 +70,7 @@ class Origin:
 
 def own_peer_urls(config: Config) -> tuple[str, ...]:
     """Give the peer URLs of this member, as the others are to use them."""
-    return tuple(
-        peer_url(url) for url in config.initial_advertise_peer_urls or config.listen_peer_urls
-    )
+    return tuple(map(peer_url, advertised_peer_urls(config)))
 
 
 def goes_on_without_peers(config: Config, peers: Mapping[int, object]) -> bool:
@@ -80,6 +79,18 @@ def goes_on_without_peers(config: Config, peers: Mapping[int, object]) -> bool:
     Only one that has no peers, and whose peer URLs nobody chose.
     """
     return not peers and config.origins.get("listen_peer_urls", "default") == "default"
+
+
+def parse_initial_cluster(config: Config) -> InitialCluster:
+    """Parse ``--initial-cluster``.
+
+    Raises:
+        ConfigError: It is malformed.
+    """
+    try:
+        return InitialCluster.parse(config.initial_cluster, config.initial_cluster_token)
+    except ValueError as error:
+        raise ConfigError([f"--initial-cluster {config.initial_cluster}: {error}"]) from None
 
 
 def initial_cluster(config: Config) -> InitialCluster | None:
@@ -98,10 +109,7 @@ def initial_cluster(config: Config) -> InitialCluster | None:
                 ["--initial-cluster-state existing: needs --initial-cluster with all members"]
             )
         return None
-    try:
-        cluster = InitialCluster.parse(text, config.initial_cluster_token)
-    except ValueError as error:
-        raise ConfigError([f"--initial-cluster {text}: {error}"]) from None
+    cluster = parse_initial_cluster(config)
     named = cluster.names_to_urls.get(config.name)
     if named is None:
         rule = f"couldn't find local name {config.name!r} in the initial cluster configuration"
@@ -203,9 +211,7 @@ async def join(
             than the members who its peers are.
     """
     own = cluster.names_to_urls[name]
-    other_urls = [
-        url for other, urls in cluster.names_to_urls.items() if other != name for url in urls
-    ]
+    other_urls = cluster.other_urls(name)
     if not other_urls:
         raise CannotJoin("--initial-cluster names no other member: there is nobody to join")
     problem, wrong_answers = "", 0
@@ -256,9 +262,7 @@ async def rejoin(
     Raises:
         CannotJoin: Nobody answers, or nobody of its cluster knows it.
     """
-    other_urls = [
-        url for other, urls in cluster.names_to_urls.items() if other != name for url in urls
-    ]
+    other_urls = cluster.other_urls(name)
     problem, wrong_answers = "", 0
     for round_number in range(tries_max):
         if round_number:
@@ -266,7 +270,7 @@ async def rejoin(
         answers, problem = await _ask(other_urls, inquire)
         wrong_answers += bool(answers)
         for answer in answers:
-            peers = {member.member: tuple(member.peer_urls) for member in answer.members}
+            peers = _peer_urls(answer)
             if answer.cluster == identity.cluster_id and identity.member_id in peers:
                 del peers[identity.member_id]
                 return peers
@@ -331,9 +335,10 @@ def _mismatch(cluster: InitialCluster, own: Iterable[str], answer: PeerDescripti
 
 def _joiner(own: Sequence[str], answer: PeerDescription) -> Origin:
     ours = next(member for member in answer.members if set(member.peer_urls) == set(own))
-    peers = {
-        member.member: tuple(member.peer_urls)
-        for member in answer.members
-        if member.member != ours.member
-    }
+    peers = _peer_urls(answer)
+    del peers[ours.member]
     return Origin(ours.member, answer.cluster, peers=peers, is_joining=True)
+
+
+def _peer_urls(answer: PeerDescription) -> dict[int, tuple[str, ...]]:
+    return {member.member: tuple(member.peer_urls) for member in answer.members}

@@ -8,7 +8,7 @@ the change is proposed.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
@@ -120,12 +120,12 @@ class Membership:
                 return
         error = self.refusal(proposal)
         if error is not None:
-            self._refuse(proposal, error)
+            self._replica.refuse(proposal, error)
         elif self._removes_leader(proposal.body):
 
             def transferred(answer: int | CoordinatorError) -> None:
                 if isinstance(answer, CoordinatorError):
-                    self._refuse(proposal, answer)
+                    self._replica.refuse(proposal, answer)
                 else:
                     go_on(proposal)
 
@@ -184,9 +184,8 @@ class Membership:
         # One that is alone may get a second: there is no other way to grow.
         if not body.is_learner and started <= (len(voters) + 1) // 2 and len(voters) > 1:
             raise Conflict(NOT_ENOUGH_STARTED)
-        silent = [voter for voter in voters if not self._is_active(voter)]
-        if silent:
-            raise Unavailable(UNHEALTHY, silent=[f"{voter:016x}" for voter in silent])
+        if not all(map(self._is_active, voters)):
+            raise self._unhealthy(voters)
 
     def _check_remove(self, machine: Machine, member: int) -> None:
         voters = machine.conf_state.voters
@@ -198,8 +197,11 @@ class Membership:
         if not self._is_active(member):
             return  # It is no part of the quorum that works.
         if sum(map(self._is_active, left)) <= len(left) // 2:
-            silent = [voter for voter in left if not self._is_active(voter)]
-            raise Unavailable(UNHEALTHY, silent=[f"{voter:016x}" for voter in silent])
+            raise self._unhealthy(left)
+
+    def _unhealthy(self, voters: Sequence[int]) -> Unavailable:
+        silent = [f"{voter:016x}" for voter in voters if not self._is_active(voter)]
+        return Unavailable(UNHEALTHY, silent=silent)
 
     def _check_promote(self, machine: Machine, member: int) -> None:
         progress = self._raw.progress
@@ -211,7 +213,7 @@ class Membership:
         if self._strict and self._started(machine, voters) < (len(voters) + 1) // 2:
             raise Conflict(NOT_ENOUGH_STARTED, member=f"{member:016x}")
 
-    def _started(self, machine: Machine, members: tuple[int, ...] | list[int]) -> int:
+    def _started(self, machine: Machine, members: Sequence[int]) -> int:
         """Count who has taken part; this member does, whatever the table says."""
         own, table = self._raw.id, machine.members
         return sum(
@@ -224,9 +226,6 @@ class Membership:
     def _removes_leader(self, body: Any) -> bool:
         raw = self._raw
         return type(body) is MemberRemove and body.member == raw.id and raw.is_leader
-
-    def _refuse(self, proposal: Proposal, error: CoordinatorError) -> None:
-        self._replica.refuse(proposal, error)
 
     # ------------------------------------------------------------ transfer
 

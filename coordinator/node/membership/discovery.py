@@ -13,7 +13,7 @@ from urllib.parse import parse_qs, quote, urlsplit
 
 from coordinator.config import ConfigError
 from coordinator.node.membership.initial_cluster import InitialCluster, member_id, peer_url
-from coordinator.node.membership.srv import discover_srv
+from coordinator.node.membership.srv import advertised_peer_urls, discover_srv
 from coordinator_sdk.protocol.discovery import PATH
 from coordinator_sdk.reaching import connect
 from coordinator_sdk.trust import dialling_context, readable_pem
@@ -61,8 +61,7 @@ async def discover(config: Config) -> InitialCluster | None:
     discovery = discovery_of(config)
     if discovery is None:
         return None
-    urls = config.initial_advertise_peer_urls or config.listen_peer_urls
-    return await meet(discovery, config.name, urls, _tls(config))
+    return await meet(discovery, config.name, advertised_peer_urls(config), _tls(config, discovery))
 
 
 # ---------------------------------------------------------------- where to meet
@@ -254,10 +253,9 @@ class _Received:
         return io.BytesIO(self._data)
 
 
-def _tls(config: Config) -> ssl.SSLContext | None:
+def _tls(config: Config, discovery: DiscoveryToken) -> ssl.SSLContext | None:
     """Trust whom this machine trusts, and who signs this cluster's certificates."""
-    discovery = discovery_of(config)
-    if discovery is None or not any(url.startswith("https:") for url in discovery.endpoints):
+    if not any(url.startswith("https:") for url in discovery.endpoints):
         return None
     context = dialling_context()
     if config.trusted_ca_file:

@@ -51,7 +51,7 @@ class InitialCluster:
             if not equals or not name.strip():
                 raise ValueError(f"{part!r} is not written as NAME=URL")
             urls_by_name.setdefault(name.strip(), []).append(peer_url(url.strip()))
-        return cls.of({name: tuple(urls) for name, urls in urls_by_name.items()}, token)
+        return cls.of(urls_by_name, token)
 
     @classmethod
     def of(cls, names_to_urls: Mapping[str, Sequence[str]], token: str) -> Self:
@@ -77,6 +77,10 @@ class InitialCluster:
         return ",".join(
             f"{name}={url}" for name, urls in self.names_to_urls.items() for url in urls
         )
+
+    def other_urls(self, name: str) -> list[str]:
+        """Return the peer URLs of all members but the named one."""
+        return [url for other, urls in self.names_to_urls.items() if other != name for url in urls]
 
     def member_id(self, name: str) -> int:
         """Give the id of the member of this name."""

@@ -50,7 +50,7 @@ async def discover_srv(
         try:
             takes_part = attempt >= WHOLE_ATTEMPTS
             urls = await _member_urls(config, resolver, takes_part=takes_part)
-            mine = await _own_urls(_advertised(config), urls)
+            mine = await _own_urls(advertised_peer_urls(config), urls)
             return _cluster(config, urls, mine)
         except MalformedAnswer as error:
             raise ConfigError([f"--discovery-srv {config.discovery_srv}: {error}"]) from None
@@ -125,7 +125,8 @@ async def _own_urls(advertised: Sequence[str], urls: Sequence[str]) -> list[str]
     return [url for url in urls if any(address in own for address in await _addresses(url))]
 
 
-def _advertised(config: Config) -> tuple[str, ...]:
+def advertised_peer_urls(config: Config) -> tuple[str, ...]:
+    """Return the peer URLs at which the others reach this member, as written in the flags."""
     return config.initial_advertise_peer_urls or config.listen_peer_urls
 
 
@@ -145,7 +146,7 @@ async def _addresses(url: str) -> list[tuple[str, str, int]]:
 
 def _cluster(config: Config, urls: list[str], mine: list[str]) -> InitialCluster:
     if len(mine) != 1:
-        own = ", ".join(_advertised(config))
+        own = ", ".join(advertised_peer_urls(config))
         listed = ", ".join(urls)
         wrong = f"leads to {len(mine)} members of" if mine else "leads to no member of"
         raise ConfigError(

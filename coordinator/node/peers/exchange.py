@@ -4,38 +4,36 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator import __version__
+from coordinator.node.faults.comparison import Comparison
+from coordinator.node.faults.failover import Failover
+from coordinator.node.faults.rebuild import Rebuild
 from coordinator.node.membership.bootstrap import describe
+from coordinator.node.peers.forward import Forwarding
+from coordinator.node.peers.keepalive import Keepalive
+from coordinator.node.peers.member_status import StatusExchange
+from coordinator.node.peers.outbox import Outbox
+from coordinator.node.peers.relay import Relay
+from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
+from coordinator.raft import RawNode
 from coordinator.raft.errors import ProposalDropped, StepLocalMessage, StepPeerNotFound
 from coordinator.replica import membership
-from coordinator.transport.interfaces import PEER_FORMAT, PeerHello
+from coordinator.replica.replica import Replica
+from coordinator.storage.identity import MemberIdentity
+from coordinator.transport.interfaces import PEER_FORMAT, PeerHello, PeerNetwork
 from coordinator.wire.command import FORMAT
-from coordinator.wire.peer import (
-    PeerFrame,
-    decode_frame,
-)
+from coordinator.wire.peer import PeerFrame, decode_frame
 from coordinator.wire.raft import Message, MessageType
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
-    from coordinator.node.faults.comparison import Comparison
-    from coordinator.node.faults.failover import Failover
-    from coordinator.node.faults.rebuild import Rebuild
-    from coordinator.node.peers.forward import Forwarding
-    from coordinator.node.peers.keepalive import Keepalive
-    from coordinator.node.peers.member_status import StatusExchange
-    from coordinator.node.peers.outbox import Outbox
-    from coordinator.node.peers.relay import Relay
-    from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
-    from coordinator.raft import RawNode
     from coordinator.replica.machine import Machine
-    from coordinator.replica.replica import Replica
-    from coordinator.storage.identity import MemberIdentity
-    from coordinator.transport.interfaces import PeerNetwork, SnapshotSink
+    from coordinator.transport.interfaces import SnapshotSink
 
 _log = logging.getLogger("coordinator.node.peers")
 
@@ -79,85 +77,51 @@ class GreetedRuns:
     latest: int = 0
 
 
+@dataclass(kw_only=True, eq=False)
 class Peers:
-    """Handles what the other members send; a `transport.interfaces.PeerHandler`.
+    """Sends frames to the other members, and routes the contents of theirs to the right part.
 
-    Args:
-        identity: Who this member is.
-        incarnation: Which run of it.
-        replica: Its state machine.
-        raw: Its consensus core, which takes messages.
-        network: The links.
-        outbox: Takes what leaves for the others.
-        own_urls: Where this member is reached.
-        forwarding: Takes commands of followers, and the leader's answers.
-        keepalive: Takes renewals of followers, and the leader's answers.
-        failover: Told of members whose process has ended.
-        sender: Streams snapshots to others.
-        receiver: Takes the snapshots of others.
-        statuses: Answers who asks for the status of this member, and takes that of others.
-        comparison: Takes the hash chains of others.
-        rebuild: Sends this member's state to those who ask for it.
-        relay: Takes what members have for each other past the log.
-        schedule: Asks for a turn.
-        on_refused: Told of a refusal after which this member can't be one any more.
-        on_failure: Told of an invariant that what came in has broken: nothing may go on.
+    Implements `coordinator.transport.interfaces.PeerHandler`.
 
     Attributes:
-        heard_ms: When each member was heard of last.
+        incarnation: Identifies this process among all runs of the member.
+        own_urls: This member's peer URLs, used until the replicated state has them.
+        schedule: Requests a turn of the node's loop.
+        on_refused: Called with the reason if a peer refuses this member permanently.
+        on_failure: Called if an incoming frame broke an invariant; the member must stop.
+        heard_ms: When the last frame of each member arrived.
     """
 
-    def __init__(
-        self,
-        *,
-        identity: MemberIdentity,
-        incarnation: int,
-        replica: Replica,
-        raw: RawNode,
-        network: PeerNetwork,
-        outbox: Outbox,
-        own_urls: tuple[str, ...],
-        forwarding: Forwarding,
-        keepalive: Keepalive,
-        failover: Failover,
-        sender: SnapshotSender,
-        receiver: SnapshotReceiver,
-        statuses: StatusExchange,
-        comparison: Comparison,
-        rebuild: Rebuild,
-        relay: Relay,
-        schedule: Callable[[], None],
-        on_refused: Callable[[str], None],
-        on_failure: Callable[[BaseException], None],
-    ) -> None:
-        self._identity = identity
-        self._incarnation = incarnation
-        self._replica = replica
-        self._raw = raw
-        self._network = network
-        self._outbox = outbox
-        self._schedule = schedule
-        self._on_refused = on_refused
-        self._on_failure = on_failure
-        self._own_urls = own_urls
-        self._commits_timer: asyncio.TimerHandle | None = None
+    identity: MemberIdentity
+    incarnation: int
+    own_urls: tuple[str, ...]
+    replica: Replica
+    raw: RawNode
+    network: PeerNetwork
+    outbox: Outbox
+    forwarding: Forwarding
+    keepalive: Keepalive
+    failover: Failover
+    sender: SnapshotSender
+    receiver: SnapshotReceiver
+    statuses: StatusExchange
+    comparison: Comparison
+    rebuild: Rebuild
+    relay: Relay
+    schedule: Callable[[], None]
+    on_refused: Callable[[str], None]
+    on_failure: Callable[[BaseException], None]
+
+    def __post_init__(self) -> None:
         self.heard_ms: dict[int, int] = {}
+        self._commits_timer: asyncio.TimerHandle | None = None
         self._followed: Mapping[int, tuple[str, ...]] = {}
         self._runs: dict[int, GreetedRuns] = {}
         self._strangers: dict[int, tuple[str, ...]] = {}
-        self.forwarding = forwarding
-        self.keepalive = keepalive
-        self.failover = failover
-        self.sender = sender
-        self.receiver = receiver
-        self.statuses = statuses
-        self.comparison = comparison
-        self.rebuild = rebuild
-        self.relay = relay
 
     @property
     def _machine(self) -> Machine:
-        return self._replica.machine
+        return self.replica.machine
 
     # ------------------------------------------------------------ out
 
@@ -165,23 +129,18 @@ class Peers:
         """Set the other members and their addresses."""
         if peers != self._followed:
             self._followed = peers
-            self._network.set_peers(peers)
+            self.network.set_peers(peers)
 
     def follow_members(self) -> None:
         """Connect to the members that the replicated state names; to be called now and then."""
         if self._machine.index:
-            by_member = membership.peer_urls(self._machine, self._identity.member_id)
-            strangers = self._strangers
-            for member in [
-                stranger
-                for stranger in strangers
-                if stranger in by_member or self._is_removed(stranger)
-            ]:
-                del strangers[member]
-            self.set_peers({**strangers, **by_member})
-
-    def _is_removed(self, member: int) -> bool:
-        return member in self._machine.removed
+            by_member = membership.peer_urls(self._machine, self.identity.member_id)
+            self._strangers = {
+                member: urls
+                for member, urls in self._strangers.items()
+                if member not in by_member and member not in self._machine.removed
+            }
+            self.set_peers({**self._strangers, **by_member})
 
     def _meet(self, hello: PeerHello) -> None:
         """Be able to answer one that was added in what this member still lacks: it may lead."""
@@ -198,23 +157,23 @@ class Peers:
             if message.type == MSG_SNAP:
                 self._send_snapshot(message)
             else:
-                self._outbox.add(message)
-        for member, lost in self._outbox.flush(self._replica.now_ms):
-            self._raw.report_unreachable(member)
+                self.outbox.add(message)
+        for member, lost in self.outbox.flush(self.replica.now_ms):
+            self.raw.report_unreachable(member)
             if lost.forwards:
                 self.forwarding.unsent([forward.call for forward in lost.forwards])
             if lost.renews:
                 self.keepalive.unsent([renew.call for renew in lost.renews])
-        if self._outbox.commits and self._commits_timer is None:
+        if self.outbox.commits and self._commits_timer is None:
             loop = asyncio.get_running_loop()
             self._commits_timer = loop.call_later(COMMIT_SECONDS, self._send_commits)
 
     def _send_commits(self) -> None:
         """Tell of commits that no later entries have told of."""
         self._commits_timer = None
-        if self._outbox.commits:
-            self._outbox.send_commits()
-            self._schedule()
+        if self.outbox.commits:
+            self.outbox.send_commits()
+            self.schedule()
 
     def _send_snapshot(self, message: Message) -> None:
         if self._machine.differs_from:
@@ -222,8 +181,8 @@ class Peers:
         member = message.to
 
         def done(delivered: bool) -> None:
-            self._raw.report_snapshot(member, delivered=delivered)
-            self._schedule()
+            self.raw.report_snapshot(member, delivered=delivered)
+            self.schedule()
 
         self.sender.send(message, done)
 
@@ -231,16 +190,16 @@ class Peers:
 
     def hello(self) -> PeerHello:
         """Say who we are."""
-        identity = self._identity
+        identity = self.identity
         own = self._machine.members.get(identity.member_id)
         return PeerHello(
             PEER_FORMAT,
             identity.cluster_id,
             identity.member_id,
             identity.directory_id,
-            self._incarnation,
+            self.incarnation,
             release=__version__,
-            urls=tuple(own.peer_urls) if own and own.peer_urls else self._own_urls,
+            urls=tuple(own.peer_urls) if own and own.peer_urls else self.own_urls,
             reads_format=FORMAT,
             life=self._machine.life,
         )
@@ -251,12 +210,12 @@ class Peers:
         One that is not known is let in: this member may be the one that lags behind.
         """
         member, machine = hello.member, self._machine
-        if hello.cluster != self._identity.cluster_id:
-            own = self._identity.cluster_id
+        if hello.cluster != self.identity.cluster_id:
+            own = self.identity.cluster_id
             return f"{OTHER_CLUSTER}: this is {own:016x}, not {hello.cluster:016x}"
         if hello.life and machine.life and hello.life != machine.life:
             return f"{OTHER_CLUSTER}: the same backup was restored again, with the same token"
-        if member == self._identity.member_id:
+        if member == self.identity.member_id:
             return f"member {member:016x} is this one: two must not have the same id"
         if member in machine.removed:
             return f"{REMOVED}: member {member:016x} was removed from the cluster"
@@ -303,10 +262,10 @@ class Peers:
 
     def refused(self, member: int, reason: str) -> None:
         """Stop if this member is refused for good; otherwise log why there is no link."""
-        if f"member {self._identity.member_id:016x}" in reason and reason.startswith(
+        if f"member {self.identity.member_id:016x}" in reason and reason.startswith(
             (REMOVED, OTHER_DIRECTORY, OLD_RELEASE, TWO_PROCESSES)
         ):
-            self._on_refused(reason)
+            self.on_refused(reason)
         else:
             is_stranger = "this is " in reason and ", not " in reason
             remedy = _OTHER_CLUSTER_REMEDY if is_stranger else ""
@@ -314,7 +273,7 @@ class Peers:
 
     def describe(self) -> bytes:
         """Tell one that wants to join who the members are."""
-        return describe(self._identity, self._machine)
+        return describe(self.identity, self._machine)
 
     # ------------------------------------------------------------ in
 
@@ -328,9 +287,9 @@ class Peers:
         try:
             self.take(member, parts)
         except Exception as error:
-            self._on_failure(error)
-        self.heard_ms[member] = self._replica.now_ms
-        self._schedule()
+            self.on_failure(error)
+        self.heard_ms[member] = self.replica.now_ms
+        self.schedule()
 
     def take(self, member: int, parts: PeerFrame) -> None:
         """Take what a frame holds; placed entries before anything that might apply them."""
@@ -360,29 +319,29 @@ class Peers:
     def _step(self, member: int, message: Message) -> None:
         # A snapshot comes on a connection of its own, a command in a frame of its own, and
         # everybody speaks for himself.
-        if message.type in _ELSEWHERE or message.to != self._identity.member_id:
+        if message.type in _ELSEWHERE or message.to != self.identity.member_id:
             return
         if message.from_ != member and message.type not in _PASSED_ON:
             return
         try:
-            self._raw.step(message)
+            self.raw.step(message)
         except (ProposalDropped, StepLocalMessage, StepPeerNotFound):
             return
 
     def linked(self, member: int) -> None:
         """Send what has waited for the link to this member, which is up now."""
         self.relay.linked(member)
-        self._schedule()
+        self.schedule()
 
     def unreachable(self, member: int) -> None:
         """Tell the consensus core that something sent to a member was lost."""
-        self._raw.report_unreachable(member)
+        self.raw.report_unreachable(member)
         # What a full link dropped is known already; the rest is still on its way.
-        if not self._network.is_linked(member):
+        if not self.network.is_linked(member):
             self.forwarding.lost(member)
             self.keepalive.lost(member)
             self.relay.lost(member)
-        self._schedule()
+        self.schedule()
 
     def process_died(self, member: int) -> None:
         """Replace the leader at once if it was that member: its process has ended."""

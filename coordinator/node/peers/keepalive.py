@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from coordinator.node.peers.outbox import Outbox
     from coordinator.replica.replica import Replica
 
-OnAnswer = Callable[["list[int] | CoordinatorError"], None]
+OnLeaseTimes = Callable[["list[int] | CoordinatorError"], None]
 """Given the milliseconds that each lease lives on, or the error that prevents it."""
 
 WAITING_MAX: Final = 65_536
@@ -26,7 +26,7 @@ AGAIN_MS: Final = 500
 class _Renewal(Struct, gc=False):
     leases: list[int]
     only_look: bool
-    done: OnAnswer
+    done: OnLeaseTimes
     since_ms: int
     member: int = 0
     sent_ms: int = 0
@@ -56,7 +56,7 @@ class Keepalive:
         self._is_held = False
         """Whether what waits is left alone until the next tick, or until another member leads."""
 
-    def ask(self, leases: list[int], done: OnAnswer, *, only_look: bool = False) -> None:
+    def ask(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool = False) -> None:
         """Have leases renewed, or looked at.
 
         Args:
@@ -72,7 +72,7 @@ class Keepalive:
         else:
             done(no_leader())
 
-    def _answer_as_leader(self, leases: list[int], done: OnAnswer, *, only_look: bool) -> None:
+    def _answer_as_leader(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
         """Answer as the leader, once a quorum has confirmed that this still is one.
 
         What was granted, or found expired, under an earlier leader may not be applied yet: before
@@ -104,8 +104,7 @@ class Keepalive:
         if lead != self._lead:
             self._lead = lead
             self._is_held = False
-            for call in [c for c, renewal in self._sent.items() if renewal.member != lead]:
-                self._waiting.append(self._sent.pop(call))
+            self._waiting += self._pop_sent(lambda renewal: renewal.member != lead)
         if not self._waiting or self._is_held:
             return
         waiting, self._waiting = self._waiting, []
@@ -146,8 +145,7 @@ class Keepalive:
 
     def lost(self, member: int) -> None:
         """Ask again what a member has not answered, because the link to it ended."""
-        for call in [call for call, renewal in self._sent.items() if renewal.member == member]:
-            self._waiting.append(self._sent.pop(call))
+        self._waiting += self._pop_sent(lambda renewal: renewal.member == member)
 
     def unsent(self, calls: Iterable[int]) -> None:
         """Ask again with the next tick what could not be sent because the link was full."""
@@ -157,15 +155,16 @@ class Keepalive:
     def tick(self) -> None:
         """Give up what has waited too long; ask again what was not answered."""
         self._is_held = False
-        now_ms = self._replica.now_ms
         oldest_ms = self._replica.waiting_since(self._patience_ms)
-        for call in [call for call, renewal in self._sent.items() if renewal.since_ms < oldest_ms]:
-            self._sent.pop(call).done(no_leader())
-        again_ms = now_ms - AGAIN_MS
-        for call in [call for call, renewal in self._sent.items() if renewal.sent_ms < again_ms]:
-            self._waiting.append(self._sent.pop(call))
-        if any(renewal.since_ms < oldest_ms for renewal in self._waiting):
-            late = [renewal for renewal in self._waiting if renewal.since_ms < oldest_ms]
-            self._waiting = [renewal for renewal in self._waiting if renewal.since_ms >= oldest_ms]
-            for renewal in late:
-                renewal.done(no_leader())
+        late = self._pop_sent(lambda renewal: renewal.since_ms < oldest_ms)
+        late += [renewal for renewal in self._waiting if renewal.since_ms < oldest_ms]
+        self._waiting = [renewal for renewal in self._waiting if renewal.since_ms >= oldest_ms]
+        again_ms = self._replica.now_ms - AGAIN_MS
+        self._waiting += self._pop_sent(lambda renewal: renewal.sent_ms < again_ms)
+        for renewal in late:
+            renewal.done(no_leader())
+
+    def _pop_sent(self, matches: Callable[[_Renewal], bool]) -> list[_Renewal]:
+        """Remove and return the unanswered requests that match."""
+        calls = [call for call, renewal in self._sent.items() if matches(renewal)]
+        return [self._sent.pop(call) for call in calls]

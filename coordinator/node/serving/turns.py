@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from types import TracebackType
 
 READERS_MAX: Final = 4
 """Long reads that gather their answers at the same time."""
@@ -31,12 +30,7 @@ class Turns:
     async def __aenter__(self) -> None:
         await self._readers.acquire()
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *exc_info: object) -> None:
         self._readers.release()
 
     async def next(self) -> None:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.node.environment import DiskDirectory
 from coordinator.node.group import ReleaseTooOld
+from coordinator.node.opened import Opened
 from coordinator.node.shared_log import streams
 from coordinator.node.shared_log.courier import require_cluster, unusable
 from coordinator.node.shared_log.patience import Complaints, Patience
@@ -24,7 +25,6 @@ from coordinator.sharedlog.batch import LogPlace, facts_of, place_of
 from coordinator.sharedlog.order import SharedOrder, begin
 from coordinator.sharedlog.ports import LogError, LogUnreachable, SharedLog
 from coordinator.storage.errors import StateDamaged
-from coordinator.storage.identity import MemberIdentity
 from coordinator.storage.replica_directory import ReplicaDirectory
 from coordinator.storage.state import StateStore
 from coordinator.wire.command import FORMAT
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from coordinator.replica.domain import Domain
     from coordinator.replica.effects import OnEvents
     from coordinator.storage.snapshot import SnapshotInstaller
-    from coordinator.storage.stream import SnapshotHeader
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
@@ -47,8 +46,8 @@ PATIENCE_SECONDS: Final = 5.0
 """How long a replica that has a state waits for the log before it serves that."""
 
 
-@dataclass(slots=True)
-class BootedReplica:
+@dataclass
+class BootedReplica(Opened):
     """A replica whose data directory is open and which has not begun to run.
 
     Attributes:
@@ -61,26 +60,11 @@ class BootedReplica:
     """
 
     cache: ReplicaDirectory
-    directory: DiskDirectory
-    identity: MemberIdentity
-    store: StateStore
-    machine: Machine
-    replica: Replica
     order: SharedOrder
     shared_log: SharedLog
     is_connected: bool
     is_wrong: bool = False
     is_copy: bool = False
-
-    @property
-    def log(self) -> None:
-        """There is none of its own."""
-        return None
-
-    @property
-    def recent_log(self) -> None:
-        """There is none of its own."""
-        return None
 
     def facts(self) -> dict[str, object]:
         """Give how far the state has read the log."""
@@ -92,7 +76,7 @@ class BootedReplica:
             self.cache.forget_state()
         if self.is_copy:
             self.cache.forget_identity()
-        self.directory.close()
+        super().close()
 
 
 @dataclass(slots=True)
@@ -139,8 +123,7 @@ async def boot_replica(
     async with AsyncExitStack() as opened:
         opened.push_async_callback(shared_log.close)
         cache = await asyncio.to_thread(ReplicaDirectory.open, config.data_dir)
-        directory = DiskDirectory(cache)
-        directory.on_commit = environment.commit_times.observe
+        directory = DiskDirectory(cache, commit_times=environment.commit_times)
         opened.callback(directory.close)
         kept = await _load(cache, directory, domains)
         opened.push_async_callback(kept.store.close)
@@ -156,7 +139,7 @@ async def boot_replica(
             installer = await fetch(shared_log, directory, kept.machine, kept.place, patience)
             if installer is not None:
                 await kept.store.close()
-                await directory.finish_install(_index_of(installer.header))
+                await directory.finish_install(streams.applied_index(installer.header))
                 kept = await _load(cache, directory, domains)
                 opened.push_async_callback(kept.store.close)
         except LogUnreachable as error:
@@ -176,15 +159,17 @@ async def boot_replica(
         replica = Replica(order, kept.machine, on_events=on_events)
         opened.pop_all()
     return BootedReplica(
-        cache,
         directory,
         identity,
         kept.store,
         kept.machine,
         replica,
-        order,
-        shared_log,
-        is_connected,
+        log=None,
+        recent_log=None,
+        cache=cache,
+        order=order,
+        shared_log=shared_log,
+        is_connected=is_connected,
     )
 
 
@@ -258,8 +243,3 @@ async def fetch(
         if await streams.load(log, newest, installer, patience):
             _log.info("took the state at batch %d from the shared log", newest.position)
             return installer
-
-
-def _index_of(header: SnapshotHeader | None) -> int:
-    assert header is not None
-    return int(header.fact("applied_index"))

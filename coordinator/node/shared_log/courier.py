@@ -22,11 +22,12 @@ from coordinator.sharedlog.ports import (
 )
 
 if TYPE_CHECKING:
-    import random
     from collections.abc import Awaitable, Callable
 
-    from coordinator.sharedlog.order import LogRequest, SharedOrder
-    from coordinator.sharedlog.ports import LoggedBatch, SharedLog
+    from coordinator.node.group import GroupHost
+    from coordinator.node.shared_log.boot import BootedReplica
+    from coordinator.sharedlog.order import LogRequest
+    from coordinator.sharedlog.ports import LoggedBatch
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
@@ -61,15 +62,11 @@ class Courier:
     """Feeds an order with its log, and asks the log for what the order wants.
 
     Args:
-        log: The log.
-        order: The order.
-        draw: Where chance comes from.
-        schedule: Asks for a turn.
+        booted: The replica, with its log and order.
+        host: The node.
         on_taken: Told of the batches that have come.
         on_appending: Told of each new batch that is on its way into the log.
         catch_up: Takes the state from a snapshot, as the log was trimmed above this replica's.
-        on_failure: Told of an error after which the replica must stop.
-        cluster: The cluster whose log it must be; 0 if the log is open, and was looked at.
 
     Attributes:
         end: The last position of the log that this replica has heard of.
@@ -77,31 +74,25 @@ class Courier:
 
     def __init__(
         self,
-        log: SharedLog,
-        order: SharedOrder,
+        booted: BootedReplica,
+        host: GroupHost,
         *,
-        draw: random.Random,
-        schedule: Callable[[], None],
         on_taken: Callable[[list[LoggedBatch]], None],
         on_appending: Callable[[], None],
         catch_up: Callable[[], Awaitable[None]],
-        on_failure: Callable[[BaseException], None],
-        cluster: int = 0,
     ) -> None:
-        self._log = log
-        self._order = order
-        self._draw = draw
-        self._schedule = schedule
+        self._booted = booted
+        self._log = booted.shared_log
+        self._order = booted.order
+        self._host = host
         self._on_taken = on_taken
         self._on_appending = on_appending
         self._catch_up = catch_up
-        self._on_failure = on_failure
-        self._cluster = cluster
         self._reader: asyncio.Task[None] | None = None
         self._asking: set[asyncio.Task[None]] = set()
         self._appended = ""
         self._complaints = Complaints()
-        self.end = order.place.position
+        self.end = booted.order.place.position
 
     def start(self) -> None:
         """Begin to follow the log."""
@@ -142,15 +133,15 @@ class Courier:
         except LogError as error:
             self._complaints.tell(error)
             self._order.answer(request, error)
-        self._schedule()
+        self._host.schedule()
 
     # ------------------------------------------------------------ reading
 
     async def _follow(self) -> None:
         """Read the log, for ever."""
-        patience = Patience(self._draw, on_failure=self._complaints.tell)
-        if self._cluster:
-            require_cluster(await patience.insist(self._log.open), self._cluster)
+        patience = Patience(self._host.environment.random, on_failure=self._complaints.tell)
+        if not self._booted.is_connected:
+            require_cluster(await patience.insist(self._log.open), self._booted.identity.cluster_id)
         while True:
             try:
                 async for batches in self._log.follow(self._order.follow_after):
@@ -159,7 +150,7 @@ class Courier:
                         self.end = max(self.end, batches[-1].position)
                         self._on_taken(batches)
                     patience.restart()
-                    self._schedule()
+                    self._host.schedule()
             except LogTrimmed as error:
                 _log.warning("%s: taking the state from the snapshot in the log", error)
                 await self._catch_up()
@@ -172,6 +163,6 @@ class Courier:
         try:
             await work(*given)
         except LogError as error:
-            self._on_failure(unusable(error))
+            self._host.on_failure(unusable(error))
         except Exception as error:
-            self._on_failure(error)
+            self._host.on_failure(error)

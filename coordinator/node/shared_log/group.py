@@ -8,21 +8,15 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.config.engines import system_of
 from coordinator.grpc.texts import BAD_TRANSFEREE
-from coordinator.node.faults.comparison import Comparison
-from coordinator.node.group import LogUnusable
+from coordinator.node.group import Group, LogUnusable
 from coordinator.node.membership.changes import publication
-from coordinator.node.peers.member_status import StatusExchange
-from coordinator.node.peers.outbox import Outbox
-from coordinator.node.peers.relay import Relay
 from coordinator.node.shared_log.boot import fetch, require_release
 from coordinator.node.shared_log.courier import Courier
 from coordinator.node.shared_log.letters import LogLinks
 from coordinator.node.shared_log.log_watch import LogWatch
 from coordinator.node.shared_log.patience import Complaints, Patience
 from coordinator.node.shared_log.snapshots import Snapshots
-from coordinator.node.snapshots.replacement import Replacement
 from coordinator.node.snapshots.transfer import Installed, build
-from coordinator.node.upgrade import Upgrade
 from coordinator.replica import formats, install
 from coordinator.sharedlog.batch import place_of
 from coordinator.wire.command import FORMAT
@@ -30,21 +24,16 @@ from coordinator.wire.peer import decode_frame
 from coordinator_sdk.errors import Conflict, Unavailable
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable
 
-    from coordinator.config import Config
-    from coordinator.keyspace.watch import WatchHub
-    from coordinator.node.environment import Environment
-    from coordinator.node.persistence import Persistence
+    from coordinator.node.group import GroupHost
+    from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.node.shared_log.boot import BootedReplica
-    from coordinator.replica.domain import Domain
     from coordinator.replica.effects import Append, Proposal
     from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
-    from coordinator.sharedlog.ports import LoggedBatch
-    from coordinator.transport.traffic import LinkState
     from coordinator.wire.raft import Message
-    from coordinator_sdk.errors import CoordinatorError, NotApplied
+    from coordinator_sdk.errors import CoordinatorError
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
@@ -78,110 +67,41 @@ class NoTransfer:
         )
 
 
-class SharedGroup:
-    """The replicas that read one log, which another system keeps; a `coordinator.node.group.Group`.
-
-    Args:
-        booted: This replica.
-        persistence: Its state database, to make snapshots of and to replace.
-        hub: Its watches.
-        config: Its settings.
-        domains: The domains of a state machine that a snapshot brings.
-        environment: Where chance comes from.
-        schedule: Asks for a turn.
-        on_machine: Told of the machine that a snapshot has brought.
-        on_wrong: Told why nobody may be answered any more.
-        on_failure: Told of an error after which the replica must stop.
+class SharedGroup(Group):
+    """A replica's part in a cluster whose log another system keeps.
 
     Attributes:
-        engine: The system that keeps the log, as ``--engine`` names it.
-        comparison: Whether all replicas have the same state.
-        membership: Refuses to move a leader.
-        leader_watch: Whether the log has been silent for long.
-        statuses: How the others stand, as far as anybody here wants to know.
-        relay: Takes to the others what changes no state.
-        snapshots: Keeps a snapshot of the state in the log.
-        sync_times: Stays empty: what is written is synced by the log's system.
-        commit_times: How long the transactions of the state database take.
+        snapshots: Writes snapshots of the state into the log.
     """
 
-    def __init__(
-        self,
-        booted: BootedReplica,
-        persistence: Persistence,
-        hub: WatchHub,
-        config: Config,
-        domains: Sequence[Domain],
-        environment: Environment,
-        *,
-        schedule: Callable[[], None],
-        on_machine: Callable[[Machine], None],
-        on_wrong: Callable[[NotApplied | None], None],
-        on_failure: Callable[[BaseException], None],
-    ) -> None:
-        self.engine = config.engine
-        self._booted = booted
-        self._replica = replica = booted.replica
-        self._order = order = booted.order
-        self._config = config
-        self._domains = domains
-        self._draw = environment.random
-        self._schedule = schedule
-        self._on_machine = on_machine
-        self._on_wrong = on_wrong
-        self._on_failure = on_failure
-        self._publish_ms = 0
-        self.sync_times = environment.sync_times
-        self.commit_times = environment.commit_times
-        self._links = LogLinks(
-            booted.identity.member_id, order.say, on_linked=self._linked, on_lost=self._lost
-        )
-        self._outbox = Outbox(self._links)
-        self.relay = Relay(self._links)
-        clock = asyncio.get_running_loop().time
-        self.statuses = StatusExchange(self._outbox, schedule, clock)
-        self.comparison = Comparison(
-            replica, self._outbox, is_linked=self._links.is_linked, schedule=schedule
-        )
-        self.membership = NoTransfer(replica)
-        self.leader_watch = LogWatch(
-            order, system_of(config.engine), sleepless_ns=environment.sleepless_ns
-        )
-        self._upgrade = Upgrade(replica, booted.directory, on_failure=on_failure)
-        self.snapshots = Snapshots(
-            booted.shared_log,
-            order,
-            replica,
-            persistence,
-            self.comparison,
-            draw=self._draw,
-            on_failure=on_failure,
-        )
-        self._replacement = Replacement(
-            booted,
-            persistence,
-            hub,
-            let_go=self.snapshots.stop,
-            on_machine=self._take_machine,
-            schedule=schedule,
-        )
-        self._courier = self._make_courier(booted)
-        order.on_letter = self._read_letter
-        order.on_namesake = self._leave_to_namesake
+    leader_watch: LogWatch
 
-    def _make_courier(self, booted: BootedReplica) -> Courier:
-        """Make what carries between the log and the order."""
-        return Courier(
-            booted.shared_log,
-            booted.order,
-            draw=self._draw,
-            schedule=self._schedule,
-            on_taken=self._taken,
+    def __init__(self, booted: BootedReplica, host: GroupHost) -> None:
+        self._booted = booted
+        self._order = order = booted.order
+        self._links = LogLinks(
+            booted.identity.member_id,
+            order.say,
+            on_linked=lambda member: self.relay.linked(member),
+            on_lost=lambda member: self.relay.lost(member),
+        )
+        super().__init__(booted, self._links, host)
+        self.engine = host.config.engine
+        self._publish_ms = 0
+        self.membership = NoTransfer(booted.replica)
+        self.leader_watch = LogWatch(
+            order, system_of(self.engine), sleepless_ns=host.environment.sleepless_ns
+        )
+        self.snapshots = Snapshots(booted, host, self.comparison)
+        self._courier = Courier(
+            booted,
+            host,
+            on_taken=self.snapshots.count,
             on_appending=self._links.posted,
             catch_up=self._catch_up,
-            on_failure=self._on_failure,
-            cluster=0 if booted.is_connected else booted.identity.cluster_id,
         )
+        order.on_letter = self._read_letter
+        order.on_namesake = self._leave_to_namesake
 
     # ------------------------------------------------------------ coming and going
 
@@ -210,6 +130,9 @@ class SharedGroup:
     async def install(self, append: Append) -> None:
         """Nothing is installed this way: a shared order gives no appends."""
         raise AssertionError("a replica of a shared log has no log of its own")
+
+    async def _stop_snapshots(self) -> None:
+        await self.snapshots.stop()
 
     # ------------------------------------------------------------ how the replicas stand
 
@@ -241,25 +164,9 @@ class SharedGroup:
         """Whether there is another replica."""
         return bool(self.reached())
 
-    def links(self) -> list[LinkState]:
-        """There are none: the log brings everything."""
-        return []
-
     def reaches_leader(self) -> bool:
         """Tell whether the log answers."""
         return not self.leader_watch.is_leaderless
-
-    def reached(self) -> list[int]:
-        """Give the other replicas that have been heard of lately."""
-        own = self._booted.identity.member_id
-        members = self._replica.machine.members
-        return [member for member in members if member != own and self._links.is_linked(member)]
-
-    def _linked(self, member: int) -> None:
-        self.relay.linked(member)
-
-    def _lost(self, member: int) -> None:
-        self.relay.lost(member)
 
     # ------------------------------------------------------------ what users ask for
 
@@ -283,13 +190,7 @@ class SharedGroup:
         """Whether this replica proposes whatever changes no members as it comes."""
         return self.comparison.tie is None and not self.leader_watch.is_leaderless
 
-    def ask_leases(
-        self,
-        leases: list[int],
-        done: Callable[[list[int] | CoordinatorError], None],
-        *,
-        only_look: bool,
-    ) -> None:
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
         """Renew leases, or tell how long they live on."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)
@@ -335,7 +236,7 @@ class SharedGroup:
         try:
             require_release(machine)
         except Exception as error:
-            self._on_failure(error)
+            self._host.on_failure(error)
 
     def _stay_known(self, now_ms: int) -> None:
         """Make this replica known again if it was taken to be gone, or for another one."""
@@ -345,14 +246,11 @@ class SharedGroup:
         if now_ms < self._publish_ms + PUBLISH_MS:
             return
         self._publish_ms = now_ms
-        command = publication(self._config, identity, machine)
+        command = publication(self._host.config, identity, machine)
         if command is not None:
             self._replica.propose_internal(command, "what was known of it was not true")
 
     # ------------------------------------------------------------ what comes from the log
-
-    def _taken(self, batches: list[LoggedBatch]) -> None:
-        self.snapshots.count(batches)
 
     def _read_letter(self, sender: int, letter: bytes) -> None:
         """Take what another replica says, if it is for this one."""
@@ -378,15 +276,15 @@ class SharedGroup:
         first = self._replica.machine.differs_from
         problem = f"the state of this replica differs from that of the others since entry {first}"
         self._booted.is_wrong = True
-        self._on_wrong(Unavailable(f"{problem}; it begins anew"))
-        self._on_failure(
+        self._host.on_diverged(Unavailable(f"{problem}; it begins anew"))
+        self._host.on_failure(
             LogUnusable(f"{problem}: start it again, and it takes the state from the shared log")
         )
 
     def _leave_to_namesake(self) -> None:
         """Stop, as another process goes by this replica's id: the next start draws a new one."""
         self._booted.is_copy = True
-        self._on_failure(
+        self._host.on_failure(
             LogUnusable(
                 f"another replica runs with a copy of {self._booted.cache.path}: start this one "
                 "again, and it goes by an id of its own"
@@ -396,7 +294,7 @@ class SharedGroup:
     async def _catch_up(self) -> None:
         """Take the state from the snapshot in the log, which was trimmed above this replica's."""
         booted, order, replica = self._booted, self._order, self._replica
-        patience = Patience(self._draw, on_failure=Complaints().tell)
+        patience = Patience(self._host.environment.random, on_failure=Complaints().tell)
         installer = await fetch(
             booted.shared_log, booted.directory, replica.machine, order.place, patience
         )
@@ -406,7 +304,7 @@ class SharedGroup:
                 "holds it: somebody else has removed a part of the log. Restore a backup into an "
                 "empty one"
             )
-        machine = await build(installer, self._domains)
+        machine = await build(installer, self._host.domains)
         store = await installer.open()
         try:
             place = place_of(await store.load_meta())
@@ -427,9 +325,5 @@ class SharedGroup:
         try:
             await self._replacement.replace(Installed(machine, installer), take_over)
         except BaseException as error:
-            self._on_failure(error)  # There is no state database: the next start goes on.
+            self._host.on_failure(error)  # There is no state database: the next start goes on.
             raise
-
-    def _take_machine(self, machine: Machine) -> None:
-        self.comparison.restart()
-        self._on_machine(machine)

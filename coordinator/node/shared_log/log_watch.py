@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
+from coordinator.node.group import LeaderState
 from coordinator_sdk.errors import NoLeader
 
 if TYPE_CHECKING:
@@ -18,21 +19,17 @@ SILENT_MS: Final = 3000
 """A log that lives is heard of every second."""
 
 
-class LogWatch:
+class LogWatch(LeaderState):
     """Checks with every tick whether the log answers; a `coordinator.node.group.LeaderState`.
 
     Args:
         order: Hears of the log.
         system: What people call the system that keeps it.
         sleepless_ns: A clock that goes on while the machine sleeps.
-
-    Attributes:
-        on_lost: Called once whenever the log has been silent for too long.
-        on_found: Called once when it answers again after that.
-        leaders_seen: How often another replica has taken over the chores.
     """
 
     def __init__(self, order: SharedOrder, system: str, *, sleepless_ns: Callable[[], int]) -> None:
+        super().__init__()
         self._order = order
         self._system = system
         self._sleepless_ns = sleepless_ns
@@ -41,9 +38,6 @@ class LogWatch:
         self._was_silent = False
         self._silent_ms = 0
         self._keeper = 0
-        self.on_lost: list[Callable[[], None]] = []
-        self.on_found: list[Callable[[], None]] = []
-        self.leaders_seen = 0
 
     @property
     def is_leaderless(self) -> bool:
@@ -84,5 +78,4 @@ class LogWatch:
             self._silent_ms = max(1, (clock_ns - self._heard_ns) // 1_000_000)
         self._was_silent = is_silent
         if self.is_leaderless != was_lost:
-            for callback in self.on_lost if self.is_leaderless else self.on_found:
-                callback()
+            self._notify(is_lost=self.is_leaderless)

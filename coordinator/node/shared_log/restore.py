@@ -6,17 +6,15 @@ import asyncio
 import random
 import tempfile
 from contextlib import aclosing
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from coordinator.node.group import LogUnusable
-from coordinator.node.persistence import machine_batch
 from coordinator.node.shared_log import streams
 from coordinator.node.shared_log.patience import Patience
-from coordinator.node.snapshots.restore import begin_again
+from coordinator.node.snapshots.restore import Restored, begin_again, write_first_state
 from coordinator.sharedlog.batch import LogPlace, facts_of
-from coordinator.storage.backup import BackupStatus, restore_backup
+from coordinator.storage.backup import restore_backup
 from coordinator.storage.state import StateStore
 from coordinator.storage.stream import read_snapshot
 
@@ -30,26 +28,9 @@ PATIENCE_SECONDS: Final = 30.0
 """How long the log may be silent until the restore is given up."""
 
 
-@dataclass(frozen=True, slots=True)
-class RestoredLog:
-    """The result of a restore into a shared log.
-
-    Attributes:
-        backup: What it was made from.
-        cluster_id: Id of the new cluster.
-        revision: The revision that it begins with.
-        sessions_ended: How many sessions of the old cluster ended.
-    """
-
-    backup: BackupStatus
-    cluster_id: int
-    revision: int
-    sessions_ended: int
-
-
 async def restore_log(
     backup: str, log: SharedLog, domains: Sequence[Domain], revision: int = 0
-) -> RestoredLog:
+) -> Restored:
     """Make the state of a backup the first one of a new cluster, in a log that is empty.
 
     Args:
@@ -76,10 +57,8 @@ async def restore_log(
             cluster_id = await patience.insist(log.open)
             _require_empty(await patience.insist(log.end), await patience.insist(log.snapshot))
             machine, sessions_ended = await begin_again(store, domains, (), (), revision)
-            batch = machine_batch(machine)
-            batch.meta |= {"cluster_id": cluster_id, "times": []}
-            batch.meta |= facts_of(LogPlace(index=machine.index, term=machine.term))
-            await store.write(batch)
+            place = LogPlace(index=machine.index, term=machine.term)
+            await write_first_state(store, machine, cluster_id, facts_of(place))
             name = f"restored-{draw.getrandbits(62):x}"
             async with aclosing(read_snapshot(store)) as chunks:
                 saved, _ = await streams.save(log, name, chunks, patience)
@@ -89,7 +68,7 @@ async def restore_log(
         finally:
             await store.close()
             await log.close()
-    return RestoredLog(status, cluster_id, machine.keyspace.revision, sessions_ended)
+    return Restored(status, cluster_id, machine.keyspace.revision, sessions_ended)
 
 
 def _require_empty(end: int, snapshot: SnapshotPlace | None = None) -> None:

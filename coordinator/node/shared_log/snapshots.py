@@ -20,14 +20,12 @@ from coordinator.sharedlog.ports import LogError, LogRefused, LogRewound
 from coordinator.storage.errors import StorageError
 
 if TYPE_CHECKING:
-    import random
-    from collections.abc import Callable, Collection
+    from collections.abc import Collection
 
     from coordinator.node.faults.comparison import Comparison
-    from coordinator.node.persistence import Persistence
-    from coordinator.replica.replica import Replica
-    from coordinator.sharedlog.order import SharedOrder
-    from coordinator.sharedlog.ports import LoggedBatch, SharedLog, SnapshotPlace
+    from coordinator.node.group import GroupHost
+    from coordinator.node.shared_log.boot import BootedReplica
+    from coordinator.sharedlog.ports import LoggedBatch
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
@@ -54,45 +52,21 @@ LOOK_SECONDS: Final = 0.1
 
 
 class Snapshots:
-    """Writes the state into the shared log now and then, and trims the log.
+    """Writes the state into the shared log now and then, and trims the log."""
 
-    Args:
-        log: The log.
-        order: How far it has been read.
-        replica: Tells who does the chores.
-        persistence: Where the state lies.
-        comparison: Whether it is that of the others.
-        draw: Where chance comes from.
-        on_failure: Told of an error after which the replica must stop.
-
-    Attributes:
-        saved: The newest snapshot that this replica has heard of.
-    """
-
-    def __init__(
-        self,
-        log: SharedLog,
-        order: SharedOrder,
-        replica: Replica,
-        persistence: Persistence,
-        comparison: Comparison,
-        *,
-        draw: random.Random,
-        on_failure: Callable[[BaseException], None],
-    ) -> None:
-        self._log = log
-        self._order = order
-        self._replica = replica
-        self._persistence = persistence
+    def __init__(self, booted: BootedReplica, host: GroupHost, comparison: Comparison) -> None:
+        self._log = booted.shared_log
+        self._order = order = booted.order
+        self._replica = booted.replica
+        self._persistence = host.persistence
         self._comparison = comparison
-        self._draw = draw
-        self._on_failure = on_failure
+        self._draw = host.environment.random
+        self._on_failure = host.on_failure
         self._task: asyncio.Task[None] | None = None
         self._saved_index, self._saved_position = order.place.index, order.place.position
         self._grown_bytes = 0
         self._saved_ms = -PAUSE_MS
         self._due_ms = 0
-        self.saved: SnapshotPlace | None = None
 
     def count(self, batches: Collection[LoggedBatch]) -> None:
         """Note by how much the log has grown."""
@@ -144,21 +118,20 @@ class Snapshots:
             StorageError: The state could not be read.
         """
         log, patience = self._log, Patience(self._draw, PATIENCE_SECONDS)
-        self.saved = former = await patience.insist(log.snapshot)
+        former = await patience.insist(log.snapshot)
         await self._persistence.flush()
         grown_bytes = self._grown_bytes
         position = self._order.place.position
         name = f"{position:x}-{self._draw.getrandbits(62):x}"
         async with aclosing(self._persistence.read_snapshot()) as chunks:
             saved, header = await streams.save(log, name, chunks, patience)
-        index = int(header.fact("applied_index"))
-        counts = await self._is_right(index)
-        if counts and (former is None or former.position < saved.position):
-            counts = await patience.insist(lambda: log.publish_snapshot(saved, former))
-        else:
-            counts = False
+        index = streams.applied_index(header)
+        counts = (
+            await self._is_right(index)
+            and (former is None or former.position < saved.position)
+            and await patience.insist(lambda: log.publish_snapshot(saved, former))
+        )
         if counts:
-            self.saved = saved
             _log.info("snapshot at batch %d: %d bytes", saved.position, saved.nbytes)
         self._saved_index, self._saved_position = index, position
         self._grown_bytes -= grown_bytes

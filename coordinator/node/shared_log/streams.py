@@ -6,6 +6,7 @@ Before each chunk stands its length, in four bytes. Where a piece ends means not
 from __future__ import annotations
 
 import hashlib
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from coordinator.sharedlog.batch import place_of
@@ -46,8 +47,7 @@ async def save(
 
     async def write(piece: bytes) -> None:
         nonlocal pieces, nbytes
-        number = pieces
-        await patience.insist(lambda: log.save_piece(name, number, piece))
+        await patience.insist(partial(log.save_piece, name, pieces, piece))
         digest.update(piece)
         pieces, nbytes = pieces + 1, nbytes + len(piece)
 
@@ -81,7 +81,7 @@ async def load(
     digest, waiting = hashlib.sha256(), bytearray()
     try:
         for number in range(place.pieces):
-            piece = await patience.insist(lambda at=number: log.load_piece(place.name, at))  # type: ignore[misc]
+            piece = await patience.insist(partial(log.load_piece, place.name, number))
             if piece is None:
                 await installer.abort()
                 return False
@@ -99,6 +99,12 @@ async def load(
         await installer.abort()
         raise
     return True
+
+
+def applied_index(header: SnapshotHeader | None) -> int:
+    """Return the applied index of a snapshot whose header has been read."""
+    assert header is not None
+    return int(header.fact("applied_index"))
 
 
 def _whole_chunks(waiting: bytearray) -> list[bytes]:

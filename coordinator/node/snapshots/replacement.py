@@ -25,7 +25,7 @@ class Replacement:
         booted: The member; its ``store`` and ``machine`` are replaced.
         persistence: What stands before the database.
         hub: The watches.
-        let_go: Ends whatever else reads the database for long, such as snapshots to others.
+        stop_readers: Ends whatever else reads the database for long, such as snapshots to others.
         on_machine: Told of the new machine in the step in which it takes over, before those who
             wait to read are: whoever keeps a machine or a keyspace has to take the new one.
         schedule: Asks the node's loop for a turn.
@@ -37,14 +37,14 @@ class Replacement:
         persistence: Persistence,
         hub: WatchHub,
         *,
-        let_go: Callable[[], Awaitable[None]],
+        stop_readers: Callable[[], Awaitable[None]],
         on_machine: Callable[[Machine], None],
         schedule: Callable[[], None],
     ) -> None:
         self._booted = booted
         self._persistence = persistence
         self._hub = hub
-        self._let_go = let_go
+        self._stop_readers = stop_readers
         self._on_machine = on_machine
         self._schedule = schedule
         booted.machine.on_life = self._follow
@@ -64,7 +64,7 @@ class Replacement:
             StorageError: The disk failed; the member must stop, and its next start goes on.
         """
         booted = self._booted
-        await self._let_go()
+        await self._stop_readers()
         await self._persistence.release()
         if not await booted.directory.finish_install(installed.index):
             raise StateDamaged("the received snapshot has disappeared before it was installed")

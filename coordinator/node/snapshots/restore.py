@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import logging
 import shutil
 from collections.abc import Generator
@@ -18,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from coordinator.config import Config
+from coordinator.keyspace.ranges import drain
 from coordinator.node.membership.bootstrap import Origin, founder, initial_cluster
 from coordinator.node.membership.initial_cluster import cluster_id
 from coordinator.node.persistence import machine_batch
@@ -44,7 +44,6 @@ if TYPE_CHECKING:
     from coordinator.replica.members import Member
     from coordinator.storage.errors import StorageError
     from coordinator.storage.recovery import LogContents
-    from coordinator.storage.wal import LogWriter
     from coordinator.wire.raft import Entry
 
 _log = logging.getLogger("coordinator.node")
@@ -55,16 +54,23 @@ class Restored:
     """The result of a restore.
 
     Attributes:
-        backup: What it was made from.
-        identity: Who the data directory belongs to now.
-        revision: The revision that the new group begins with.
-        sessions_ended: How many sessions of the old group ended.
+        backup: The backup that was restored.
+        cluster_id: Id of the new cluster.
+        revision: The revision that the new cluster starts at.
+        sessions_ended: How many sessions of the old cluster ended.
     """
 
     backup: BackupStatus
-    identity: MemberIdentity
+    cluster_id: int
     revision: int
     sessions_ended: int
+
+
+@dataclass(frozen=True, slots=True)
+class RestoredDirectory(Restored):
+    """The result of a restore into a data directory, with the member that now owns it."""
+
+    identity: MemberIdentity
 
 
 def restored_cluster_id(origin: Origin, sha256: str, revision: int = 0) -> int:
@@ -107,8 +113,7 @@ def restored_origin(
     text = initial_cluster_text or ",".join(f"{name}={url}" for url in peer_urls)
     if not text:
         return Origin(draw(62) + 1, draw(62) + 1)
-    settings = dataclasses.replace(
-        Config(),
+    settings = Config(
         name=name,
         initial_cluster=text,
         initial_cluster_token=token or Config().initial_cluster_token,
@@ -121,7 +126,7 @@ def restored_origin(
 
 async def restore_directory(
     backup: str, data_dir: str, domains: Sequence[Domain], origin: Origin, revision: int = 0
-) -> Restored:
+) -> RestoredDirectory:
     """Make a data directory from a backup.
 
     Args:
@@ -165,7 +170,7 @@ async def _restore(
     domains: Sequence[Domain],
     origin: Origin,
     revision: int,
-) -> Restored:
+) -> RestoredDirectory:
     status = await asyncio.to_thread(restore_backup, backup, directory.state_path)
     cluster = restored_cluster_id(origin, status.sha256, revision)
     voters = [member.member for member in origin.members] or [origin.member_id]
@@ -174,16 +179,14 @@ async def _restore(
         machine, sessions_ended = await begin_again(
             store, domains, voters, origin.members, revision
         )
-        batch = machine_batch(machine)
-        batch.meta |= {"cluster_id": cluster, "times": []}
-        await store.write(batch)
+        await write_first_state(store, machine, cluster)
     finally:
         await store.close()
     log, _ = await _open_log(directory)
     await _begin_log(log, machine)
     directory.format = machine.format
     identity = await asyncio.to_thread(directory.create_identity, origin.member_id, cluster)
-    return Restored(status, identity, machine.keyspace.revision, sessions_ended)
+    return RestoredDirectory(status, cluster, machine.keyspace.revision, sessions_ended, identity)
 
 
 async def begin_again(
@@ -214,6 +217,15 @@ async def begin_again(
     if not machine.index:
         raise ArchiveDamaged("the backup holds no state")
     return machine, begin_anew(machine, voters, members, changed=changed)
+
+
+async def write_first_state(
+    store: StateStore, machine: Machine, cluster: int, facts: dict[str, object] | None = None
+) -> None:
+    """Write the first state of a new cluster to its database, with metadata of the engine."""
+    batch = machine_batch(machine)
+    batch.meta |= {"cluster_id": cluster, "times": [], **(facts or {})}
+    await store.write(batch)
 
 
 def _clear(directory: DataDirectory, is_new: bool) -> None:
@@ -251,40 +263,33 @@ async def force_new_cluster(
         StorageDamaged: It can't be read back.
         StorageError: The disk is full, or failed.
     """
-    directory = await asyncio.to_thread(DataDirectory.open, data_dir)
-    try:
+    async with contextlib.AsyncExitStack() as opened:
+        directory = await asyncio.to_thread(DataDirectory.open, data_dir)
+        opened.callback(directory.close)
         identity = directory.require()
         log, contents = await _open_log(directory)
+        opened.push_async_callback(asyncio.to_thread, log.close)
+        index = contents.install.index if contents.install is not None else None
+        await asyncio.to_thread(finish_install, directory.state_path, index)
+        store = await StateStore.open(directory.state_path)
         try:
-            noted = contents.install
-            index = noted.index if noted is not None else None
-            await asyncio.to_thread(finish_install, directory.state_path, index)
-            store = await StateStore.open(directory.state_path)
-            try:
-                machine = await load_machine(domains, store)
-                _begin(machine, contents)
-                if machine.conf_state.voters == (identity.member_id,) and not (
-                    machine.conf_state.learners or _has_conf_change(contents, machine.index)
-                ):
-                    _log.info("--force-new-cluster: the member is alone already")
-                    return False
-                _replay(machine, contents)
-                own = machine.members.get(identity.member_id)
-                members: list[Member] = [] if own is None else [own]
-                term = contents.hard_state.term
-                ended = begin_anew(machine, [identity.member_id], members, term)
-                directory.format = machine.format
-                identity = await asyncio.to_thread(directory.change_cluster, draw(62) + 1)
-                batch = machine_batch(machine)
-                batch.meta |= {"cluster_id": identity.cluster_id, "times": []}
-                await store.write(batch)
-            finally:
-                await store.close()
-            await _begin_log(log, machine)
+            machine = await load_machine(domains, store)
+            _begin(machine, contents)
+            if machine.conf_state.voters == (identity.member_id,) and not (
+                machine.conf_state.learners or _has_conf_change(contents, machine.index)
+            ):
+                _log.info("--force-new-cluster: the member is alone already")
+                return False
+            _replay(machine, contents)
+            own = machine.members.get(identity.member_id)
+            members: list[Member] = [] if own is None else [own]
+            ended = begin_anew(machine, [identity.member_id], members, contents.hard_state.term)
+            directory.format = machine.format
+            identity = await asyncio.to_thread(directory.change_cluster, draw(62) + 1)
+            await write_first_state(store, machine, identity.cluster_id)
         finally:
-            await asyncio.to_thread(log.close)
-    finally:
-        directory.close()
+            await store.close()
+        await _begin_log(log, machine)
     _log.warning(
         "this member is the only one of the new cluster %016x now; %d sessions have ended",
         identity.cluster_id,
@@ -326,8 +331,7 @@ def _apply(machine: Machine, entry: Entry) -> None:
         return
     applied = machine.apply(entry)
     if isinstance(applied, Generator):
-        for _ in applied:
-            """Nothing else is to be done between slices."""
+        drain(applied)
 
 
 async def _open_log(directory: DataDirectory) -> tuple[LogWriter, LogContents]:
