@@ -86,13 +86,9 @@ class EtcdClient:
     Args:
         settings: Where it is, and who we are.
         patience_s: How long a member may take for an answer.
-
-    Attributes:
-        release: Of the member that we are connected to; empty if it does not tell.
     """
 
     def __init__(self, settings: EtcdSettings, patience_s: float = PATIENCE_S) -> None:
-        self.release = ""
         self._settings = settings
         self._patience_s = patience_s
         self._slowness = 1.0
@@ -312,7 +308,6 @@ class EtcdClient:
             if text not in self._warnings:
                 self._warnings.add(text)
                 logger.warning("%s", text)
-        self.release = release
 
     # ---------------------------------------------------------------- calls
 

@@ -75,8 +75,3 @@ class LogKeys:
     def piece(self, snapshot: str, number: int) -> bytes:
         """Name a piece of a snapshot."""
         return self.pieces_of(snapshot) + f"{number:08x}".encode()
-
-
-def end_of(prefix: bytes) -> bytes:
-    """Give the first key behind all that begin with a prefix."""
-    return prefix[:-1] + bytes([prefix[-1] + 1])

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from coordinator.etcdlog.client import PATIENCE_S, EtcdClient
-from coordinator.etcdlog.keys import LogKeys, end_of
+from coordinator.etcdlog.keys import LogKeys
 from coordinator.sharedlog.ports import (
     BATCH_BYTES_MAX,
     PIECE_BYTES_MAX,
@@ -25,6 +25,7 @@ from coordinator.sharedlog.ports import (
     LogUnreachable,
     SnapshotPlace,
 )
+from coordinator_sdk.protocol.kv import prefix_end
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -94,8 +95,6 @@ class EtcdLog:
         """Position and key of the last batch that we know to be there."""
         self._began_at = 0
         """The revision of etcd at which the log was begun."""
-        self._index = BatchIndex(0, 0, [])
-        """Of the last call to `read`: who reads much, reads on."""
 
     async def open(self) -> int:
         """Connect, and begin the log unless somebody has."""
@@ -177,21 +176,6 @@ class EtcdLog:
             if position < reached:
                 raise _rewound(reached, position)
         return position
-
-    async def read(self, after: int, until: int, *, with_data: bool = True) -> list[LoggedBatch]:
-        """Give the batches behind one position, up to another."""
-        while True:
-            index = self._index
-            is_listed = index.end - len(index.keys) <= after < index.end
-            if not (is_listed and with_data):
-                self._index = index = await self._index_from(after)
-            positions = range(after + 1, min(until, index.end) + 1)
-            if not with_data:
-                return [self._batch(position, index.key(position)) for position in positions]
-            batches = await self._load(index, positions)
-            if batches or not positions:
-                return batches
-            self._index = BatchIndex(0, 0, [])  # They were removed meanwhile.
 
     async def follow(self, after: int) -> AsyncGenerator[list[LoggedBatch], None]:
         """Give the batches behind a position as they come.
@@ -326,7 +310,8 @@ class EtcdLog:
         if position > self._last[0]:
             self._last = position, key
 
-    def _batch(self, position: int, key: bytes, data: bytes = b"") -> LoggedBatch:
+    def _batch(self, position: int, key: bytes, data: bytes) -> LoggedBatch:
+        self._reach(position, key)
         batch = self._keys.parse_batch(key)
         return LoggedBatch(position, batch.name, batch.seen, data)
 
@@ -386,15 +371,12 @@ class EtcdLog:
             if keys and size > READ_BYTES_MAX:
                 break
             keys.append(key)
-        if not keys:
-            return []
         requests = [{"request_range": {"key": key}} for key in keys]
         answers = await self._client.do_all(requests, 1 + (size >> 20))
         batches = []
         for position, key, answer in zip(positions, keys, answers, strict=False):
             if not answer.kvs:
                 break  # It was removed meanwhile.
-            self._reach(position, key)
             batches.append(self._batch(position, key, answer.kvs[0].value))
         return batches
 
@@ -437,7 +419,6 @@ class EtcdLog:
                     continue  # It comes again.
                 return batches, False
             after = position
-            self._reach(position, kv.key)
             batches.append(self._batch(position, kv.key, kv.value))
         return batches, True
 
@@ -457,7 +438,7 @@ class EtcdLog:
 
 def _range(prefix: bytes) -> dict[str, Any]:
     """Name all keys that begin with a prefix."""
-    return {"key": prefix, "range_end": end_of(prefix)}
+    return {"key": prefix, "range_end": prefix_end(prefix)}
 
 
 def _version(answer: Message) -> int:

@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
 LONG_SECONDS: Final = 30.0
 """For what may move much data."""
-POSITION_MAX: Final = (1 << 63) - 1
 OWN_MAX: Final = 8
 """That many own batches wait in memory for who follows the log."""
 
@@ -128,7 +127,8 @@ class PostgresLog:
             self._statements.append,
             *(self._cluster, newest.position, newest.name, name, seen, data, seen + WINDOW),
         )
-        self._check(row, newest)
+        if not row["is_same"]:
+            raise self._rewound(newest.position)
         position = row["log_end"]
         self._end = max(self._end, position)
         if seen > position:
@@ -156,11 +156,6 @@ class PostgresLog:
             self._news.tell()
         return position
 
-    async def read(self, after: int, until: int, *, with_data: bool = True) -> list[LoggedBatch]:
-        """Give the batches behind one position, up to another, without a gap."""
-        batches, _ = await self._look(self._reader, after, until, with_data=with_data)
-        return batches
-
     async def follow(self, after: int) -> AsyncIterator[list[LoggedBatch]]:
         """Give the batches behind a position as they come, until something breaks."""
         pause = Pause()
@@ -170,7 +165,7 @@ class PostgresLog:
             if own is not None:
                 batches, log_end = [own], max(own.position, self._end)
             else:
-                batches, log_end = await self._look(self._follower, after)
+                batches, log_end = await self._read(after)
                 if after > log_end:
                     raise self._rewound(after)
                 self._end = log_end
@@ -192,19 +187,12 @@ class PostgresLog:
             row = await self._snapshots.write(self._statements.trim, until, seconds=LONG_SECONDS)
             is_done = row["is_done"]
 
-    async def _look(
-        self,
-        connection: PostgresConnection,
-        after: int,
-        until: int = POSITION_MAX,
-        *,
-        with_data: bool = True,
-    ) -> tuple[list[LoggedBatch], int]:
+    async def _read(self, after: int) -> tuple[list[LoggedBatch], int]:
         """Give the batches behind a position, and the end of the log."""
         newest = self._newest
         proof = self._cluster, newest.position, newest.name
-        rows = await connection.ask(self._statements.read, *proof, after, until, with_data)
-        first = self._first(rows, newest, connection)
+        rows = await self._follower.ask(self._statements.read, *proof, after)
+        first = self._first(rows, newest, self._follower)
         if first["trimmed"] > after:
             raise LogTrimmed(f"the log was removed up to {first['trimmed']}")
         batches = [
@@ -257,12 +245,9 @@ class PostgresLog:
         if rows and rows[0]["is_standby"]:
             connection.hang_up()
             raise LogUnreachable(f"{self._server.name} is a standby now")
-        self._check(rows[0] if rows else {"is_same": False}, newest)
-        return rows[0]
-
-    def _check(self, row: Any, newest: LoggedBatch) -> None:
-        if not row["is_same"]:
+        if not rows or not rows[0]["is_same"]:
             raise self._rewound(newest.position)
+        return rows[0]
 
     def _rewound(self, position: int) -> LogRewound:
         return LogRewound(

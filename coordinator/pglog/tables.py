@@ -138,12 +138,12 @@ class Statements:
         SELECT pg_is_in_recovery() AS is_standby, $same($1, $2, $3) AS is_same,
             trimmed, (SELECT coalesce(max(position), 0) FROM $schema.log) AS log_end, batch.*
         FROM $schema.cluster LEFT JOIN (
-            SELECT position, name, seen, CASE WHEN $6 THEN data ELSE '' END AS data FROM (
+            SELECT position, name, seen, data FROM (
                 SELECT *, sum(octet_length(data)) OVER (ORDER BY position) AS nbytes FROM (
-                    SELECT * FROM $schema.log WHERE position > $4 AND position <= $5
+                    SELECT * FROM $schema.log WHERE position > $4
                     ORDER BY position LIMIT {READ_ROWS}
                 ) AS next
-            ) AS sized WHERE NOT $6 OR nbytes <= {READ_BYTES} OR position = $4 + 1
+            ) AS sized WHERE nbytes <= {READ_BYTES} OR position = $4 + 1
         ) AS batch ON true ORDER BY position
     """
     trim: str = f"SELECT * FROM $schema.trim_log($1, {WINDOW}, {TRIM_ROWS})"

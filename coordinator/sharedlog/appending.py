@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec import Struct
 
 from coordinator.replica.effects import VALID_MS
-from coordinator.sharedlog.ports import Appended, LogFull, LoggedBatch
+from coordinator.sharedlog.ports import RETRY_MS, Appended, LogFull, LoggedBatch
 from coordinator_sdk.errors import NoSpace
 
 if TYPE_CHECKING:
@@ -15,8 +15,6 @@ if TYPE_CHECKING:
     from coordinator.sharedlog.outgoing import BatchMaker, OwnBatch
     from coordinator.sharedlog.ports import LogError
 
-RETRY_MS: Final = 100
-"""When to ask a log again that did not answer."""
 PROBE_MS: Final = 1000
 """When to try again whether a full log takes something."""
 

@@ -100,8 +100,7 @@ class Judge:
         """
         position = self._remembered + 1
         assert logged.position == position, (logged.position, position)
-        if position == self.place.position and logged.name != self.place.name:
-            raise LogRewound(_rewound(position, self.place.name, logged.name))
+        self.check(logged)
         self._remembered = position
         if position <= logged.seen + WINDOW:
             self._note(logged.name, batch, position)
@@ -114,7 +113,11 @@ class Judge:
         """
         place = self.place
         if logged.position == place.position and logged.name != place.name:
-            raise LogRewound(_rewound(place.position, place.name, logged.name))
+            raise LogRewound(
+                f"this is not the log that the replica has read: batch {place.position} was "
+                f"{place.name!r} and is {logged.name!r} now; its system was put back to an "
+                "earlier state"
+            )
 
     def judge(self, logged: LoggedBatch, batch: BatchContents) -> BatchVerdict:
         """Say what counts of the next batch."""
@@ -164,10 +167,3 @@ def _forget(positions: dict[Name, int], until: int) -> None:
     old = list(takewhile(lambda name: positions[name] <= until, positions))
     for name in old:
         del positions[name]
-
-
-def _rewound(position: int, former: str, name: str) -> str:
-    return (
-        f"this is not the log that the replica has read: batch {position} was {former!r} and is "
-        f"{name!r} now; its system was put back to an earlier state"
-    )

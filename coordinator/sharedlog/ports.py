@@ -23,6 +23,8 @@ BATCH_BYTES_MAX: Final = 1 << 20
 """How large a batch may be."""
 PIECE_BYTES_MAX: Final = 1 << 20
 """How large a piece of a snapshot may be."""
+RETRY_MS: Final = 100
+"""Delay before a call that the log did not answer is retried."""
 
 
 class LogError(Exception):
@@ -132,17 +134,10 @@ class SharedLog(Protocol):
     async def end(self) -> int:
         """Give the last position, no older than this call: nothing acknowledged is behind it."""
 
-    async def read(self, after: int, until: int, *, with_data: bool = True) -> list[LoggedBatch]:
-        """Give the batches behind one position, up to another, without a gap.
-
-        As many as fit into a few megabytes; at least one if there is any.
-
-        Raises:
-            LogTrimmed: The first of them has been removed.
-        """
-
     def follow(self, after: int) -> AsyncIterator[list[LoggedBatch]]:
         """Give the batches behind a position as they come, without a gap, until something breaks.
+
+        Each list has at least one batch, and at most a few megabytes.
 
         Raises:
             LogTrimmed: The next one has been removed.

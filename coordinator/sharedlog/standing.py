@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from coordinator.sharedlog.ports import LogRewound
+from coordinator.sharedlog.ports import RETRY_MS, LogRewound
 
 if TYPE_CHECKING:
     from coordinator.sharedlog.order import SharedOrder
     from coordinator.sharedlog.ports import LogError
-
-RETRY_MS: Final = 100
-"""When to ask a log again that did not answer."""
 
 
 class AskEnd(Struct, frozen=True):

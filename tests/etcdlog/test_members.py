@@ -25,7 +25,7 @@ from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED, USER
 from coordinator_sdk.testing import free_port
 from tests.api.member import Running, running
 from tests.etcdlog.scripted import scripted
-from tests.sharedlog.batches import insist
+from tests.sharedlog.batches import insist, read
 from tests.transport.member import Proxy
 
 Status = grpc.StatusCode
@@ -107,7 +107,7 @@ async def test_a_member_that_falls_silent_is_left(member: Running) -> None:
         for proxy in proxies:
             proxy.thaw()
         assert (await insist(log.append, "b", 1, b"2")).position == 2
-        assert [batch.name for batch in await insist(log.read, 0, 9)] == ["a", "b"]
+        assert [batch.name for batch in await insist(read, log, 0, 9)] == ["a", "b"]
         assert all(proxy.accepted for proxy in proxies)
     for proxy in proxies:
         await proxy.close()

@@ -25,7 +25,7 @@ from coordinator.sharedlog.ports import (
 )
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_cluster, etcd_program, running_etcd
 from tests.etcd.client import Refused, connected
-from tests.sharedlog.batches import fill, insist, whole
+from tests.sharedlog.batches import fill, insist, read
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 
@@ -80,12 +80,12 @@ async def test_a_full_etcd(server: EtcdServer, log: EtcdLog) -> None:
     assert await log.end() == WINDOW + 10
     other = log_in(server)
     assert await other.open() == await log.open()
-    first = await other.read(0, 1)
+    first = await read(other, 0, 1)
     async with aclosing(other.follow(0)) as following:
         assert (await anext(following))[:1] == first
     await other.trim(10)
     with pytest.raises(LogTrimmed):
-        await log.read(0, 1)
+        await read(log, 0, 1)
     await other.close()
     async with connected(server.port) as grpc:
         below = {"key": b"/log/snapshot/", "range_end": b"/log/snapshot0"}
@@ -116,7 +116,7 @@ async def test_what_finds_it_full(server: EtcdServer, log: EtcdLog) -> None:
                 assert isinstance(result, Appended)
                 assert result.is_new
     assert refused
-    batches = await whole(log, with_data=False)
+    batches = await read(log)
     assert sorted([*refused, *(batch.name for batch in batches)]) == sorted(names)
 
 
@@ -186,7 +186,7 @@ async def test_a_restart(server: EtcdServer, log: EtcdLog) -> None:
         await log.end()
     await server.start()
     assert (await insist(log.append, "b", 1, b"2")).position == 2
-    assert [batch.name for batch in await log.read(0, 9)] == ["a", "b"]
+    assert [batch.name for batch in await read(log, 0, 9)] == ["a", "b"]
 
 
 async def test_a_pause(server: EtcdServer) -> None:
@@ -199,7 +199,7 @@ async def test_a_pause(server: EtcdServer) -> None:
         await log.append("b", 1, b"2")
     server.resume()
     assert (await insist(log.append, "b", 1, b"2")).position == 2
-    assert [batch.name for batch in await insist(log.read, 0, 9)] == ["a", "b"]
+    assert [batch.name for batch in await insist(read, log, 0, 9)] == ["a", "b"]
     await log.close()
 
 
@@ -248,6 +248,6 @@ async def test_an_etcd_that_was_put_back(server: EtcdServer, log: EtcdLog, tmp_p
     with pytest.raises(LogRewound):
         await anext(aiter(log.follow(6)))
     with pytest.raises(LogRewound):
-        await log.read(5, 9)
+        await read(log, 5, 9)
     assert await early.end() == 8
     await early.close()

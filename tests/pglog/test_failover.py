@@ -13,6 +13,7 @@ import pytest
 from coordinator.pglog.log import PostgresLog
 from coordinator.sharedlog.ports import LoggedBatch, LogRewound, LogUnreachable
 from tests.pglog.servers import Pair, reached
+from tests.sharedlog.batches import read
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -42,7 +43,7 @@ async def append_all(log: PostgresLog, writer: str, count: int) -> list[int]:
         appended = await reached(partial(log.append, name, seen, name.encode()))
         batches = [LoggedBatch(appended.position, name, seen)]
         if not appended.is_new:
-            batches = await reached(partial(log.read, seen, appended.position))
+            batches = await reached(partial(read, log, seen, appended.position))
         positions += [batch.position for batch in batches if batch.name == name]
         seen = appended.position
     return positions
@@ -50,7 +51,7 @@ async def append_all(log: PostgresLog, writer: str, count: int) -> list[int]:
 
 async def read_all(log: PostgresLog) -> list[LoggedBatch]:
     """Read a log that is not long."""
-    return await reached(partial(log.read, 0, 1 << 40))
+    return await reached(partial(read, log, 0, 1 << 40))
 
 
 async def test_a_failover_loses_nothing_with_a_synchronous_standby(folder: Path) -> None:

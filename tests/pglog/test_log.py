@@ -17,6 +17,7 @@ from coordinator.tls.folder import CertificateFolder, CertificateRequest
 from tests.pglog.conftest import MakeLog
 from tests.pglog.servers import administer, end_sessions, programs, reached
 from tests.pglog.test_opening import settings
+from tests.sharedlog.batches import read
 from tools.postgres import LocalPostgres
 
 pytestmark = pytest.mark.process
@@ -107,7 +108,7 @@ async def test_what_is_acknowledged_survives_a_crash(
             await log.append(f"{position}", 0, b"x")
         postgres.stop(signal.SIGQUIT)
         postgres.start()
-        batches = await reached(lambda: log.read(0, 9))
+        batches = await reached(lambda: read(log, 0, 9))
         assert [batch.name for batch in batches] == ["1", "2", "3"]
     finally:
         await administer(postgres, "ALTER ROLE coordinator RESET synchronous_commit")
@@ -142,7 +143,7 @@ async def test_a_database_put_back_in_time_is_recognised(
     fresh = make_log()
     await fresh.open()
     assert (await fresh.append("another", 2, b"y")).position == 3
-    for call in (log.append("4", 3, b"x"), log.end(), log.read(2, 3), anext(log.follow(3))):
+    for call in (log.append("4", 3, b"x"), log.end(), read(log, 2, 3), anext(log.follow(3))):
         with pytest.raises(LogRewound, match="lacks batch 3"):
             await call
     assert await fresh.end() == 3

@@ -28,12 +28,12 @@ async def fill(log: SharedLog, count: int) -> None:
         await asyncio.gather(*(log.append(f"old.{n}", first, b"%d" % n) for n in numbers))
 
 
-async def whole(log: SharedLog, after: int = 0, **options: Any) -> list[LoggedBatch]:
-    """Read up to the end."""
-    batches: list[LoggedBatch] = []
-    while some := await log.read(batches[-1].position if batches else after, ALL, **options):
-        batches += some
-    return batches
+async def read(log: SharedLog, after: int = 0, until: int = ALL) -> list[LoggedBatch]:
+    """Read the batches that the log's system has behind one position, up to another."""
+    if isinstance(own := getattr(log, "_own", None), dict):
+        own.clear()  # Or the last appends would come from this process's memory.
+    until = min(until, await log.end())
+    return (await gathered(log, after, until))[: until - after] if after < until else []
 
 
 async def gathered(log: SharedLog, after: int, until: int) -> list[LoggedBatch]:

@@ -128,13 +128,10 @@ class MemoryLog:
         self._require_open()
         return self.system.end
 
-    async def read(self, after: int, until: int, *, with_data: bool = True) -> list[LoggedBatch]:
-        """See `SharedLog.read`."""
+    async def read(self, after: int, until: int) -> list[LoggedBatch]:
+        """Read what `follow` yields next."""
         self._require_open()
-        found = self.system.read(after, until)
-        if with_data:
-            return found
-        return [LoggedBatch(each.position, each.name, each.seen) for each in found]
+        return self.system.read(after, until)
 
     async def follow(self, after: int) -> AsyncIterator[list[LoggedBatch]]:
         """See `SharedLog.follow`."""
