@@ -13,10 +13,14 @@ from fastapi import Request, Response
 
 from coordinator.api.auth.caller import Caller
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    invalid,
+)
 from coordinator.api.http.models import Int64
 from coordinator.api.http.routes import (
     ALWAYS,
     CHANGES,
+    DEFAULT_NAMESPACE,
     Route,
     call,
     documented,
@@ -28,7 +32,7 @@ from coordinator.domains.discovery import model
 from coordinator.domains.discovery.commands import DOMAIN
 from coordinator.node.membership.initial_cluster import peer_url
 from coordinator_sdk import errors
-from coordinator_sdk.errors import InvalidRequest, PermissionDenied
+from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.discovery import (
     PATH,
     DiscoveryGet,
@@ -38,7 +42,6 @@ from coordinator_sdk.protocol.discovery import (
 )
 
 router = new_router("Discovery")
-DEFAULT_NAMESPACE = "default"
 URLS_MAX = 8
 """Peer URLs of one member."""
 
@@ -48,12 +51,12 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}\Z")
 
 def _check_token(request: DiscoveryGet | DiscoveryRegister | DiscoveryNew) -> None:
     if not _TOKEN.match(request.token):
-        raise InvalidRequest("token: 32 hexadecimal digits, in small letters", field="token")
+        raise invalid("token", "32 hexadecimal digits, in small letters")
 
 
 def _check_new(request: DiscoveryNew) -> None:
     if not 1 <= request.size <= model.SIZE_MAX:
-        raise InvalidRequest(f"size: from 1 to {model.SIZE_MAX} members", field="size")
+        raise invalid("size", f"from 1 to {model.SIZE_MAX} members")
     if request.token:
         _check_token(request)
 
@@ -72,21 +75,19 @@ def _choose_token(request: DiscoveryNew, caller: Caller, id: int) -> None:
 def _check_register(request: DiscoveryRegister) -> None:
     _check_token(request)
     if not request.member:
-        raise InvalidRequest("member: must be the id of a member", field="member")
+        raise invalid("member", "must be the id of a member")
     if not _NAME.match(request.name):
-        raise InvalidRequest(
-            "name: 1 to 63 letters, digits, dots, dashes, underscores", field="name"
-        )
+        raise invalid("name", "1 to 63 letters, digits, dots, dashes, underscores")
     if not 1 <= len(request.peer_urls) <= URLS_MAX:
-        raise InvalidRequest(f"peer_urls: from 1 to {URLS_MAX} of them", field="peer_urls")
+        raise invalid("peer_urls", f"from 1 to {URLS_MAX} of them")
     for index, url in enumerate(request.peer_urls):
         field = f"peer_urls[{index}]"
         try:
             checked_url = peer_url(url)
         except ValueError as error:
-            raise InvalidRequest(f"{field}: {error}", field=field) from None
+            raise invalid(field, str(error)) from None
         if checked_url in request.peer_urls[:index]:
-            raise InvalidRequest(f"{field}: {url} stands there twice", field=field)
+            raise invalid(field, f"{url} stands there twice")
         request.peer_urls[index] = checked_url
 
 

@@ -7,6 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    invalid,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.operations.states import follow_state
@@ -50,7 +53,7 @@ def _check_arrive(request: GroupArrive) -> None:
     check_grant(request)
     for field in ("generation", "number"):
         if not getattr(request, field):
-            raise errors.InvalidRequest(f"{field}: must be 1 or more", field=field)
+            raise invalid(field, "must be 1 or more")
 
 
 def _follow(connection: Connection, id: int, request: GroupFollow) -> None:

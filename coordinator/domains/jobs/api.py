@@ -8,6 +8,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    check_session,
+    invalid,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.operations.states import follow_state
@@ -36,29 +40,22 @@ if TYPE_CHECKING:
 _RUNNER = {"session": "0000000000000a1b", "owner": "web-1"}
 
 
-def _check_session(request: JobStart | JobAbandon | JobFinish) -> None:
-    if not request.session:
-        raise errors.InvalidRequest("session: must name a session", field="session")
-
-
 def _check_finish(request: JobFinish) -> None:
-    _check_session(request)
+    check_session(request)
     if not request.token:
-        raise errors.InvalidRequest("token: must be the fencing token of the run", field="token")
+        raise invalid("token", "must be the fencing token of the run")
     if len(request.outcome) > OUTCOME_BYTES_MAX:
-        raise errors.InvalidRequest(
-            f"outcome: at most {OUTCOME_BYTES_MAX} bytes; put more under a key, and keep its name "
+        raise invalid(
+            "outcome",
+            f"at most {OUTCOME_BYTES_MAX} bytes; put more under a key, and keep its name "
             "as the outcome",
-            field="outcome",
         )
     if request.error == "":
-        raise errors.InvalidRequest(
-            "error: must say why the run has failed; leave it out if the job is done", field="error"
-        )
+        raise invalid("error", "must say why the run has failed; leave it out if the job is done")
     try:
         json.loads(request.outcome)
     except (ValueError, RecursionError):
-        raise errors.InvalidRequest("outcome: must be JSON", field="outcome") from None
+        raise invalid("outcome", "must be JSON") from None
 
 
 def _get(view: View, request: JobGet) -> JobInfo:
@@ -105,7 +102,7 @@ API = DomainApi(
     DOMAIN,
     {
         JobStart: Change(
-            _check_session,
+            check_session,
             admit=admit_record,
             route=Route(
                 "POST /jobs/{name:path}/start",
@@ -125,7 +122,7 @@ API = DomainApi(
             ),
         ),
         JobAbandon: Change(
-            _check_session,
+            check_session,
             route=Route(
                 "POST /jobs/{name:path}/abandon",
                 "Give a run up without an outcome",

@@ -7,13 +7,16 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.checks import check_name
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    invalid,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.states import follow_state
 from coordinator.api.reading import NowView
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View
 from coordinator.domains.latches import model
 from coordinator.domains.latches.commands import DOMAIN
-from coordinator_sdk.errors import InvalidRequest, LimitDiffers
+from coordinator_sdk.errors import LimitDiffers
 from coordinator_sdk.protocol.latches import (
     LatchArrive,
     LatchFollow,
@@ -35,10 +38,10 @@ def _check_arrive(request: LatchArrive) -> None:
         check_name(f"parties[{number}]", party)
     check_name("party", request.party)
     if request.parties and request.party not in request.parties:
-        raise InvalidRequest(
-            f"party: {request.party!r} is none of those for whom the latch is: "
+        raise invalid(
+            "party",
+            f"{request.party!r} is none of those for whom the latch is: "
             f"{', '.join(sorted(request.parties))}",
-            field="party",
         )
 
 

@@ -6,6 +6,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    check_count,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.registry import Change
@@ -13,7 +16,7 @@ from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.limits.commands import DOMAIN
 from coordinator.domains.limits.model import VIEW
 from coordinator.domains.limits.refills import Refills
-from coordinator_sdk.errors import InvalidRequest, LimitDiffers
+from coordinator_sdk.errors import LimitDiffers
 from coordinator_sdk.protocol.limits import (
     UNITS_MAX,
     LimitCancel,
@@ -45,8 +48,7 @@ RATE_EXAMPLE = {"rate": 90_000, "per_ms": 60_000, "burst": 90_000}
 def _check_take(request: LimitTake) -> None:
     check_grant(request)
     check_rate(request.rate, request.per_ms, request.burst, request.units)
-    if len(request.ended) > ENDED_MAX:
-        raise InvalidRequest(f"ended: at most {ENDED_MAX} batches", field="ended")
+    check_count("ended", request.ended, ENDED_MAX, "batches")
     for number, batch in enumerate(request.ended):
         check_units(f"ended[{number}].used", batch.used, 0, UNITS_MAX)
 

@@ -7,6 +7,9 @@ from functools import partial
 from coordinator.api.checks import check_name
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    invalid,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import GrantApi
 from coordinator.api.registry import Change
@@ -18,7 +21,6 @@ from coordinator.keyspace import check
 from coordinator_sdk.errors import (
     Conflict,
     GuardFailed,
-    InvalidRequest,
     LeaseNotFound,
     NotFound,
     NotHeld,
@@ -45,9 +47,8 @@ def _check_txn(request: LockTxn) -> None:
         check_name(f"also[{place}]", name)
     check_set([request.name, *request.also])
     if not is_of_single_keys(request.txn):
-        raise InvalidRequest(
-            "txn: compares, reads and writes single keys as they are now; for more, take the lock",
-            field="txn",
+        raise invalid(
+            "txn", "compares, reads and writes single keys as they are now; for more, take the lock"
         )
 
 

@@ -9,6 +9,11 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.checks import refuse_controls
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    check_between,
+    check_bytes,
+    check_choice,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.registry import Change, KeyRange, ListQuery, Query, View
@@ -53,23 +58,16 @@ WORKERS = GrantApi(model.WORKERS_VIEW)
 
 def _check_set(request: ScheduleSet) -> None:
     timetable_of(request.every, request.zone)
-    if request.overlap not in OVERLAPS:
-        raise InvalidRequest(f"overlap: one of {', '.join(OVERLAPS)}", field="overlap")
-    for field, low, high in (
-        ("late_ms", LATE_MS_MIN, LATE_MS_MAX),
-        ("tries", 1, TRIES_MAX),
-        ("keep", 1, KEEP_MAX),
-    ):
-        if not low <= getattr(request, field) <= high:
-            raise InvalidRequest(f"{field}: from {low} to {high}", field=field)
+    check_choice("overlap", request.overlap, OVERLAPS)
+    check_between("late_ms", request.late_ms, LATE_MS_MIN, LATE_MS_MAX)
+    check_between("tries", request.tries, 1, TRIES_MAX)
+    check_between("keep", request.keep, 1, KEEP_MAX)
 
 
 def _check_finish(request: ScheduleFinish) -> None:
     check_grant(request)
-    if request.state not in OUTCOMES:
-        raise InvalidRequest(f"state: one of {', '.join(OUTCOMES)}", field="state")
-    if len(request.text.encode()) > TEXT_BYTES_MAX:
-        raise InvalidRequest(f"text: at most {TEXT_BYTES_MAX} bytes", field="text")
+    check_choice("state", request.state, OUTCOMES)
+    check_bytes("text", request.text, TEXT_BYTES_MAX)
     refuse_controls("text", request.text, "\n\t")
 
 

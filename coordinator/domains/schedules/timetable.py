@@ -14,7 +14,9 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
-from coordinator_sdk.errors import InvalidRequest
+from coordinator.api.field_rules import (
+    invalid,
+)
 
 FIELDS: Final = 5
 UNITS_SECONDS: Final = {"d": 86_400, "h": 3600, "m": 60, "s": 1}
@@ -44,16 +46,17 @@ class Timetable:
     def _check(self) -> None:
         count = len(self._every.split())
         if count != FIELDS:
-            raise _refused(
+            raise invalid(
+                "every",
                 f"{self._every!r} has {count} fields: a cron expression has {FIELDS}, minute hour "
-                "day month weekday, and an interval looks like 30s, 5m or 1h30m"
+                "day month weekday, and an interval looks like 30s, 5m or 1h30m",
             )
         try:
             next(CronSim(self._every, datetime(2024, 1, 1, tzinfo=UTC)))
         except CronSimError as error:
-            raise _refused(f"{self._every!r}: {str(error).lower()}") from None
+            raise invalid("every", f"{self._every!r}: {str(error).lower()}") from None
         except StopIteration:
-            raise _refused(f"{self._every!r} never comes") from None
+            raise invalid("every", f"{self._every!r} never comes") from None
 
     def after(self, at_ms: int) -> int:
         """Give the first planned time after some time."""
@@ -106,7 +109,9 @@ def _interval_ms(every: str) -> int:
         for count, unit_s in zip(matched.groups(), UNITS_SECONDS.values(), strict=True)
     )
     if not 1 <= seconds <= INTERVAL_SECONDS_MAX:
-        raise _refused(f"{every!r}: an interval is from 1s to {INTERVAL_SECONDS_MAX // 86_400}d")
+        raise invalid(
+            "every", f"{every!r}: an interval is from 1s to {INTERVAL_SECONDS_MAX // 86_400}d"
+        )
     return seconds * 1000
 
 
@@ -116,10 +121,4 @@ def _zone_of(name: str) -> tzinfo:
     try:
         return ZoneInfo(name)
     except (ValueError, OSError, KeyError):  # no name, a folder, not found
-        raise InvalidRequest(
-            f"zone: {name!r} is unknown here; zones look like Europe/Berlin", field="zone"
-        ) from None
-
-
-def _refused(why: str) -> InvalidRequest:
-    return InvalidRequest(f"every: {why}", field="every")
+        raise invalid("zone", f"{name!r} is unknown here; zones look like Europe/Berlin") from None

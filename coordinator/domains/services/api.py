@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from ipaddress import ip_address
 
 import msgspec
 
@@ -12,6 +11,14 @@ from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import NAMES
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    check_between,
+    check_bytes,
+    check_choice,
+    check_count,
+    check_session,
+    invalid,
+)
 from coordinator.api.http.routes import HISTORIC, Route
 from coordinator.api.http.streaming import StreamPosition
 from coordinator.api.limits.session_quota import admit_record
@@ -20,13 +27,12 @@ from coordinator.api.registry import Change, KeyRange, ListQuery, Live, View, ch
 from coordinator.domains.services import model, targets
 from coordinator.domains.services.commands import DOMAIN
 from coordinator.domains.services.events import EVENTS
-from coordinator.domains.services.networks import networks_of
+from coordinator.domains.services.networks import is_ip, networks_of
 from coordinator.domains.services.probing import Prober
 from coordinator.domains.services.totals import ServiceTally
 from coordinator.keyspace import SYSTEM
 from coordinator.node.node import Node
 from coordinator_sdk import errors
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.services import (
     GRPC,
@@ -60,42 +66,36 @@ LABELS = [
 METADATA_VALUE_BYTES_MAX = 1024
 PROBE_TARGET_BYTES_MAX = 120
 PROBE_EVERY_MS = range(1000, 86_400_001)
-PROBE_FAILURES = range(1, 1001)
+PROBE_FAILURES_MAX = 1000
 
 
 def _check_register(request: ServiceRegister) -> None:
-    if not request.session:
-        raise InvalidRequest("session: must name a session", field="session")
-    if request.port > PORT_MAX:
-        raise InvalidRequest(f"port: from 0 to {PORT_MAX}", field="port")
-    if request.weight > WEIGHT_MAX:
-        raise InvalidRequest(f"weight: from 0 to {WEIGHT_MAX}", field="weight")
+    check_session(request)
+    check_between("port", request.port, 0, PORT_MAX)
+    check_between("weight", request.weight, 0, WEIGHT_MAX)
     for field in LABELS:
         _check_label(field, getattr(request, field), may_be_empty=True)
     _check_address(request.address)
     _check_tags(request.tags)
     for index, tag in enumerate(request.tags):
         if tag.startswith("!"):
-            raise InvalidRequest(
-                f"tags[{index}]: must not start with '!', which excludes a tag in a query",
-                field=f"tags[{index}]",
+            raise invalid(
+                f"tags[{index}]", "must not start with '!', which excludes a tag in a query"
             )
     _check_metadata(request.metadata)
-    _check_status("status", request.status)
+    check_choice("status", request.status, STATUSES)
     if request.probe is not None:
         _check_probe(request, request.probe)
 
 
 def _check_probe(request: ServiceRegister, probe: Probe) -> None:
-    if not (_is_ip(request.address) or re.fullmatch(r"[A-Za-z0-9_][\w.-]*", request.address, re.A)):
-        raise InvalidRequest(
-            f"address: {request.address!r} can't be probed: an IP address or the name of a host",
-            field="address",
+    if not (is_ip(request.address) or re.fullmatch(r"[A-Za-z0-9_][\w.-]*", request.address, re.A)):
+        raise invalid(
+            "address", f"{request.address!r} can't be probed: an IP address or the name of a host"
         )
     if not request.port:
-        raise InvalidRequest("port: what is probed needs one", field="port")
-    if probe.kind not in PROBES:
-        raise InvalidRequest(f"probe.kind: one of {', '.join(PROBES)}", field="probe.kind")
+        raise invalid("port", "what is probed needs one")
+    check_choice("probe.kind", probe.kind, PROBES)
     pattern, rule = {
         HTTP: (r"/[!-~]*", "a path that begins with /, without spaces, escaped as in a URL"),
         GRPC: (r"[\w.]*", "the name of a gRPC service, or nothing for the whole server"),
@@ -103,11 +103,10 @@ def _check_probe(request: ServiceRegister, probe: Probe) -> None:
     is_long = len(probe.target) > PROBE_TARGET_BYTES_MAX
     if is_long or not re.fullmatch(pattern, probe.target, re.A):
         rule = f"at most {PROBE_TARGET_BYTES_MAX} characters" if is_long else rule
-        raise InvalidRequest(f"probe.target: {rule}", field="probe.target")
+        raise invalid("probe.target", rule)
     if probe.every_ms not in PROBE_EVERY_MS:
-        raise InvalidRequest("probe.every_ms: from one second to a day", field="probe.every_ms")
-    if probe.failures not in PROBE_FAILURES:
-        raise InvalidRequest("probe.failures: from 1 to 1000", field="probe.failures")
+        raise invalid("probe.every_ms", "from one second to a day")
+    check_between("probe.failures", probe.failures, 1, PROBE_FAILURES_MAX)
 
 
 def _admit_register(connection: Connection, id: int, request: ServiceRegister) -> None:
@@ -119,63 +118,42 @@ def _admit_register(connection: Connection, id: int, request: ServiceRegister) -
     """
     if request.probe is not None:
         networks = networks_of(connection.node.config.probe_networks)
-        is_name = bool(networks) and not _is_ip(request.address)  # It is resolved for each probe.
+        is_name = bool(networks) and not is_ip(request.address)  # It is resolved for each probe.
         if not is_name and (refusal := networks.refusal(request.address)):
-            raise InvalidRequest(f"probe: {refusal}", field="probe")
+            raise invalid("probe", refusal)
     admit_record(connection, id, request)
 
 
 def _check_label(field: str, label: str, may_be_empty: bool = False) -> None:
     if not label and not may_be_empty:
-        raise InvalidRequest(f"{field}: must not be empty", field=field)
-    if len(label.encode()) > LABEL_BYTES_MAX:
-        raise InvalidRequest(f"{field}: at most {LABEL_BYTES_MAX} bytes", field=field)
+        raise invalid(field, "must not be empty")
+    check_bytes(field, label, LABEL_BYTES_MAX)
     if not label.isprintable():
-        raise InvalidRequest(f"{field}: printable characters only", field=field)
+        raise invalid(field, "printable characters only")
 
 
 def _check_address(address: str) -> None:
     """Refuse what leads nowhere. A URL, a path or a host with a port are the caller's to read."""
-    if address.isdigit() or address.startswith(":") and not _is_ip(address) or " " in address:
-        raise InvalidRequest(
-            f"address: {address!r} names no host; it looks like 10.0.0.5, with the port beside it",
-            field="address",
+    if address.isdigit() or address.startswith(":") and not is_ip(address) or " " in address:
+        raise invalid(
+            "address", f"{address!r} names no host; it looks like 10.0.0.5, with the port beside it"
         )
 
 
-def _is_ip(address: str) -> bool:
-    try:
-        ip_address(address)
-    except ValueError:
-        return False
-    return True
-
-
 def _check_tags(tags: list[str]) -> None:
-    if len(tags) > TAGS_MAX:
-        raise InvalidRequest(f"tags: at most {TAGS_MAX} of them", field="tags")
+    check_count("tags", tags, TAGS_MAX, "of them")
     for index, tag in enumerate(tags):
         _check_label(f"tags[{index}]", tag)
 
 
 def _check_metadata(metadata: dict[str, str]) -> None:
-    if len(metadata) > METADATA_MAX:
-        raise InvalidRequest(f"metadata: at most {METADATA_MAX} entries", field="metadata")
+    check_count("metadata", metadata, METADATA_MAX, "entries")
     for key, value in metadata.items():
-        if len(value.encode()) > METADATA_VALUE_BYTES_MAX:
-            raise InvalidRequest(
-                f"metadata.{key}: at most {METADATA_VALUE_BYTES_MAX} bytes",
-                field=f"metadata.{key}",
-            )
-
-
-def _check_status(field: str, status: str) -> None:
-    if status not in STATUSES:
-        raise InvalidRequest(f"{field}: one of {', '.join(STATUSES)}", field=field)
+        check_bytes(f"metadata.{key}", value, METADATA_VALUE_BYTES_MAX)
 
 
 def _check_set_status(request: ServiceSetStatus) -> None:
-    _check_status("status", request.status)
+    check_choice("status", request.status, STATUSES)
 
 
 def _check_discover(request: ServiceDiscover) -> None:
@@ -183,11 +161,11 @@ def _check_discover(request: ServiceDiscover) -> None:
     _check_metadata(request.metadata)
     for index, status in enumerate(request.statuses):
         if status != model.ANY_STATUS:
-            _check_status(f"statuses[{index}]", status)
+            check_choice(f"statuses[{index}]", status, STATUSES)
     try:
         model.version_filter(request.version)
     except ValueError as error:
-        raise InvalidRequest(f"version: {error}", field="version") from None
+        raise invalid("version", str(error)) from None
 
 
 def _name_instance(request: ServiceRegister, caller: Caller, id: int) -> None:

@@ -14,12 +14,12 @@ from functools import lru_cache
 
 # The C constructor itself: hashlib.blake2b is this very object, re-exported.
 from hashlib import blake2b
-from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from coordinator.domains.services import model
+from coordinator.domains.services.networks import is_ip
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.kv import Event, EventType, KeyValue, prefix_end
 
@@ -163,18 +163,10 @@ def _where(instance: Instance) -> dict[str, Any]:
         host, port = match[1], int(match[2])
     host = host.removeprefix("[").removesuffix("]")
     place: dict[str, Any] = {"host": host, "port": port, "weight": instance.weight}
-    if _is_address(host):
+    if is_ip(host) and "%" not in host:
         # SRV records have a name as their target: that of the key, or of the instance above it.
         return place | {"targetstrip": 1}
     return place if _is_name(host) else {}
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ip_address(host)
-    except ValueError:
-        return False
-    return "%" not in host
 
 
 def _is_name(host: str) -> bool:

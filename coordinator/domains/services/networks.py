@@ -42,6 +42,15 @@ def networks_of(names: tuple[str, ...]) -> Networks:
     return Networks(names)
 
 
+def is_ip(address: str) -> bool:
+    """Return whether an address is an IPv4 or IPv6 address."""
+    try:
+        ip_address(address)
+    except ValueError:
+        return False
+    return True
+
+
 def unmapped(address: str) -> str:
     """Give the IPv4 address that one such as ``::ffff:10.0.0.7`` stands for; others stay."""
     try:

@@ -18,6 +18,9 @@ from fastapi import Request, Response
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.http_credentials import caller_of
 from coordinator.api.checks import check_struct
+from coordinator.api.field_rules import (
+    check_choice,
+)
 from coordinator.api.http.errors import JSON_TYPE, NO_GUESSING
 from coordinator.api.http.routes import (
     ALWAYS,
@@ -28,7 +31,7 @@ from coordinator.api.http.routes import (
 )
 from coordinator.api.reading import fresh, joined, read_long
 from coordinator.domains.services import model
-from coordinator_sdk.errors import InvalidRequest, NoLeader
+from coordinator_sdk.errors import NoLeader
 from coordinator_sdk.protocol.services import STATUSES, ServiceDiscover, ServiceWatch
 
 if TYPE_CHECKING:
@@ -117,9 +120,7 @@ async def _targets(
     Without a leader it is the list that this member has.
     """
     for index, wanted in enumerate(status):
-        if wanted not in STATUSES:
-            field = f"status[{index}]"
-            raise InvalidRequest(f"{field}: one of {', '.join(STATUSES)}", field=field)
+        check_choice(f"status[{index}]", wanted, STATUSES)
     statuses = list(status) or [model.ANY_STATUS]
     queries = [
         ServiceDiscover(namespace, name, list(tag), statuses=statuses)

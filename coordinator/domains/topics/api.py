@@ -6,6 +6,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.field_rules import (
+    check_choice,
+    invalid,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.http.streaming import StreamPosition
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View
@@ -15,7 +19,7 @@ from coordinator.domains.topics.consumers.commands import KINDS as CONSUMER_KIND
 from coordinator.domains.topics.consumers.operations import OPERATIONS as CONSUMERS
 from coordinator.domains.topics.consumers.totals import ConsumerTally
 from coordinator.domains.topics.events import EVENTS
-from coordinator.domains.topics.patterns import check_topic_name
+from coordinator.domains.topics.patterns import check_pattern, check_topic
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.domains.topics.planned.operations import OPERATIONS as PLANNED
 from coordinator.domains.topics.planned.operations import PUBLISH_ERRORS, PUBLISH_FIELDS
@@ -25,7 +29,7 @@ from coordinator.domains.topics.serving import serve_subscribe, serve_subscriber
 from coordinator.domains.topics.signals.operations import OPERATIONS as SIGNALS
 from coordinator.domains.topics.totals import TopicTally
 from coordinator_sdk import errors
-from coordinator_sdk.errors import InvalidRequest, NotFound
+from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.topics import (
     EARLIEST,
     LAST,
@@ -55,37 +59,25 @@ READ_BYTES_MAX = 1 << 20
 STARTS = (LATEST, EARLIEST, SEQUENCE, REVISION, TIME, LAST)
 
 
-def _check_topic(request: TopicDelete | TopicGet | TopicRead) -> None:
-    check_topic_name("topic", request.topic, wildcards=False)
-
-
 def _check_create(request: TopicCreate) -> None:
-    check_topic_name("topic", request.topic, wildcards=False)
+    check_topic(request)
     retention = request.retention
     if retention is not None and 0 < retention.max_age_ms < AGE_TICK_MIN_MS:
-        raise InvalidRequest(
-            f"retention.max_age_ms: 0 for no limit, or at least {AGE_TICK_MIN_MS}",
-            field="retention.max_age_ms",
-        )
+        raise invalid("retention.max_age_ms", f"0 for no limit, or at least {AGE_TICK_MIN_MS}")
 
 
 def _check_subscribe(request: TopicSubscribe) -> None:
-    check_topic_name("pattern", request.pattern, wildcards=True)
-    if request.start not in STARTS:
-        raise InvalidRequest(f"start: one of {', '.join(STARTS)}", field="start")
+    check_pattern(request)
+    check_choice("start", request.start, STARTS)
     if request.start == SEQUENCE and not request.position:
-        raise InvalidRequest("position: sequences begin at 1", field="position")
+        raise invalid("position", "sequences begin at 1")
     if request.start == TIME and not request.position:
-        raise InvalidRequest("position: a time in Unix milliseconds", field="position")
-
-
-def _check_list(request: TopicList | TopicLast) -> None:
-    check_topic_name("pattern", request.pattern, wildcards=True)
+        raise invalid("position", "a time in Unix milliseconds")
 
 
 def _check_subscribers(request: TopicSubscribers) -> None:
     if request.topic:
-        check_topic_name("topic", request.topic, wildcards=False)
+        check_topic(request)
 
 
 def _find(view: View, namespace: str, topic: str) -> model.TopicRecord:
@@ -190,16 +182,16 @@ API = DomainApi(
                 },
             ),
         ),
-        TopicDelete: Change(_check_topic, route=Route("DELETE /topics/{topic}", "Delete a topic")),
+        TopicDelete: Change(check_topic, route=Route("DELETE /topics/{topic}", "Delete a topic")),
         TopicGet: Query(
             _get,
-            _check_topic,
+            check_topic,
             _get_ranges,
             route=Route("GET /topics/{topic}", "Read one topic", raises=(NotFound,)),
         ),
         TopicList: ListQuery(
             _list,
-            _check_list,
+            check_pattern,
             _list_ranges,
             route=Route(
                 "GET /topics",
@@ -222,7 +214,7 @@ API = DomainApi(
         ),
         TopicRead: Query(
             _read,
-            _check_topic,
+            check_topic,
             route=Route(
                 "GET /topics/{topic}/messages",
                 "Read messages from a sequence on",
@@ -237,7 +229,7 @@ API = DomainApi(
         ),
         TopicLast: ListQuery(
             _last,
-            _check_list,
+            check_pattern,
             named_by="topic",
             size_of=_payload_bytes,
             route=Route(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from coordinator_sdk.errors import InvalidRequest
 
@@ -36,6 +36,16 @@ def check_topic_name(field: str, name: str, wildcards: bool) -> None:
         if (">" in token or "*" in token) and not (wildcards and is_wildcard):
             where = "`*` is a whole token, `>` the last one" if wildcards else "no wildcards here"
             raise InvalidRequest(f"{field}: {where}", field=field)
+
+
+def check_topic(request: Any) -> None:
+    """Check the field ``topic`` of a request."""
+    check_topic_name("topic", request.topic, wildcards=False)
+
+
+def check_pattern(request: Any) -> None:
+    """Check the field ``pattern`` of a request."""
+    check_topic_name("pattern", request.pattern, wildcards=True)
 
 
 def pattern_prefix(pattern: str) -> str | None:

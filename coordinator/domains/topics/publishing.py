@@ -6,6 +6,9 @@ from functools import lru_cache
 from typing import Final
 
 from coordinator.api.checks import NAME_BYTES_MAX, check_name, check_struct
+from coordinator.api.field_rules import (
+    invalid,
+)
 from coordinator.domains.topics import model
 from coordinator.domains.topics.patterns import check_topic_name
 from coordinator_sdk.errors import InvalidRequest
@@ -31,12 +34,10 @@ def check_publish(request: TopicPublish | MessageDraft, within: str = "") -> Non
     """
     check_topic_name(f"{within}topic", request.topic, wildcards=False)
     if len(request.headers) > HEADERS_MAX:
-        field = f"{within}headers"
-        raise InvalidRequest(f"{field}: at most {HEADERS_MAX} of them", field=field)
+        raise invalid(f"{within}headers", f"at most {HEADERS_MAX} of them")
     for name, value in request.headers.items():
         if len(value.encode()) > HEADER_BYTES_MAX:
-            field = f"{within}headers.{name}"
-            raise InvalidRequest(f"{field}: at most {HEADER_BYTES_MAX} bytes", field=field)
+            raise invalid(f"{within}headers.{name}", f"at most {HEADER_BYTES_MAX} bytes")
     if request.id:
         check_name(f"{within}id", request.id)
     if request.delay_ms or request.at_ms:
@@ -79,7 +80,7 @@ def _check_time(request: TopicPublish | MessageDraft, within: str) -> None:
         field, rule = "at_ms", f"Unix time in milliseconds, from 0 to {AT_MS_MAX}"
     else:
         return
-    raise InvalidRequest(f"{within}{field}: {rule}", field=f"{within}{field}")
+    raise invalid(within + field, rule)
 
 
 def check_publish_many(request: TopicPublishMany) -> None:
@@ -89,7 +90,7 @@ def check_publish_many(request: TopicPublishMany) -> None:
         InvalidRequest: It names the field.
     """
     if not 1 <= len(request.messages) <= PUBLISHED_MAX:
-        raise InvalidRequest(f"messages: from 1 to {PUBLISHED_MAX} of them", field="messages")
+        raise invalid("messages", f"from 1 to {PUBLISHED_MAX} of them")
     check_struct(TopicPublishMany)(request)
     check_fields = check_struct(MessageDraft)
     for number, message in enumerate(request.messages):

@@ -6,6 +6,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from coordinator.api.field_rules import (
+    check_between,
+    check_bytes,
+    check_count,
+    check_session,
+    invalid,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Operation, Query, View
@@ -13,7 +20,7 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.commands import LETTERS_MAX, TOPICS_LOOKED_AT_MAX
 from coordinator.domains.topics.consumers.feed import serve_follow
-from coordinator.domains.topics.patterns import check_topic_name
+from coordinator.domains.topics.patterns import check_pattern, check_topic_name
 from coordinator.domains.topics.publishing import check_publish
 from coordinator.keyspace import check
 from coordinator.wire import systemkey
@@ -57,61 +64,40 @@ _BATCH = {"session": "0000000000000a1b", "token": 42}
 _SINCE = "With time: what was published from then on, in Unix milliseconds."
 
 
-def _check_range(field: str, value: int, low: int, high: int) -> None:
-    if not low <= value <= high:
-        raise InvalidRequest(f"{field}: from {low} to {high}", field=field)
-
-
-def _check_count(field: str, texts: list[str], most: int) -> None:
-    if len(texts) > most:
-        raise InvalidRequest(f"{field}: at most {most}", field=field)
-
-
 def _check_set(request: ConsumerGroupSet) -> None:
     if request.pattern:
-        check_topic_name("pattern", request.pattern, wildcards=True)
+        check_pattern(request)
     _check_start(request)
     if request.ack_within_ms is not None:
-        low, high = ACK_WITHIN_MS_MIN, ACK_WITHIN_MS_MAX
-        _check_range("ack_within_ms", request.ack_within_ms, low, high)
+        check_between("ack_within_ms", request.ack_within_ms, ACK_WITHIN_MS_MIN, ACK_WITHIN_MS_MAX)
     if request.tries is not None:
-        _check_range("tries", request.tries, 1, TRIES_MAX)
+        check_between("tries", request.tries, 1, TRIES_MAX)
 
 
 def _check_start(request: ConsumerGroupSet | ConsumerGroupRewind) -> None:
     if request.start not in (EARLIEST, LATEST, TIME):
-        raise InvalidRequest(f"start: {EARLIEST}, {LATEST} or {TIME}", field="start")
+        raise invalid("start", f"{EARLIEST}, {LATEST} or {TIME}")
     if (request.start == TIME) != (request.since_ms > 0):
-        raise InvalidRequest(
-            f"since_ms: a time in Unix milliseconds if start is {TIME}, else 0", field="since_ms"
-        )
+        raise invalid("since_ms", f"a time in Unix milliseconds if start is {TIME}, else 0")
 
 
 def _check_take(request: MessageTake) -> None:
-    _check_session(request)
-    _check_range("limit", request.limit, 1, TAKE_MAX)
-    _check_count("topics", request.topics, TOPICS_LOOKED_AT_MAX)
+    check_session(request)
+    check_between("limit", request.limit, 1, TAKE_MAX)
+    check_count("topics", request.topics, TOPICS_LOOKED_AT_MAX)
     for topic in request.topics:
         check_topic_name("topics", topic, wildcards=False)
 
 
-def _check_session(request: MessageTake | MessageSettle | MessageComplete) -> None:
-    if not request.session:
-        raise InvalidRequest("session: must name a session", field="session")
-
-
 def _check_settle(request: MessageSettle) -> None:
-    _check_session(request)
+    check_session(request)
     for back in request.back:
-        _check_range("back.delay_ms", back.delay_ms, 0, DELAY_MS_MAX)
-        if len(back.reason.encode()) > REASON_BYTES_MAX:
-            raise InvalidRequest(
-                f"back.reason: at most {REASON_BYTES_MAX} bytes", field="back.reason"
-            )
+        check_between("back.delay_ms", back.delay_ms, 0, DELAY_MS_MAX)
+        check_bytes("back.reason", back.reason, REASON_BYTES_MAX)
 
 
 def _check_complete(request: MessageComplete) -> None:
-    _check_session(request)
+    check_session(request)
     writes: list[Put | Delete] = [*request.puts, *request.deletes]
     if len(writes) + len(request.publishes) > EFFECTS_MAX:
         raise InvalidRequest(
@@ -123,15 +109,13 @@ def _check_complete(request: MessageComplete) -> None:
         raise InvalidRequest("puts and deletes: each key once", field="puts")
     for delete in request.deletes:
         if delete.range_end:
-            raise InvalidRequest(
-                "deletes.range_end: a message deletes single keys", field="deletes.range_end"
-            )
+            raise invalid("deletes.range_end", "a message deletes single keys")
     for publish in request.publishes:
         check_publish(publish, "publishes.")
 
 
 def _check_letters(request: DeadLetterReplay | DeadLetterDrop) -> None:
-    _check_count("ids", request.ids, LETTERS_MAX)
+    check_count("ids", request.ids, LETTERS_MAX)
     for letter in request.ids:
         _check_letter("ids", letter)
 
@@ -140,9 +124,7 @@ def _check_letter(field: str, letter: str) -> None:
     try:
         records.parts_of(letter)
     except ValueError:
-        raise InvalidRequest(
-            f"{field}: {letter!r} is no id of a dead letter, such as 4711.0", field=field
-        ) from None
+        raise invalid(field, f"{letter!r} is no id of a dead letter, such as 4711.0") from None
 
 
 def _check_dead_list(request: DeadLetterList) -> None:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from coordinator.api.field_rules import (
+    invalid,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change, ListQuery, Operation, View
-from coordinator.domains.topics.patterns import check_topic_name
+from coordinator.domains.topics.patterns import check_pattern, check_topic
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.publishing import check_publish_many
 from coordinator_sdk import errors
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.publishing import (
     PUBLISHED_MAX,
     PlannedMessage,
@@ -38,14 +40,10 @@ PUBLISH_FIELDS: Final = {
 """What the documentation says of the fields of a message."""
 
 
-def _check_cancel(request: PlannedMessageCancel) -> None:
-    check_topic_name("topic", request.topic, wildcards=False)
-
-
 def _check_list(request: PlannedMessageList) -> None:
-    check_topic_name("pattern", request.pattern, wildcards=True)
+    check_pattern(request)
     if request.page and " " not in request.page:
-        raise InvalidRequest("page: must be what `next` of another page says", field="page")
+        raise invalid("page", "must be what `next` of another page says")
 
 
 def _list(view: View, request: PlannedMessageList) -> Iterator[list[PlannedMessage]]:
@@ -81,7 +79,7 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         ),
     ),
     PlannedMessageCancel: Change(
-        _check_cancel,
+        check_topic,
         route=Route(
             "DELETE /messages/planned/{topic}/{id:path}",
             "Take back a message that is still to be published",

@@ -5,16 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.auth.authentication import address_of
+from coordinator.api.field_rules import (
+    check_between,
+)
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
-from coordinator.domains.topics.patterns import check_topic_name
+from coordinator.domains.topics.patterns import check_pattern
 from coordinator.domains.topics.publishing import check_publish
 from coordinator.domains.topics.signals.exchange import exchange_of
 from coordinator_sdk.errors import (
     AnswerFailed,
     AnswerTimeout,
     CoordinatorError,
-    InvalidRequest,
     NotServed,
     OutcomeUnknown,
 )
@@ -31,7 +33,7 @@ from coordinator_sdk.protocol.topics import TopicPublish
 if TYPE_CHECKING:
     from coordinator.api.connection import Connection
 
-TIMEOUT_MS: Final = (1, 3_600_000)
+TIMEOUT_MS_MAX: Final = 3_600_000
 """How long a request may wait for its answer, from and to."""
 
 
@@ -42,14 +44,7 @@ def _check_message(request: SignalSend | TopicRequest | TopicReply) -> None:
 
 def _check_request(request: TopicRequest) -> None:
     _check_message(request)
-    if not TIMEOUT_MS[0] <= request.timeout_ms <= TIMEOUT_MS[1]:
-        raise InvalidRequest(
-            f"timeout_ms: from {TIMEOUT_MS[0]} to {TIMEOUT_MS[1]}", field="timeout_ms"
-        )
-
-
-def _check_pattern(request: TopicListen | TopicServe) -> None:
-    check_topic_name("pattern", request.pattern, wildcards=True)
+    check_between("timeout_ms", request.timeout_ms, 1, TIMEOUT_MS_MAX)
 
 
 class _WaitingCaller:
@@ -131,7 +126,7 @@ OPERATIONS: dict[type[Any], Operation] = {
     ),
     TopicListen: Live(
         _serve_listen,
-        _check_pattern,
+        check_pattern,
         at_once=True,
         route=Route(
             "GET /topics/{pattern}/signals",
@@ -151,7 +146,7 @@ OPERATIONS: dict[type[Any], Operation] = {
     ),
     TopicServe: Live(
         _serve_serve,
-        _check_pattern,
+        check_pattern,
         at_once=True,
         route=Route(
             "GET /topics/{pattern}/requests",
