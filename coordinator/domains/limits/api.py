@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import (
@@ -30,11 +29,6 @@ from coordinator_sdk.protocol.limits import (
     check_units,
 )
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from coordinator.node.node import Node
-
 ENDED_MAX = 100
 """How many batches a request can end."""
 RATE_DESCRIPTIONS = {
@@ -60,10 +54,6 @@ def _check_settle(request: LimitSettle) -> None:
 
 def _check_resize(request: LimitResize) -> None:
     check_rate(request.rate, request.per_ms, request.burst)
-
-
-def _duty(node: Node) -> Callable[[], None]:
-    return Refills(node).tick
 
 
 LIMITS = GrantApi(VIEW)
@@ -98,7 +88,7 @@ API = DomainApi(
         LimitList: LIMITS.list_held("List the rate limits in use"),
         LimitGet: LIMITS.get("Read a rate limit: rate, batches and queue"),
     },
-    _duty,
+    duty=lambda node: Refills(node).tick,
     tallies=(partial(GrantTally, "limits"),),
     found_by=("limit",),
 )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from coordinator.api.duties import RangeScan, is_on_duty
 from coordinator.api.reading import NowView
 from coordinator.domains.limits.budgets import BUDGETS, BURST_PARTS, all_due, decode_budget
 from coordinator.domains.limits.commands import LimitRefill
@@ -33,20 +34,17 @@ class Refills:
         self._node = node
         self._proposed_ms: dict[bytes, int] = {}
         """By the key that says to look at a limit, when it was last told the time."""
-        self._next = b""
-        """From where on to look in the next tick; empty for all."""
+        self._scan = RangeScan(LOOKS_PER_TICK)
 
     def tick(self) -> None:
         """Look at limits that are short of units; to be called often."""
         node, replica = self._node, self._node.replica
-        if not replica.is_leader or node.machine.term != node.term:
+        if not is_on_duty(node):
             self._proposed_ms = {}
             return
-        view, (start, end) = NowView(node.keyspace), all_due()
-        due = view.scan(self._next or start, end, limit=LOOKS_PER_TICK)
-        self._next = due[-1].key + b"\0" if len(due) == LOOKS_PER_TICK else b""
+        view = NowView(node.keyspace)
         before, self._proposed_ms = self._proposed_ms, {}
-        for record in due:
+        for record in self._scan.next_page(view, *all_due()):
             _, _, _, namespace, name = map(str, systemkey.unpack(record.key))
             proposed_ms = before.get(record.key, -RETRY_MS)
             if self._is_of_use(view, namespace, name, proposed_ms):

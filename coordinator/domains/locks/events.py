@@ -27,4 +27,6 @@ def _tell(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | N
     return Happening("lock_lost", WARNING, lock, what)
 
 
-EVENTS = DomainEvents(frozenset(("locks.force_release",)), {"holder": _tell}, StuckLocks.of)
+EVENTS = DomainEvents(
+    frozenset(("locks.force_release",)), {"holder": _tell}, lambda node: StuckLocks(node).find
+)

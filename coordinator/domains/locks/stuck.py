@@ -18,7 +18,7 @@ from coordinator.wire import systemkey
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from coordinator.keyspace.records import Version
     from coordinator.node.node import Node
@@ -36,7 +36,6 @@ UNKNOWN_MS: Final = 900_000
 KNOWN_HOLDERS: Final = 3
 """From so many holders before on it is known what is usual."""
 VERSIONS_MAX: Final = 100
-WAITERS_MAX: Final = 1000
 
 
 class StuckLocks:
@@ -50,11 +49,6 @@ class StuckLocks:
         self._node = node
         self._at = b""
         self._stuck: dict[bytes, ClusterFinding] = {}
-
-    @classmethod
-    def of(cls, node: Node) -> Callable[[int], list[ClusterFinding]]:
-        """Give what finds the stuck locks of a member."""
-        return cls(node).find
 
     def find(self, now_ms: int) -> list[ClusterFinding]:
         """Give the locks that are stuck, as far as they have been looked at."""

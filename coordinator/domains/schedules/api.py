@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 from coordinator.api.checks import refuse_controls
 from coordinator.api.domain_api import DomainApi
@@ -41,11 +40,6 @@ from coordinator_sdk.protocol.schedules import (
     ScheduleSet,
     ScheduleTicket,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from coordinator.node.node import Node
 
 TRIES_MAX = 100
 KEEP_MAX = 100
@@ -101,10 +95,6 @@ def _list(view: View, request: ScheduleList) -> Iterator[list[ScheduleInfo]]:
 def _list_ranges(request: ScheduleList) -> list[KeyRange]:
     kinds = ("schedule", "run", "waiter")
     return [model.all_of(kind, request.namespace, request.prefix) for kind in kinds]
-
-
-def _duty(node: Node) -> Callable[[], None]:
-    return DueRuns(node).tick
 
 
 API = DomainApi(
@@ -180,7 +170,7 @@ API = DomainApi(
             ),
         ),
     },
-    _duty,
+    duty=lambda node: DueRuns(node).tick,
     tallies=(partial(GrantTally, "schedules", has_queues=False), ScheduleTally),
     found_by=("schedule",),
 )

@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
+from coordinator.api.duties import RETRY_MS, RangeScan, WallClockMonitor, is_on_duty
 from coordinator.api.reading import NowView
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import ScheduleDue, ScheduleMiss
@@ -25,11 +26,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.schedules")
 
 DUE_PER_TICK: Final = 100
-RETRY_MS: Final = 5000
-"""When to propose again what may have been dropped on its way into the log."""
 CHECKED_PER_TICK: Final = 50
-SET_BACK_MS: Final = 1000
-"""A wall clock that falls behind the monotonic one by more has been set back."""
 
 
 class DueRuns:
@@ -46,30 +43,23 @@ class DueRuns:
         self._unplanned: set[tuple[str, str]] = set()
         """Schedules that this member cannot plan, by namespace and name."""
         self._term = 0
-        self._wall_ahead_ms = 0
-        """How far the wall clock has been ahead of the monotonic one."""
+        self._wall_clock = WallClockMonitor()
         self._check_at_ms: int | None = None
         """When to see whether planned times are too far away; None if there is no reason to."""
-        self._unchecked = b""
-        """From where on that is still to be seen; empty for all."""
+        self._check_scan = RangeScan(CHECKED_PER_TICK)
         self._has_planned_earlier = False
 
     def tick(self) -> None:
         """Look at what is due; to be called often."""
         node, replica = self._node, self._node.replica
-        if not replica.is_leader or node.machine.term != node.term:
-            # What the leader before it has told must be applied first.
+        if not is_on_duty(node):
             self._term = 0
             return
-        wall_ahead_ms = replica.wall_ms - replica.now_ms
-        if node.term != self._term:
-            self._term, self._wall_ahead_ms = node.term, wall_ahead_ms
-            self._proposed, self._unplanned = {}, set()
+        is_new_term = node.term != self._term
+        if is_new_term:
+            self._term, self._proposed, self._unplanned = node.term, {}, set()
+        if self._wall_clock.may_be_behind(replica.now_ms, replica.wall_ms, is_new_term=is_new_term):
             self._check_at_ms = replica.now_ms
-        elif wall_ahead_ms < self._wall_ahead_ms - SET_BACK_MS:
-            self._wall_ahead_ms = wall_ahead_ms
-            self._check_at_ms = replica.now_ms
-        self._wall_ahead_ms = max(self._wall_ahead_ms, wall_ahead_ms)
         self._propose_due(replica.now_ms, replica.wall_ms)
         if self._check_at_ms is not None and self._check_at_ms <= replica.now_ms:
             self._check_next(replica.now_ms, replica.wall_ms)
@@ -84,15 +74,12 @@ class DueRuns:
             at_ms = before.get((record.key, record.mod_revision))
             if at_ms is None or now_ms - at_ms > RETRY_MS:
                 at_ms = now_ms
-                _, _, _, _, namespace, name = systemkey.unpack(record.key)
-                stored = view.get(model.schedule_key(str(namespace), str(name)))
-                if stored is not None:
-                    self._propose(str(namespace), str(name), stored, wall_ms)
+                if (named := _schedule_of(view, record)) is not None:
+                    self._propose(*named, wall_ms)
             self._proposed[record.key, record.mod_revision] = at_ms
 
-    def _propose(self, namespace: str, name: str, stored: KeyValue, wall_ms: int) -> None:
+    def _propose(self, namespace: str, name: str, schedule: ScheduleRecord, wall_ms: int) -> None:
         """Propose what follows from the time for one schedule."""
-        schedule = model.decode(stored.value)
         propose = self._node.replica.propose_internal
         for planned_ms in schedule.unbegun:
             if planned_ms + schedule.late_ms <= wall_ms:
@@ -120,19 +107,13 @@ class DueRuns:
     def _check_next(self, now_ms: int, wall_ms: int) -> None:
         """Plan some schedules anew that a clock which was ahead has planned too far away."""
         view = NowView(self._node.keyspace)
-        start = self._unchecked or model.due_until(wall_ms)[1]
-        checked = view.scan(start, model.all_due()[1], limit=CHECKED_PER_TICK)
-        for record in checked:
-            _, _, _, _, namespace, name = systemkey.unpack(record.key)
-            stored = view.get(model.schedule_key(str(namespace), str(name)))
-            if stored is not None:
-                self._plan_earlier(str(namespace), str(name), model.decode(stored.value), wall_ms)
-        if len(checked) == CHECKED_PER_TICK:
-            self._unchecked = checked[-1].key + b"\0"
-            return
-        self._unchecked = b""
-        self._check_at_ms = now_ms + RETRY_MS if self._has_planned_earlier else None
-        self._has_planned_earlier = False
+        _, start = model.due_until(wall_ms)
+        for record in self._check_scan.next_page(view, start, model.all_due()[1]):
+            if (named := _schedule_of(view, record)) is not None:
+                self._plan_earlier(*named, wall_ms)
+        if self._check_scan.is_complete:
+            self._check_at_ms = now_ms + RETRY_MS if self._has_planned_earlier else None
+            self._has_planned_earlier = False
 
     def _plan_earlier(
         self, namespace: str, name: str, schedule: ScheduleRecord, wall_ms: int
@@ -166,6 +147,13 @@ class DueRuns:
             return None
         self._unplanned.discard((namespace, name))
         return timetable
+
+
+def _schedule_of(view: NowView, due: KeyValue) -> tuple[str, str, ScheduleRecord] | None:
+    """Return namespace, name and record of the schedule that a ``due`` key points to."""
+    namespace, name = map(str, systemkey.unpack(due.key)[4:])
+    stored = view.get(model.schedule_key(namespace, name))
+    return None if stored is None else (namespace, name, model.decode(stored.value))
 
 
 def next_after(timetable: Timetable, schedule: ScheduleRecord, at_ms: int) -> int:

@@ -23,13 +23,12 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.exceptions import ProtocolError
 
-from coordinator.domains.services.networks import Networks, unmapped
+from coordinator.domains.services.networks import Networks, host_and_port, unmapped
+from coordinator.domains.services.probing import REASON_CHARACTERS
 from coordinator_sdk.protocol.services import GRPC, HTTP, Instance, Probe
 
 READ_BYTES: Final = 4096
 """Of an answer, at the most."""
-REASON_CHARACTERS: Final = 200
-"""Of what an instance says."""
 NAMES_AT_ONCE: Final = 8
 """Name servers that don't answer hold up other names, and nothing else."""
 SERVING: Final = b"\x08\x01"
@@ -107,12 +106,11 @@ class Dialer:
 async def _answer(
     instance: Instance, probe: Probe, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> str:
-    address = instance.address
-    authority = f"[{address}]" if ":" in address else address
+    authority = host_and_port(instance.address, instance.port)
     if probe.kind == HTTP:
-        return await _ask_http(f"{authority}:{instance.port}", probe.target, reader, writer)
+        return await _ask_http(authority, probe.target, reader, writer)
     if probe.kind == GRPC:
-        return await _ask_grpc(f"{authority}:{instance.port}", probe.target, reader, writer)
+        return await _ask_grpc(authority, probe.target, reader, writer)
     return ""
 
 

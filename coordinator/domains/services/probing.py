@@ -15,6 +15,7 @@ from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Final
 from zlib import crc32
 
+from coordinator.api.duties import RangeScan, is_on_duty
 from coordinator.api.reading import NowView
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import ServiceProbed
@@ -70,14 +71,13 @@ class Prober:
         """Of every instance that is probed, by the key that says so."""
         self._lanes = _Lane(), _Lane()
         self._leads = False
-        self._found_until = b""
+        self._scan = RangeScan(FOUND_PER_TICK)
         self._has_found_all = False
         self._has_warned = False
 
     def tick(self) -> None:
         """Begin with what is due; to be called often."""
-        node, replica = self._node, self._node.replica
-        leads = replica.is_leader and node.machine.term == node.term
+        leads = is_on_duty(self._node)
         if leads != self._leads:
             self._leads = leads
             self._forget()
@@ -86,7 +86,7 @@ class Prober:
         if self._ask is None:
             self._warn()
             return
-        self._find(replica.now_ms)
+        self._find(self._node.replica.now_ms)
         for lane in self._lanes:
             self._begin_due(lane)
 
@@ -97,7 +97,8 @@ class Prober:
                 task.cancel()
         self._lanes = _Lane(), _Lane()
         self._failures = {}
-        self._found_until, self._has_found_all, self._has_warned = b"", False, False
+        self._scan = RangeScan(FOUND_PER_TICK)
+        self._has_found_all = self._has_warned = False
 
     def _warn(self) -> None:
         if not self._has_warned and NowView(self._node.keyspace).scan(*model.all_probes(), limit=1):
@@ -109,20 +110,14 @@ class Prober:
 
     def _find(self, now_ms: int) -> None:
         """Look for instances that have come, some of all at a time."""
-        start, end = model.all_probes()
-        listed = NowView(self._node.keyspace).scan(
-            self._found_until or start, end, limit=FOUND_PER_TICK
-        )
-        for record in listed:
+        for record in self._scan.next_page(NowView(self._node.keyspace), *model.all_probes()):
             if record.key not in self._failures:
                 self._failures[record.key] = _ProbeFailures()
                 # Whoever begins to lead has all of them at once.
                 stored = None if self._has_found_all else self._read(record.key)
                 at_ms = now_ms if stored is None else _next_ms(record.key, stored[1], now_ms)
                 heappush(self._lanes[0].due, (at_ms, record.key))
-        is_end = len(listed) < FOUND_PER_TICK
-        self._found_until = b"" if is_end else listed[-1].key + b"\0"
-        self._has_found_all |= is_end
+        self._has_found_all |= self._scan.is_complete
 
     def _read(self, key: bytes) -> tuple[KeyValue, Instance] | None:
         """Read the instance that a key is about, if it is still to be probed."""

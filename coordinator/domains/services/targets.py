@@ -31,6 +31,7 @@ from coordinator.api.http.routes import (
 )
 from coordinator.api.reading import fresh, joined, read_long
 from coordinator.domains.services import model
+from coordinator.domains.services.networks import host_and_port
 from coordinator_sdk.errors import NoLeader
 from coordinator_sdk.protocol.services import STATUSES, ServiceDiscover, ServiceWatch
 
@@ -67,7 +68,7 @@ def target_of(instance: Instance) -> str:
         return address if _HOST_AND_PORT.fullmatch(address) else ""
     if not address or "/" in address:
         return ""
-    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+    return host_and_port(address, port)
 
 
 def labels_of(instance: Instance) -> dict[str, str]:

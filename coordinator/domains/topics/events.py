@@ -14,7 +14,7 @@ from coordinator.domains.topics.serving import feeds
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from coordinator.domains.topics.fanout import Fanout, LiveSubscription
     from coordinator.node.node import Node
@@ -42,11 +42,6 @@ class HangingSubscribers:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._places: _Places = WeakKeyDictionary()
-
-    @classmethod
-    def of(cls, node: Node) -> Callable[[int], Iterator[ClusterFinding]]:
-        """Give what finds the hanging subscribers of a member."""
-        return cls(node).find
 
     def find(self, now_ms: int) -> Iterator[ClusterFinding]:
         """Give the subscribers that hang."""
@@ -92,4 +87,4 @@ class HangingSubscribers:
         )
 
 
-EVENTS = DomainEvents(find=HangingSubscribers.of)
+EVENTS = DomainEvents(find=lambda node: HangingSubscribers(node).find)

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
+from coordinator.api.duties import RETRY_MS
 from coordinator.domains.schedules import model
-from coordinator.domains.schedules.due_runs import DUE_PER_TICK, RETRY_MS, DueRuns
+from coordinator.domains.schedules.due_runs import DUE_PER_TICK, DueRuns
 from coordinator_sdk.protocol.schedules import (
     MISSED,
     WAITING,

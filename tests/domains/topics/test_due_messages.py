@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
+from coordinator.api.duties import RETRY_MS
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model
 from coordinator.domains.topics.planned.commands import DUE_PER_ENTRY
 from coordinator.domains.topics.planned.due_messages import (
     CHECKED_PER_TICK,
     ENTRIES_MAX,
-    RETRY_MS,
     DueMessages,
 )
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany

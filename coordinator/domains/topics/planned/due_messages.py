@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from coordinator.api.duties import RETRY_MS, WallClockMonitor, is_on_duty
 from coordinator.api.reading import NowView
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.planned.commands import (
@@ -19,11 +20,7 @@ if TYPE_CHECKING:
 
 ENTRIES_MAX: Final = 2
 """Entries with due messages that are under way at a time, so that others get on with their work."""
-RETRY_MS: Final = 5000
-"""When to propose again what may have been dropped on its way into the log."""
 CHECKED_PER_TICK: Final = 500
-SET_BACK_MS: Final = 1000
-"""A wall clock that falls behind the monotonic one by more has been set back."""
 
 
 class DueMessages:
@@ -39,8 +36,7 @@ class DueMessages:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._term = 0
-        self._wall_ahead_ms = 0
-        """How far the wall clock has been ahead of the monotonic one."""
+        self._wall_clock = WallClockMonitor()
         self._unchecked: bytes | None = None
         """From where on delays are still to be looked at; None if there is no reason to."""
         self._batch = 0
@@ -52,20 +48,18 @@ class DueMessages:
     def tick(self) -> None:
         """Look at what is due; to be called often."""
         node, replica = self._node, self._node.replica
-        if not replica.is_leader or node.machine.term != node.term:
-            # What the leader before it has told must be applied first.
+        if not is_on_duty(node):
             self._term = 0
             return
         now_ms, wall_ms = replica.now_ms, replica.wall_ms
-        wall_ahead_ms = wall_ms - now_ms
-        if node.term != self._term or wall_ahead_ms < self._wall_ahead_ms - SET_BACK_MS:
-            self._is_under_way = self._is_under_way and node.term == self._term
-            self._term, self._wall_ahead_ms = node.term, wall_ahead_ms
+        is_new_term = node.term != self._term
+        if is_new_term:
+            self._term, self._is_under_way = node.term, False
+        if self._wall_clock.may_be_behind(now_ms, wall_ms, is_new_term=is_new_term):
             self._unchecked = records.due_at()[0]
         elif self._unchecked is None and node.machine.clock_ms > wall_ms + AHEAD_MS:
             # The cluster's clock waits for this one, and delays that begin meanwhile would be long.
             self._unchecked = records.due_at()[0]
-        self._wall_ahead_ms = max(self._wall_ahead_ms, wall_ahead_ms)
         if not self._is_under_way or now_ms > self._proposed_ms + RETRY_MS:
             self._propose_due(now_ms, wall_ms)
         if self._unchecked is not None:
