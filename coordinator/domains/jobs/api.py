@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -89,10 +88,6 @@ def _follow(connection: Connection, id: int, request: JobFollow) -> None:
     follow_state(connection, id, request, _keys(request), read)
 
 
-def _list(view: View, request: JobList) -> Iterator[list[JobInfo]]:
-    return model.job_list(view, request.namespace, request.prefix, request.page)
-
-
 def _list_ranges(request: JobList) -> list[KeyRange]:
     kinds = ("holder", "job")
     return [RUNNERS.all_of(kind, request.namespace, request.prefix) for kind in kinds]
@@ -134,7 +129,9 @@ API = DomainApi(
             fresh=True,
             route=Route("GET /jobs/{name:path}/follow", "Stream how a job stands"),
         ),
-        JobList: ListQuery(_list, ranges=_list_ranges, route=Route("GET /jobs", "List the jobs")),
+        JobList: ListQuery(
+            model.job_list, ranges=_list_ranges, route=Route("GET /jobs", "List the jobs")
+        ),
         JobGet: Query(
             _get,
             ranges=_get_ranges,

@@ -31,6 +31,7 @@ from coordinator_sdk.protocol.jobs import (
     RUNNING,
     JobFinish,
     JobInfo,
+    JobList,
     JobResult,
     JobRun,
     JobRunner,
@@ -81,17 +82,9 @@ def job_view(records: Records, namespace: str, name: str) -> JobInfo:
     return _view(namespace, name, runner, records.get(job_key(namespace, name)))
 
 
-def job_list(
-    records: ListableRecords, namespace: str, prefix: str, after: str = ""
-) -> Iterator[list[JobInfo]]:
-    """Show all jobs whose names begin with a prefix, by name, without their outcomes.
-
-    Args:
-        records: Where to read.
-        namespace: The namespace.
-        prefix: Only names that begin with it.
-        after: Only names that come later than this one.
-    """
+def job_list(records: ListableRecords, request: JobList) -> Iterator[list[JobInfo]]:
+    """Show all jobs whose names begin with a prefix, by name, without their outcomes."""
+    namespace, prefix, after = request.namespace, request.prefix, request.page
     running = _by_name(records, "holder", namespace, prefix, after)
     ended = _by_name(records, "job", namespace, prefix, after)
     for name, records_found in groupby(merge(running, ended, key=itemgetter(0)), itemgetter(0)):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from coordinator.api.checks import check_name
@@ -71,10 +70,6 @@ def _get_ranges(request: LatchGet) -> list[KeyRange]:
     return [*((key, key + b"\0") for key in keys), model.arrivals(namespace, name)]
 
 
-def _list(view: View, request: LatchList) -> Iterator[list[LatchInfo]]:
-    return model.listed(view, request.namespace, request.prefix, request.page)
-
-
 def _list_ranges(request: LatchList) -> list[KeyRange]:
     return [model.latches(kind, request.namespace, request.prefix) for kind in ("latch", "count")]
 
@@ -106,7 +101,7 @@ API = DomainApi(
             ),
         ),
         LatchList: ListQuery(
-            _list,
+            model.listed,
             ranges=_list_ranges,
             route=Route("GET /latches", "List the latches at which somebody has arrived"),
         ),

@@ -19,7 +19,7 @@ from msgspec import Struct
 
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import LimitDiffers
-from coordinator_sdk.protocol.latches import LatchArrival, LatchInfo, LatchState
+from coordinator_sdk.protocol.latches import LatchArrival, LatchInfo, LatchList, LatchState
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -155,17 +155,15 @@ def show(records: Records, namespace: str, name: str) -> LatchInfo:
     return info
 
 
-def listed(
-    records: ListableRecords, namespace: str, prefix: str, after: str = ""
-) -> Iterator[list[LatchInfo]]:
+def listed(records: ListableRecords, request: LatchList) -> Iterator[list[LatchInfo]]:
     """Show every latch at which somebody has arrived, by name, without who."""
-    for chunk in records.chunks(*latches("latch", namespace, prefix, after)):
+    for chunk in records.chunks(*latches("latch", request.namespace, request.prefix, request.page)):
         infos = []
         for record in chunk:
             latch = decode_latch(record.value)
             if latch.count:
                 name = str(systemkey.unpack(record.key)[3])
-                infos.append(_summary(records, namespace, name, latch))
+                infos.append(_summary(records, request.namespace, name, latch))
         yield infos
 
 

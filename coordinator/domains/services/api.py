@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import msgspec
 
@@ -23,7 +23,7 @@ from coordinator.api.http.routes import HISTORIC, Route
 from coordinator.api.http.streaming import StreamPosition
 from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.operations.changes import ChangeSource
-from coordinator.api.registry import Change, KeyRange, ListQuery, Live, View, chosen_id
+from coordinator.api.registry import Change, KeyRange, ListQuery, Live, chosen_id
 from coordinator.domains.services import model, targets
 from coordinator.domains.services.commands import DOMAIN
 from coordinator.domains.services.events import EVENTS
@@ -39,7 +39,6 @@ from coordinator_sdk.protocol.services import (
     HTTP,
     PROBES,
     STATUSES,
-    Instance,
     Probe,
     ServiceDeregister,
     ServiceDiscover,
@@ -47,7 +46,6 @@ from coordinator_sdk.protocol.services import (
     ServiceRegister,
     ServiceSetStatus,
     ServiceSnapshot,
-    ServiceSummary,
     ServiceWatch,
 )
 
@@ -177,16 +175,8 @@ def _discover_ranges(request: ServiceDiscover) -> list[KeyRange]:
     return [model.instances(request.namespace, request.service)]
 
 
-def _list(view: View, request: ServiceList) -> Iterator[list[ServiceSummary]]:
-    return model.summaries(view, request.namespace, request.prefix, request.page)
-
-
 def _list_ranges(request: ServiceList) -> list[KeyRange]:
     return [model.instances_by_prefix(request.namespace, request.prefix)]
-
-
-def _items(view: View, request: ServiceWatch) -> Iterator[list[Instance]]:
-    return model.snapshot(view, request.namespace, request.service, request.instance)
 
 
 def _watch(request: ServiceWatch, start_revision: int) -> Watch:
@@ -256,7 +246,7 @@ API = DomainApi(
             named_by="instance",
         ),
         ServiceList: ListQuery(
-            _list,
+            model.summaries,
             ranges=_list_ranges,
             is_kept=True,
             route=Route("GET /services", "List the services with their instances by status"),
@@ -264,7 +254,7 @@ API = DomainApi(
         ),
         ServiceWatch: Live(
             ChangeSource(
-                "watch", _items, ServiceSnapshot, _watch, model.change, tells_progress=True
+                "watch", model.snapshot, ServiceSnapshot, _watch, model.change, tells_progress=True
             ).serve,
             fresh=True,
             route=Route(

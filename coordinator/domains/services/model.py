@@ -29,7 +29,9 @@ from coordinator_sdk.protocol.services import (
     Instance,
     ServiceChange,
     ServiceDiscover,
+    ServiceList,
     ServiceSummary,
+    ServiceWatch,
 )
 
 DOMAIN = "services"
@@ -116,25 +118,18 @@ def discover(records: ListableRecords, query: ServiceDiscover) -> Iterator[list[
         yield [instance for instance in map(instance_view, chunk) if accepts(instance)]
 
 
-def summaries(
-    records: ListableRecords, namespace: str, prefix: str, after: str = ""
-) -> Iterator[list[ServiceSummary]]:
-    """Count the instances of each service by status; services in the order of their names.
-
-    Args:
-        records: Where to read.
-        namespace: The namespace.
-        prefix: Only services whose names begin with it.
-        after: Only services whose names come later than this one.
-    """
+def summaries(records: ListableRecords, request: ServiceList) -> Iterator[list[ServiceSummary]]:
+    """Count the instances of each service by status; services in the order of their names."""
     last: ServiceSummary | None = None
-    for chunk in records.chunks(*instances_by_prefix(namespace, prefix, after)):
+    for chunk in records.chunks(
+        *instances_by_prefix(request.namespace, request.prefix, request.page)
+    ):
         counted = []
         for instance in map(decode_instance, [record.value for record in chunk]):
             if last is None or last.service != instance.service:
                 if last is not None:
                     counted.append(last)
-                last = ServiceSummary(namespace, instance.service, 0, {})
+                last = ServiceSummary(request.namespace, instance.service, 0, {})
             last.instances += 1
             last.statuses[instance.status] = last.statuses.get(instance.status, 0) + 1
         yield counted
@@ -142,11 +137,9 @@ def summaries(
         yield [last]
 
 
-def snapshot(
-    records: ListableRecords, namespace: str, service: str, instance: str = ""
-) -> Iterator[list[Instance]]:
+def snapshot(records: ListableRecords, request: ServiceWatch) -> Iterator[list[Instance]]:
     """Show all instances, for a watch that begins."""
-    for chunk in records.chunks(*instances(namespace, service, instance)):
+    for chunk in records.chunks(*instances(request.namespace, request.service, request.instance)):
         yield list(map(instance_view, chunk))
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 from coordinator.api.domain_api import DomainApi
@@ -98,10 +97,6 @@ def _get_ranges(request: TopicGet) -> list[KeyRange]:
     return [(key, key + b"\0"), model.messages(request.namespace, request.topic)]
 
 
-def _list(view: View, request: TopicList) -> Iterator[list[TopicInfo]]:
-    return model.topics_view(view, request.namespace, request.pattern, request.page)
-
-
 def _list_ranges(request: TopicList) -> list[KeyRange]:
     return [
         model.topics(request.namespace, request.pattern),
@@ -128,12 +123,6 @@ def _read(view: View, request: TopicRead) -> TopicReadResult:
             result.next_sequence = message.sequence + 1
             break
     return result
-
-
-def _last(view: View, request: TopicLast) -> Iterator[list[TopicMessage]]:
-    return selection.last_messages(
-        view, request.namespace, request.pattern, request.headers, request.page
-    )
 
 
 def _payload_bytes(message: TopicMessage) -> int:
@@ -190,7 +179,7 @@ API = DomainApi(
             route=Route("GET /topics/{topic}", "Read one topic", raises=(NotFound,)),
         ),
         TopicList: ListQuery(
-            _list,
+            model.topics_view,
             check_pattern,
             _list_ranges,
             route=Route(
@@ -228,7 +217,7 @@ API = DomainApi(
             ),
         ),
         TopicLast: ListQuery(
-            _last,
+            selection.last_messages,
             check_pattern,
             named_by="topic",
             size_of=_payload_bytes,

@@ -36,7 +36,13 @@ from coordinator.replica.domain import ListableRecords
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
 from coordinator_sdk.protocol.kv import KeyValue
-from coordinator_sdk.protocol.topics import Retention, TopicInfo, TopicMessage, TopicPublish
+from coordinator_sdk.protocol.topics import (
+    Retention,
+    TopicInfo,
+    TopicList,
+    TopicMessage,
+    TopicPublish,
+)
 
 DOMAIN = "topics"
 HEADER_BYTES = 16
@@ -305,11 +311,10 @@ def topic_view(records: TopicRecords, namespace: str, topic: str, record: TopicR
     return shown
 
 
-def topics_view(
-    records: ListableRecords, namespace: str, pattern: str, after: str = ""
-) -> Iterator[list[TopicInfo]]:
+def topics_view(records: ListableRecords, request: TopicList) -> Iterator[list[TopicInfo]]:
     """Show the topics that match a pattern, by name."""
-    for topics_found in live_topics(records, namespace, pattern, after):
+    namespace = request.namespace
+    for topics_found in live_topics(records, namespace, request.pattern, request.page):
         yield [topic_view(records, namespace, topic, record) for topic, record in topics_found]
 
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from coordinator.replica.domain import ListableRecords
     from coordinator_sdk.protocol.kv import KeyValue
-    from coordinator_sdk.protocol.topics import TopicMessage
+    from coordinator_sdk.protocol.topics import TopicLast, TopicMessage
 
 LOOKED_AT_MAX: Final = 1000
 """So many messages are looked at in one go to find those that are wanted."""
@@ -111,13 +111,11 @@ def selected(
     return wanted, first
 
 
-def last_messages(
-    records: ListableRecords, namespace: str, pattern: str, headers: Mapping[str, str], after: str
-) -> Iterator[list[TopicMessage]]:
+def last_messages(records: ListableRecords, request: TopicLast) -> Iterator[list[TopicMessage]]:
     """Give the last message of each topic that matches a pattern, by topic."""
-    for topics in model.live_topics(records, namespace, pattern, after):
+    for topics in model.live_topics(records, request.namespace, request.pattern, request.page):
         for topic, record in topics:
-            last = model.last_message(records, namespace, topic, record.first_sequence)
-            if last is not None and is_selected(last, headers):
+            last = model.last_message(records, request.namespace, topic, record.first_sequence)
+            if last is not None and is_selected(last, request.headers):
                 yield [model.message_view(topic, last)]
         yield []

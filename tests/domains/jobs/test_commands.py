@@ -13,6 +13,7 @@ from coordinator_sdk.protocol.jobs import (
     JobFinish,
     JobForget,
     JobInfo,
+    JobList,
     JobStart,
     JobStartResult,
 )
@@ -157,8 +158,10 @@ def test_a_list_has_no_outcomes(machine: FakeMachine) -> None:
     token = start(machine, 1).token
     machine.apply(JobFinish(*JOB, 1, "me", token, b"7"))
     machine.apply(JobStart("default", "other", 1, "me"))
-    jobs = whole(model.job_list(machine, "default", ""))
+    jobs = whole(model.job_list(machine, JobList("default", prefix="")))
     assert [(job.name, job.state) for job in jobs] == [("other", "running"), ("schema", "done")]
     assert jobs[1].last is not None
     assert jobs[1].last.outcome == b""
-    assert [job.name for job in whole(model.job_list(machine, "default", "sch"))] == ["schema"]
+    assert [
+        job.name for job in whole(model.job_list(machine, JobList("default", prefix="sch")))
+    ] == ["schema"]

@@ -7,7 +7,7 @@ import pytest
 from coordinator.domains.latches import model
 from coordinator.domains.latches.commands import DOMAIN
 from coordinator_sdk.errors import LimitDiffers
-from coordinator_sdk.protocol.latches import LatchArrive, LatchReset, LatchState
+from coordinator_sdk.protocol.latches import LatchArrive, LatchList, LatchReset, LatchState
 from tests.domains.fake_txn import FakeMachine, whole
 
 LATCH = ("default", "warm")
@@ -67,7 +67,10 @@ def test_it_can_be_made_anew(machine: FakeMachine) -> None:
     assert machine.apply(LatchReset(*LATCH)).changed
     assert not machine.apply(LatchReset(*LATCH)).changed
     assert model.state(machine, *LATCH, 2, []) == LatchState(False, opened)
-    assert (model.show(machine, *LATCH).count, whole(model.listed(machine, "default", ""))) == (
+    assert (
+        model.show(machine, *LATCH).count,
+        whole(model.listed(machine, LatchList("default"))),
+    ) == (
         0,
         [],
     )

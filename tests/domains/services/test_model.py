@@ -14,8 +14,10 @@ from coordinator_sdk.protocol.services import (
     Instance,
     ServiceDeregister,
     ServiceDiscover,
+    ServiceList,
     ServiceRegister,
     ServiceSetStatus,
+    ServiceWatch,
 )
 from tests.domains.fake_txn import FakeMachine, whole
 
@@ -131,12 +133,16 @@ def test_the_list_counts_instances_by_status():
     for service, instance in (("b", "1"), ("a", "1"), ("a", "2"), ("ab", "1")):
         machine.apply(ServiceRegister(NS, service, 1, instance))
     machine.apply(ServiceSetStatus(NS, "a", "2", "critical"))
-    shown = whole(model.summaries(machine, NS, "a"))
+    shown = whole(model.summaries(machine, ServiceList(NS, prefix="a")))
     assert [(s.service, s.instances, s.statuses) for s in shown] == [
         ("a", 2, {"passing": 1, "critical": 1}),
         ("ab", 1, {"passing": 1}),
     ]
-    assert [s.service for s in whole(model.summaries(machine, NS, ""))] == ["a", "ab", "b"]
+    assert [s.service for s in whole(model.summaries(machine, ServiceList(NS, prefix="")))] == [
+        "a",
+        "ab",
+        "b",
+    ]
 
 
 def test_a_revision_is_shown_as_one_change():
@@ -166,5 +172,5 @@ def test_a_snapshot_has_every_status():
     machine.open_session(1)
     machine.apply(ServiceRegister(NS, "s", 1, "i1", status="critical"))
     machine.apply(ServiceRegister(NS, "t", 1, "i1"))
-    assert len(whole(model.snapshot(machine, NS, ""))) == 2
-    assert [i.service for i in whole(model.snapshot(machine, NS, "s"))] == ["s"]
+    assert len(whole(model.snapshot(machine, ServiceWatch(NS, "")))) == 2
+    assert [i.service for i in whole(model.snapshot(machine, ServiceWatch(NS, "s")))] == ["s"]

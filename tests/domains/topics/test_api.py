@@ -369,7 +369,7 @@ async def test_every_operation_has_its_route(small):
         assert refused.json()["error"]["details"]["field"] == "start"
         assert (await http.delete(path)).json()["changed"]
         assert (await http.get(path)).status_code == 404
-    assert whole(model.topics_view(small_view(small), NS, ">")) == []
+    assert whole(model.topics_view(small_view(small), TopicList(NS, pattern=">"))) == []
 
 
 async def test_a_message_is_acknowledged_with_what_it_brings(small):

@@ -26,6 +26,7 @@ from coordinator_sdk.protocol.topics import (
     TopicCreate,
     TopicDelete,
     TopicInfo,
+    TopicList,
     TopicPublish,
 )
 from tests.domains.fake_txn import FakeMachine, whole
@@ -50,7 +51,7 @@ def publish(machine: FakeMachine, payload: bytes = b"x", **fields: Any) -> int:
 
 
 def info(machine: FakeMachine) -> TopicInfo:
-    (found,) = whole(model.topics_view(machine, NS, TOPIC))
+    (found,) = whole(model.topics_view(machine, TopicList(NS, pattern=TOPIC)))
     return found
 
 
@@ -243,7 +244,7 @@ def test_deleting_a_topic_takes_all_messages_in_slices(machine):
     for _ in range(250):
         publish(machine)
     assert machine.apply(TopicDelete(NS, TOPIC)).changed
-    assert whole(model.topics_view(machine, NS, ">")) == []
+    assert whole(model.topics_view(machine, TopicList(NS, pattern=">"))) == []
     assert not machine.apply(TopicDelete(NS, TOPIC)).changed
     run_slices(machine)
     assert sequences(machine) == []
@@ -374,7 +375,7 @@ class Topic(RuleBasedStateMachine):
     @invariant()
     def the_view_is_what_is_stored(self) -> None:
         if self.retention is None:
-            assert whole(model.topics_view(self.machine, NS, TOPIC)) == []
+            assert whole(model.topics_view(self.machine, TopicList(NS, pattern=TOPIC))) == []
             return
         found = info(self.machine)
         assert found.last_sequence == len(self.published)

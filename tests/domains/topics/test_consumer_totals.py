@@ -13,6 +13,7 @@ from coordinator.domains.topics.consumers import records, totals
 from coordinator.domains.topics.consumers.totals import PLACES_PER_LOOK, ConsumerTally
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.consumers import (
+    ConsumerGroupList,
     ConsumerGroupRemove,
     ConsumerGroupRewind,
     ConsumerGroupSet,
@@ -54,7 +55,7 @@ class Counted(FakeMachine):
     def shown(self) -> tuple[dict[str, int], int]:
         """Give the same as the pages of the groups show it, and when the oldest message came."""
         counts, times = dict.fromkeys(STATES, 0), []
-        for group in whole(records.group_list(self, NS, "", "")):
+        for group in whole(records.group_list(self, ConsumerGroupList(NS))):
             counts["under_way"] += group.under_way
             counts["waiting"] += group.waiting
             counts["dead"] += group.dead

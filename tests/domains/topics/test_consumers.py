@@ -22,6 +22,7 @@ from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotFound, NotHeld, SessionNotFound
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupInfo,
+    ConsumerGroupList,
     ConsumerGroupRemove,
     ConsumerGroupRewind,
     ConsumerGroupSet,
@@ -74,7 +75,7 @@ def sequences(taken: MessagesTaken) -> list[int]:
 
 
 def info(machine: FakeMachine) -> ConsumerGroupInfo:
-    (group,) = whole(records.group_list(machine, NS, "", ""))
+    (group,) = whole(records.group_list(machine, ConsumerGroupList(NS)))
     return group
 
 

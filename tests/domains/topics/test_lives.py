@@ -12,6 +12,7 @@ from coordinator_sdk.protocol.topics import (
     TopicCreate,
     TopicDelete,
     TopicGap,
+    TopicList,
 )
 from tests.domains.fake_txn import whole
 from tests.domains.topics.bench import NS, Bench
@@ -121,14 +122,14 @@ def test_limits_count_messages_and_not_numbers(bench: Bench):
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 12, 0)))
     begin(bench, LIFE)
     bench.publish("a")
-    (shown,) = whole(model.topics_view(bench.machine, NS, "a"))
+    (shown,) = whole(model.topics_view(bench.machine, TopicList(NS, pattern="a")))
     assert (shown.messages, shown.first_sequence, shown.last_sequence) == (11, 1, LIFE)
     slow = bench.subscribe("a", start="earliest", credit=4)
     bench.settle()
     assert bench.info(slow).lag == 7
     for _ in range(5):
         bench.publish("a")
-    (shown,) = whole(model.topics_view(bench.machine, NS, "a"))
+    (shown,) = whole(model.topics_view(bench.machine, TopicList(NS, pattern="a")))
     assert (shown.messages, shown.first_sequence) == (12, 5)
 
 

@@ -43,6 +43,7 @@ from coordinator_sdk.protocol.topics import (
     Retention,
     TopicCreate,
     TopicDelete,
+    TopicList,
     TopicMessage,
     TopicPublish,
     TopicPublishResult,
@@ -75,7 +76,7 @@ def payloads(machine: FakeMachine, topic: str = TOPIC) -> str:
 
 
 def planned(machine: FakeMachine, pattern: str = ">", after: str = "") -> list[PlannedMessage]:
-    return whole(records.planned_list(machine, NS, pattern, after))
+    return whole(records.planned_list(machine, PlannedMessageList(NS, pattern=pattern, page=after)))
 
 
 def tell_time(machine: FakeMachine, now_ms: int) -> None:
@@ -201,7 +202,7 @@ def test_what_a_topic_tells_is_what_is_expected(machine: FakeMachine) -> None:
         machine.run_timer(model.timer_key("forget", NS, TOPIC))
     for topic, expected in (("a", 3), ("b", 0)):
         machine.apply(TopicCreate(NS, topic))
-        [shown] = whole(model.topics_view(machine, NS, topic))
+        [shown] = whole(model.topics_view(machine, TopicList(NS, pattern=topic)))
         assert shown.last_sequence == 3
         assert publish(machine, topic=topic, expected_sequence=expected).sequence == 4
 

@@ -13,6 +13,7 @@ from coordinator_sdk.protocol.topics import (
     Retention,
     TopicCreate,
     TopicGap,
+    TopicLast,
     TopicMessage,
     TopicPublish,
     TopicSubscribe,
@@ -218,7 +219,7 @@ def test_the_present_state_costs_by_topic(bench: Bench) -> None:
                 publish(bench, topic)
 
         def look() -> None:
-            found = selection.last_messages(bench.machine, NS, ">", {}, "")
+            found = selection.last_messages(bench.machine, TopicLast(NS, ">"))
             assert len([message for portion in found for message in portion]) == 3
             reader = Reader(bench, start="last")
             bench.settle()

@@ -176,10 +176,6 @@ def _list_ranges(request: ConsumerGroupList) -> list[KeyRange]:
     ]
 
 
-def _list(view: View, request: ConsumerGroupList) -> Iterator[list[ConsumerGroupInfo]]:
-    return records.group_list(view, request.namespace, request.prefix, request.page)
-
-
 def _positions(view: View, request: ConsumerPositionList) -> Iterator[list[ConsumerPosition]]:
     group = _find(view, request.namespace, request.name)
     return records.position_list(view, request.namespace, request.name, group, request.page)
@@ -302,7 +298,9 @@ OPERATIONS: dict[type[Any], Operation] = {
         ),
     ),
     ConsumerGroupList: ListQuery(
-        _list, ranges=_list_ranges, route=Route("GET /consumers", "List the consumer groups")
+        records.group_list,
+        ranges=_list_ranges,
+        route=Route("GET /consumers", "List the consumer groups"),
     ),
     ConsumerGroupGet: Query(
         _get,

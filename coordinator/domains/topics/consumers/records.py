@@ -36,6 +36,7 @@ from coordinator.domains.topics.selection import first_where, is_since, selected
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupInfo,
+    ConsumerGroupList,
     ConsumerPosition,
     DeadLetter,
 )
@@ -239,9 +240,10 @@ def group_view(
 
 
 def group_list(
-    records: ListableRecords, namespace: str, prefix: str, after: str
+    records: ListableRecords, request: ConsumerGroupList
 ) -> Iterator[list[ConsumerGroupInfo]]:
     """Show the groups whose names begin with a prefix, by name."""
+    namespace, prefix, after = request.namespace, request.prefix, request.page
     groups = systemkey.text_prefix(namespace, DOMAIN, "group", prefix=prefix, after=after)
     for chunk in records.chunks(*groups):
         for stored in chunk:

@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from coordinator.api.field_rules import (
     invalid,
 )
 from coordinator.api.http.routes import Route
-from coordinator.api.registry import Change, ListQuery, Operation, View
+from coordinator.api.registry import Change, ListQuery, Operation
 from coordinator.domains.topics.patterns import check_pattern, check_topic
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.publishing import check_publish_many
 from coordinator_sdk import errors
 from coordinator_sdk.protocol.publishing import (
     PUBLISHED_MAX,
-    PlannedMessage,
     PlannedMessageCancel,
     PlannedMessageList,
     TopicPublishMany,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 PUBLISH_ERRORS: Final = (
     errors.GuardFailed,
@@ -46,10 +42,6 @@ def _check_list(request: PlannedMessageList) -> None:
         raise invalid("page", "must be what `next` of another page says")
 
 
-def _list(view: View, request: PlannedMessageList) -> Iterator[list[PlannedMessage]]:
-    return records.planned_list(view, request.namespace, request.pattern, request.page)
-
-
 OPERATIONS: Final[dict[type[Any], Operation]] = {
     TopicPublishMany: Change(
         check_publish_many,
@@ -69,7 +61,7 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         ),
     ),
     PlannedMessageList: ListQuery(
-        _list,
+        records.planned_list,
         _check_list,
         named_by="place",
         route=Route(

@@ -17,7 +17,7 @@ from msgspec import Struct
 from coordinator.domains.topics import leftovers, model
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.wire import systemkey
-from coordinator_sdk.protocol.publishing import PlannedMessage
+from coordinator_sdk.protocol.publishing import PlannedMessage, PlannedMessageList
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -107,23 +107,17 @@ def due_until(at_ms: int) -> tuple[bytes, bytes]:
 
 
 def planned_list(
-    records: ListableRecords, namespace: str, pattern: str, after: str
+    records: ListableRecords, request: PlannedMessageList
 ) -> Iterator[list[PlannedMessage]]:
-    """Show the planned messages of the topics that match a pattern, by topic and id.
-
-    Args:
-        records: The state.
-        namespace: Where the topics are.
-        pattern: Name or pattern of the topics.
-        after: Topic and id of the last one that is not wanted, with a space between; or empty.
-    """
+    """Show the planned messages of the topics that match a pattern, by topic and id."""
+    namespace, pattern = request.namespace, request.pattern
     prefix = pattern_prefix(pattern)
     if prefix is None:
         start, end = systemkey.children(namespace, model.DOMAIN, KIND, pattern)
     else:
         start, end = systemkey.text_prefix(namespace, model.DOMAIN, KIND, prefix=prefix)
-    if after:
-        topic, _, id = after.partition(" ")
+    if request.page:  # Topic and id of the last message shown, with a space between.
+        topic, _, id = request.page.partition(" ")
         start = max(start, planned_key(namespace, topic, id) + b"\0")
     for chunk in records.chunks(start, end):
         shown = []
