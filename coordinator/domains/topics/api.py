@@ -80,11 +80,10 @@ def _check_subscribers(request: TopicSubscribers) -> None:
 
 
 def _find(view: View, namespace: str, topic: str) -> model.TopicRecord:
-    record = view.get(model.topic_key(namespace, topic))
-    content = None if record is None else model.decode_topic(record.value)
-    if content is None or content.is_deleted:
+    record = model.read_topic(view, namespace, topic)
+    if record is None or record.is_deleted:
         raise NotFound(f"no topic {topic!r}", topic=topic)
-    return content
+    return record
 
 
 def _get(view: View, request: TopicGet) -> TopicInfo:

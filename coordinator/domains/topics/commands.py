@@ -19,7 +19,7 @@ from coordinator.domains.topics import batches, leftovers, message_ids, model
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
 from coordinator.domains.topics.consumers.holding import check_unheld, holding_groups
-from coordinator.domains.topics.model import MessageRecord, TopicRecord
+from coordinator.domains.topics.model import SLICE_PAUSE_MS, MessageRecord, TopicRecord, read_topic
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.publish_runs import plain_publishes
@@ -52,7 +52,6 @@ SLICE_MAX = 250
 """Messages that one other entry deletes at most: so they go faster than anybody publishes."""
 SLICE_MAX_BEFORE_4 = 100
 """The same before format 4."""
-SLICE_PAUSE_MS = 5
 DELETED_KEPT_MS = 86_400_000
 """How long a deleted topic's last sequence is remembered."""
 
@@ -60,7 +59,7 @@ DELETED_KEPT_MS = 86_400_000
 def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
     """Create a topic, or change the retention of one that exists."""
     namespace, topic = command.namespace, command.topic
-    record = _read(txn, namespace, topic)
+    record = read_topic(txn, namespace, topic)
     if record is None or record.is_deleted:
         record = _new(txn, namespace, topic, record, command.retention or Retention())
         _write(txn, namespace, topic, record)
@@ -79,7 +78,7 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
 def apply_delete(txn: DomainTxn, command: TopicDelete) -> TopicResult:
     """Delete a topic. Its messages count as gone at once; they go in slices."""
     namespace, topic = command.namespace, command.topic
-    record = _read(txn, namespace, topic)
+    record = read_topic(txn, namespace, topic)
     if record is None or record.is_deleted:
         return TopicResult(txn.revision - 1, changed=False)
     record.is_deleted = True
@@ -107,7 +106,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     if command.guard is not None:
         check_guard(txn, command.guard)
     namespace, topic = command.namespace, command.topic
-    record = _read(txn, namespace, topic)
+    record = read_topic(txn, namespace, topic)
     if command.expected_sequence is not None:
         _check_expected(txn, command, record)
     if record is None or record.is_deleted:
@@ -180,7 +179,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         leftovers.on_timer(txn, key, LEFTOVERS)
         return
     namespace, _, kind, topic = map(str, systemkey.unpack(key))
-    record = _read(txn, namespace, topic)
+    record = read_topic(txn, namespace, topic)
     if record is None:
         return
     if kind == "age":
@@ -212,11 +211,6 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
         txn.set_timer(model.timer_key("trim", namespace, topic), SLICE_PAUSE_MS)
     if stored.is_deleted:
         txn.set_timer(model.timer_key("forget", namespace, topic), DELETED_KEPT_MS)
-
-
-def _read(txn: DomainTxn, namespace: str, topic: str) -> TopicRecord | None:
-    record = txn.get(model.topic_key(namespace, topic))
-    return None if record is None else model.decode_topic(record.value)
 
 
 def _write(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:

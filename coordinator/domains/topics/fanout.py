@@ -19,6 +19,8 @@ No clock, no I/O: the state, the loop's next turn and the connections are handed
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
 
 from coordinator.domains.topics import model
@@ -40,7 +42,7 @@ from coordinator_sdk.protocol.topics import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from msgspec import Struct
 
@@ -91,39 +93,30 @@ class Outlet(Protocol):
         """
 
 
-Selection = tuple[tuple[str, str], ...]
-"""The headers that messages must have, in order."""
-_Place = tuple[int, Selection]
-"""Of those who select the same, the first `GROUP_MEMBERS_MAX` are group 0, the next ones 1."""
+_Place = tuple[int, str, tuple[tuple[str, str], ...]]
+"""Identifies a group: number, pattern and sorted header filter. The first `GROUP_MEMBERS_MAX`
+subscriptions with a pattern and filter are group number 0, the next ones group 1."""
 
 
+@dataclass(slots=True, eq=False)
 class _PatternGroup:
-    """Live subscriptions of one pattern that select the same of its messages."""
+    """Live subscriptions with the same pattern and header filter, which get the same batches.
 
-    __slots__ = (
-        "headers",
-        "left_out",
-        "members",
-        "pending",
-        "place",
-        "positions",
-        "revision",
-        "turns_waited",
-    )
+    Attributes:
+        revision: Everything up to this revision was sent to the members.
+        positions: The last sequence of each topic that was sent while the group has existed.
+        left_out: Messages filtered out since the members were last sent their progress.
+        turns_waited: Turns in which it had something to send, but other groups went first.
+    """
 
-    def __init__(self, headers: Mapping[str, str], place: _Place, revision: int) -> None:
-        self.headers = headers
-        self.place = place
-        self.left_out = 0
-        """Messages that were left out since the members were told how far they have come."""
-        self.members: dict[LiveSubscription, None] = {}
-        self.pending: list[TopicMessage] = []
-        self.positions: dict[str, int] = {}
-        """The last sequence of each topic that was sent while the group has existed."""
-        self.revision = revision
-        """Everything up to here was sent to the members."""
-        self.turns_waited = 0
-        """How often others came first since there was something to send."""
+    headers: Mapping[str, str]
+    place: _Place
+    revision: int
+    members: dict[LiveSubscription, None] = field(default_factory=dict)
+    pending: list[TopicMessage] = field(default_factory=list)
+    positions: dict[str, int] = field(default_factory=dict)
+    left_out: int = 0
+    turns_waited: int = 0
 
 
 class LiveSubscription:
@@ -267,8 +260,8 @@ class Fanout:
         self.behind: dict[LiveSubscription, int] = {}
         self.clock_ms = clock_ms
         self._name_at = len(systemkey.pack(namespace, model.DOMAIN, "message")) + 1
-        self._groups: dict[str, dict[_Place, _PatternGroup]] = {}
-        self._patterns: Patterns[dict[_Place, _PatternGroup]] = Patterns()
+        self._groups: dict[_Place, _PatternGroup] = {}
+        self._patterns: Patterns[_PatternGroup] = Patterns()
         self._routes: dict[bytes, tuple[str, list[_PatternGroup]]] = {}
         """By the bytes of a topic's name in keys: the name, and the groups it belongs to."""
         self._pending: list[_PatternGroup] = []
@@ -311,15 +304,12 @@ class Fanout:
     def join(self, subscription: LiveSubscription) -> None:
         """Take in a subscription that has read everything that there is."""
         request = subscription.request
-        groups = self._groups.get(request.pattern)
-        if groups is None:
-            groups = self._groups[request.pattern] = {}
-            self._patterns.add(request.pattern, groups)
-        place = _place_with_room(groups, request)
-        group = groups.get(place)
+        place = _place_with_room(self._groups, request)
+        group = self._groups.get(place)
         if group is None:
             group = _PatternGroup(request.headers, place, subscription.replay.revision)
-            groups[place] = group
+            self._groups[place] = group
+            self._patterns.add(request.pattern, group)
             self._routes.clear()
         group.members[subscription] = None
         subscription.group = group
@@ -335,18 +325,14 @@ class Fanout:
     def _remove(self, subscription: LiveSubscription, group: _PatternGroup) -> None:
         del group.members[subscription]
         if not group.members:
-            request = subscription.request
-            groups = self._groups[request.pattern]
-            del groups[group.place]
-            if not groups:
-                del self._groups[request.pattern]
-                self._patterns.remove(request.pattern)
+            del self._groups[group.place]
+            self._patterns.remove(subscription.request.pattern, group)
             self._routes.clear()
 
     def lose_track(self) -> None:
         """Have everybody read on from where it is, as events may have been missed."""
         self._pending = []
-        for group in [group for groups in self._groups.values() for group in groups.values()]:
+        for group in list(self._groups.values()):
             group.pending = []
             for member in list(group.members):
                 self._remove(member, group)
@@ -384,7 +370,7 @@ class Fanout:
         if len(self._routes) >= ROUTES_MAX:
             self._routes.clear()
         topic = model.topic_of(key)
-        groups = [group for some in self._patterns.match(topic) for group in some.values()]
+        groups = self._patterns.match(topic)
         self._routes[name] = topic, groups
         return topic, groups
 
@@ -463,10 +449,11 @@ class Fanout:
 
 
 def _place_with_room(groups: Mapping[_Place, _PatternGroup], request: TopicSubscribe) -> _Place:
-    selection, number = tuple(sorted(request.headers.items())), 0
-    while (group := groups.get((number, selection))) and len(group.members) >= GROUP_MEMBERS_MAX:
+    selection = request.pattern, tuple(sorted(request.headers.items()))
+    number = 0
+    while (group := groups.get((number, *selection))) and len(group.members) >= GROUP_MEMBERS_MAX:
         number += 1
-    return number, selection
+    return number, *selection
 
 
 def _size_of(group: _PatternGroup) -> tuple[int, int]:

@@ -27,7 +27,6 @@ KIND: Final = "leftovers"
 """The kind of the record, and of the timer, of a topic that leaves something behind."""
 SLICE_MAX: Final = 250
 """Records that go in one entry."""
-SLICE_PAUSE_MS: Final = 5
 
 
 class LeftoversRecord(Struct, array_like=True):
@@ -96,7 +95,7 @@ def _go_on(
         room -= len(records)
         if not room:
             txn.put(key, _encode(LeftoversRecord(left.revision, kind, records[-1].key)))
-            txn.set_timer(key, SLICE_PAUSE_MS)
+            txn.set_timer(key, model.SLICE_PAUSE_MS)
             return
     txn.delete(key)
     txn.cancel_timer(key)

@@ -36,7 +36,6 @@ TICKS: Final = 8
 TICK_MS: Final = KEPT_MS // TICKS
 SLICE_MAX: Final = 125
 """Ids that are forgotten in one entry."""
-SLICE_PAUSE_MS: Final = 5
 KIND: Final = "ids"
 """The kind of the record that tells how old a topic's ids are, and of its timer."""
 
@@ -168,7 +167,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         ages.marks.append(last)
         if len(ages.marks) > TICKS:
             ages.forgotten = ages.marks.pop(0)
-    pause_ms = SLICE_PAUSE_MS
+    pause_ms = model.SLICE_PAUSE_MS
     if _forget(txn, namespace, topic, ages.forgotten, SLICE_MAX) < SLICE_MAX:
         if ages.forgotten == last:
             txn.delete(key)

@@ -32,6 +32,7 @@ from typing import Protocol
 import msgspec
 from msgspec import Struct
 
+from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.replica.domain import ListableRecords
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
@@ -49,6 +50,8 @@ HEADER_BYTES = 16
 """What a message counts for the limit in bytes beside payload and headers."""
 PUBLISH_TRIM_MAX = 4
 """Messages that one publish deletes at most; more than one, so that it catches up."""
+SLICE_PAUSE_MS = 5
+"""Pause between two entries of a deletion that is done in slices."""
 
 
 class TopicRecord(Struct, array_like=True):
@@ -95,33 +98,27 @@ class TopicRecord(Struct, array_like=True):
         return count
 
 
-class MessageRecord(Struct, array_like=True, gc=False):
-    """A message.
+class MessageHead(Struct, array_like=True, gc=False):
+    """The leading fields of a stored message, which can be decoded without its payload.
 
     Attributes:
         timestamp_ms: When it was published, by the cluster's clock.
         cumulative: Bytes of all messages up to and including this one.
-        bytes_before: ``cumulative`` of the message before it.
-        revision_before: Revision of the message before it, 0 for the first one ever.
-        payload: What was published.
-        headers: Beside it.
+        bytes_before: ``cumulative`` of the previous message.
+        revision_before: Revision of the previous message, 0 for the first one ever.
     """
 
     timestamp_ms: int
     cumulative: int
     bytes_before: int
     revision_before: int
+
+
+class MessageRecord(MessageHead):
+    """A stored message."""
+
     payload: bytes
     headers: dict[str, str]
-
-
-class MessageHead(Struct, array_like=True, gc=False):
-    """The numbers of a message, read without its payload."""
-
-    timestamp_ms: int
-    cumulative: int
-    bytes_before: int
-    revision_before: int
 
 
 encode = msgspec.msgpack.Encoder().encode
@@ -189,12 +186,9 @@ def topics(namespace: str, pattern: str = ">", after: str = "") -> tuple[bytes, 
 
     With ``after``, only those whose names come later than that one.
     """
-    literal = ""
-    for token in pattern.split("."):
-        if token in ("*", ">"):
-            kind = namespace, DOMAIN, "topic"
-            return systemkey.text_prefix(*kind, prefix=literal, after=after)
-        literal += token + "."
+    prefix = pattern_prefix(pattern)
+    if prefix is not None:
+        return systemkey.text_prefix(namespace, DOMAIN, "topic", prefix=prefix, after=after)
     key = topic_key(namespace, pattern)
     return (key + b"\0" if after >= pattern else key), key + b"\0"
 
@@ -233,6 +227,12 @@ def matches(pattern: str, topic: str) -> bool:
 # ---------------------------------------------------------------- views
 
 
+def read_topic(records: TopicRecords, namespace: str, topic: str) -> TopicRecord | None:
+    """Read the record of a topic, which may be that of a deleted one; None if there is none."""
+    stored = records.get(topic_key(namespace, topic))
+    return None if stored is None else decode_topic(stored.value)
+
+
 def first_message(records: TopicRecords, namespace: str, topic: str, first: int) -> KeyValue | None:
     """Give the oldest message from sequence ``first`` on."""
     stored = records.scan(*messages(namespace, topic, first), limit=1)
@@ -262,13 +262,6 @@ def message_bytes(payload: bytes, headers: dict[str, str]) -> int:
         return HEADER_BYTES + len(payload)
     size = sum([len(name) + len(value) for name, value in headers.items()])
     return HEADER_BYTES + len(payload) + size
-
-
-def retained(record: TopicRecord, first: KeyValue, last: KeyValue) -> tuple[int, int]:
-    """Give number and bytes of a topic's messages from ``first`` to ``last``."""
-    count = record.distance(sequence_of(first.key), sequence_of(last.key)) + 1
-    size = decode_head(last.value).cumulative - decode_head(first.value).bytes_before
-    return count, size
 
 
 def message_view(topic: str, record: KeyValue) -> TopicMessage:
@@ -307,7 +300,8 @@ def topic_view(records: TopicRecords, namespace: str, topic: str, record: TopicR
     last = last_message(records, namespace, topic, record.first_sequence)
     assert last is not None
     shown.first_sequence, shown.last_sequence = sequence_of(first.key), sequence_of(last.key)
-    shown.messages, shown.bytes = retained(record, first, last)
+    shown.messages = record.distance(shown.first_sequence, shown.last_sequence) + 1
+    shown.bytes = decode_head(last.value).cumulative - decode_head(first.value).bytes_before
     return shown
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Generic, TypeVar
 
@@ -56,59 +57,59 @@ def pattern_prefix(pattern: str) -> str | None:
     return None
 
 
+@dataclass(slots=True)
 class _PatternNode(Generic[Item]):
-    """What patterns have in common up to a token."""
+    """A node of the trie, which has one level for each token.
 
-    __slots__ = ("children", "here", "rest")
+    Attributes:
+        children: By the next token, which may be ``*`` or ``>``.
+        items: The items of the pattern that ends here, as an ordered set.
+    """
 
-    def __init__(self) -> None:
-        self.children: dict[str, _PatternNode[Item]] = {}
-        """By the next token, ``*`` among them."""
-        self.here: list[Item] = []
-        """Of the pattern that ends here."""
-        self.rest: list[Item] = []
-        """Of the pattern that goes on with ``>``."""
+    children: dict[str, _PatternNode[Item]] = field(default_factory=dict)
+    items: dict[Item, None] = field(default_factory=dict)
 
 
 class Patterns(Generic[Item]):
-    """One item for each pattern, as `model.matches` understands them."""
+    """An index of items by pattern; topics match as in `model.matches`."""
 
     def __init__(self) -> None:
         self._root: _PatternNode[Item] = _PatternNode()
 
     def add(self, pattern: str, item: Item) -> None:
-        """Register the item of a pattern that has none."""
-        tokens = pattern.split(".")
-        is_open = tokens[-1] == ">"
+        """Make an item the last one of a pattern; if the pattern has it already, it is moved."""
         node = self._root
-        for token in tokens[:-1] if is_open else tokens:
-            node = node.children.setdefault(token, _PatternNode())
-        (node.rest if is_open else node.here).append(item)
+        for token in pattern.split("."):
+            if token not in node.children:
+                node.children[token] = _PatternNode()
+            node = node.children[token]
+        node.items.pop(item, None)
+        node.items[item] = None
 
-    def remove(self, pattern: str) -> None:
-        """Take back `add`."""
+    def remove(self, pattern: str, item: Item) -> None:
+        """Remove an item from a pattern."""
         tokens = pattern.split(".")
-        is_open = tokens[-1] == ">"
         path = [self._root]
-        for token in tokens[:-1] if is_open else tokens:
+        for token in tokens:
             path.append(path[-1].children[token])
-        (path[-1].rest if is_open else path[-1].here).clear()
-        while len(path) > 1:
+        del path[-1].items[item]
+        for token in reversed(tokens):
             node = path.pop()
-            if node.children or node.here or node.rest:
+            if node.children or node.items:
                 break
-            del path[-1].children[tokens[len(path) - 1]]
+            del path[-1].children[token]
 
     def match(self, topic: str) -> list[Item]:
-        """Give the items of the patterns that a topic matches."""
+        """Return the items of all patterns that a topic matches."""
         items: list[Item] = []
         nodes = [self._root]
         for token in topic.split("."):
             following = []
             for node in nodes:
-                items += node.rest
+                if ">" in node.children:
+                    items += node.children[">"].items
                 following += [node.children[t] for t in (token, "*") if t in node.children]
             nodes = following
         for node in nodes:
-            items += node.here
+            items += node.items
         return items

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import heapq
 from collections import deque
+from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
@@ -52,19 +53,15 @@ class PublishedRecords(ListableRecords, Protocol):
     revision: int
 
 
+@dataclass(slots=True, eq=False)
 class _Cursor:
     """One topic's place in a round."""
 
-    __slots__ = ("buffer", "gap", "next", "record", "topic")
-
-    def __init__(
-        self, topic: str, record: TopicRecord, next_sequence: int, gap: TopicGap | None
-    ) -> None:
-        self.topic = topic
-        self.record = record
-        self.next = next_sequence
-        self.gap = gap
-        self.buffer: deque[KeyValue] = deque()
+    topic: str
+    record: TopicRecord
+    next: int
+    gap: TopicGap | None
+    buffer: deque[KeyValue] = field(default_factory=deque)
 
 
 class Replay:
@@ -77,12 +74,6 @@ class Replay:
     """
 
     def __init__(self, request: TopicSubscribe, revision: int) -> None:
-        """Prepare to read.
-
-        Args:
-            request: Which topics, and from where.
-            revision: The published revision now.
-        """
         self._namespace = request.namespace
         self._pattern = request.pattern
         self._start = REVISION if request.start == LATEST else request.start
@@ -266,30 +257,7 @@ class Replay:
             return sequence - 1, TopicGap(topic, sequence, 0)
         if first is None or first.mod_revision > self._after:
             return sequence - 1, None
-        for _, later in record.leaps:
-            stored = records.get(model.message_key(self._namespace, topic, later))
-            if stored is not None and stored.mod_revision <= self._after:
-                sequence = max(sequence, later)
-        return self._last_up_to(records, topic, sequence), None
-
-    def _last_up_to(self, records: PublishedRecords, topic: str, first: int) -> int:
-        """Find the last sequence whose message is not above the revision to begin after."""
-
-        def is_wanted(sequence: int) -> bool:
-            stored = records.get(model.message_key(self._namespace, topic, sequence))
-            return stored is None or stored.mod_revision > self._after
-
-        low, step = first, 1
-        while not is_wanted(low + step):
-            low, step = low + step, step * 2
-        wanted = low + step
-        while wanted - low > 1:
-            middle = (low + wanted) // 2
-            if is_wanted(middle):
-                wanted = middle
-            else:
-                low = middle
-        return low
+        return selection.last_up_to(records, self._namespace, topic, sequence, self._after), None
 
     def _pass_over(
         self, records: PublishedRecords, topic: str, record: TopicRecord, position: int

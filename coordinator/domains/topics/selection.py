@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 import msgspec
-from msgspec import Raw, Struct
+from msgspec import Raw
 
 from coordinator.domains.topics import model
 
@@ -23,13 +23,9 @@ LOOKED_AT_MAX: Final = 1000
 """So many messages are looked at in one go to find those that are wanted."""
 
 
-class _Headers(Struct, array_like=True, gc=False):
+class _Headers(model.MessageHead):
     """A message whose payload is not decoded."""
 
-    timestamp_ms: int
-    cumulative: int
-    bytes_before: int
-    revision_before: int
     payload: Raw
     headers: dict[str, str]
 

@@ -27,7 +27,7 @@ from coordinator_sdk.protocol.topics import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from coordinator.api.connection import Connection
     from coordinator.keyspace.watcher import Watcher
@@ -70,14 +70,15 @@ class Feed:
         self.open()
         self.fanout.lose_track()
 
-    def close_if_idle(self) -> bool:
-        """Watch no more if nobody subscribes; tells whether so."""
+    def close_if_idle(self) -> None:
+        """Stop watching and drop the feed, if it has no subscriptions."""
         if self.fanout.subscriptions:
-            return False
+            return
         watcher, self._watcher = self._watcher, None
         if watcher is not None:
             self._node.hub.cancel(watcher.sink, watcher.stream)
-        return True
+        if feeds(self._node).get(self.fanout.namespace) is self:
+            del feeds(self._node)[self.fanout.namespace]
 
 
 _FEEDS: WeakKeyDictionary[Node, dict[str, Feed]] = WeakKeyDictionary()
@@ -91,13 +92,10 @@ def feeds(node: Node) -> dict[str, Feed]:
 class SubscriptionStream:
     """A subscription as the connection steers it; it may end with its session."""
 
-    def __init__(
-        self, connection: Connection, id: int, feed: Feed, on_idle: Callable[[], None]
-    ) -> None:
+    def __init__(self, connection: Connection, id: int, feed: Feed) -> None:
         self._connection = connection
         self._id = id
         self._feed = feed
-        self._on_idle = on_idle
         self._subscription: LiveSubscription | None = None
         self._session: Watcher | None = None
 
@@ -144,8 +142,7 @@ class SubscriptionStream:
             self._session = None
         if self._subscription is not None:
             self._subscription.cancel()
-        if self._feed.close_if_idle():
-            self._on_idle()
+        self._feed.close_if_idle()
 
 
 def _no_session(session: int) -> SessionNotFound:
@@ -164,21 +161,12 @@ def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) ->
         )
     if request.session and node.keyspace.get(SYSTEM, records.key(request.session)) is None:
         raise _no_session(request.session)
-    feed_by_namespace = feeds(node)
-    feed = feed_by_namespace.get(request.namespace)
-    if feed is None:
-        feed = Feed(node, request.namespace)
-    on_idle = partial(_forget, feed_by_namespace, request.namespace, feed)
-    stream = SubscriptionStream(connection, id, feed, on_idle)
+    feed = feeds(node).get(request.namespace) or Feed(node, request.namespace)
+    stream = SubscriptionStream(connection, id, feed)
     connection.open_stream(id, stream, request)
-    feed_by_namespace[request.namespace] = feed
+    feeds(node)[request.namespace] = feed
     connection.answer(id, revision, None)
     stream.begin(request)
-
-
-def _forget(feed_by_namespace: dict[str, Feed], namespace: str, feed: Feed) -> None:
-    if feed_by_namespace.get(namespace) is feed:
-        del feed_by_namespace[namespace]
 
 
 def serve_subscribers(connection: Connection, id: int, request: TopicSubscribers) -> None:

@@ -75,8 +75,8 @@ class TopicTally(NamedTally):
         if kind == "topic":
             self.topics += _lives(after) - _lives(before)
             if after is None and before is not None:
-                _, _, _, name = systemkey.unpack(before.key)
-                self._by_topic.pop(model.messages(_namespace(before.key), str(name))[0], None)
+                namespace, _, _, name = map(str, systemkey.unpack(before.key))
+                self._by_topic.pop(model.messages(namespace, name)[0], None)
         elif after is not None:
             self.published += 1
             topic = after.key[:-_SEQUENCE_BYTES]
@@ -99,10 +99,6 @@ def _lag_seconds(node: Node) -> float:
     now_ms = node.replica.wall_ms
     since = (next(iter(feed.fanout.behind.values()), now_ms) for feed in feeds(node).values())
     return max(0, now_ms - min(since, default=now_ms)) / 1000
-
-
-def _namespace(key: bytes) -> str:
-    return str(systemkey.unpack(key)[0])
 
 
 def _lives(record: KeyValue | None) -> bool:

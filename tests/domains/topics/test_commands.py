@@ -16,7 +16,6 @@ from coordinator.domains.topics.commands import (
     DOMAIN,
     SLICE_MAX,
     SLICE_MAX_BEFORE_4,
-    SLICE_PAUSE_MS,
 )
 from coordinator.domains.topics.model import HEADER_BYTES, PUBLISH_TRIM_MAX
 from coordinator_sdk.errors import GuardFailed
@@ -130,7 +129,7 @@ def test_a_publish_deletes_a_few_messages_at_most(machine):
     publish(machine, b"x" * 400 * (HEADER_BYTES + 1))
     assert len(machine.log[machine.published]) == 1 + PUBLISH_TRIM_MAX + 1
     timer = model.timer_key("trim", NS, TOPIC)
-    assert machine.timers[timer] == SLICE_PAUSE_MS
+    assert machine.timers[timer] == model.SLICE_PAUSE_MS
     machine.timers[timer] = 1
     publish(machine)
     assert machine.timers[timer] == 1, "a publish does not put the timer off"

@@ -25,10 +25,20 @@ def test_matches_are_those_of_each_pattern_alone(kept: set[str], gone: set[str],
     for each in kept | gone:
         patterns.add(each, each)
     for each in gone - kept:
-        patterns.remove(each)
+        patterns.remove(each, each)
     for topic in topics:
         found = patterns.match(topic)
         assert sorted(found) == sorted(each for each in kept if model.matches(each, topic))
     for each in kept:
-        patterns.remove(each)
+        patterns.remove(each, each)
     assert patterns._root.children == {}
+
+
+def test_the_items_of_a_pattern_keep_their_order() -> None:
+    """A pattern has any number of items; one that is added again becomes the last."""
+    patterns: Patterns[int] = Patterns()
+    for item in (1, 2, 3, 1):
+        patterns.add("a.*", item)
+    assert patterns.match("a.b") == [2, 3, 1]
+    patterns.remove("a.*", 3)
+    assert patterns.match("a.b") == [2, 1]

@@ -165,7 +165,7 @@ def test_ids_are_forgotten_with_time(machine: FakeMachine, monkeypatch: pytest.M
     assert elapsed_ms == KEPT_MS
     assert since_ms == TICK_MS == KEPT_MS // 8
     while machine.get(systemkey.pack(NS, "topics", "id", TOPIC, "4")) is not None:
-        assert run_timer(machine, "ids") == message_ids.SLICE_PAUSE_MS
+        assert run_timer(machine, "ids") == model.SLICE_PAUSE_MS
     assert not publish(machine, id="later").changed
     while systemkey.pack(NS, "topics", "ids", TOPIC) in machine.timers:
         run_timer(machine, "ids")

@@ -46,7 +46,6 @@ DEAD_MAX: Final = 10_000
 """Dead letters that a group keeps; the oldest give way."""
 REMOVED_PER_ENTRY: Final = 250
 """Records of a removed group that go in one entry."""
-SLICE_PAUSE_MS: Final = 5
 WAIT_STEP_MS: Final = 1_800_000
 """How much later a message comes at most for each change of the leader."""
 RETURNED_MS: Final = 1000
@@ -124,10 +123,9 @@ class OpenGroup:
     def take_new(self, topic: str, limit: int, gaps: list[TopicGap]) -> list[Item]:
         """Take the next messages of a topic that nobody of the group has had."""
         txn, namespace = self.txn, self.namespace
-        stored = txn.get(topics.topic_key(namespace, topic))
-        if stored is None or not topics.matches(self.record.pattern, topic):
+        record = topics.read_topic(txn, namespace, topic)
+        if record is None or not topics.matches(self.record.pattern, topic):
             return []
-        record = topics.decode_topic(stored.value)
         kept_from, _ = topics.bounds(txn, namespace, topic, record)
         first = records.unread_from(txn, namespace, self.name, self.record, topic, kept_from)
         is_gone = first < kept_from
@@ -454,7 +452,7 @@ def _clear(txn: DomainTxn, namespace: str, name: str, created: int) -> None:
                 txn.cancel_timer(stored.key)
             room -= 1
         if not room:
-            txn.set_timer(records.key("remove", namespace, name, created), SLICE_PAUSE_MS)
+            txn.set_timer(records.key("remove", namespace, name, created), topics.SLICE_PAUSE_MS)
             return
 
 
@@ -619,7 +617,7 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
     """Time anew what a restore has brought back, also the end of what a removed group had."""
     namespace, name, created = _group_of(record.key)
     if not _is_there(txn, record.key):
-        txn.set_timer(records.key("remove", namespace, name, created), SLICE_PAUSE_MS)
+        txn.set_timer(records.key("remove", namespace, name, created), topics.SLICE_PAUSE_MS)
     elif systemkey.unpack(record.key)[2] == "later":
         txn.set_timer(record.key, RETURNED_MS)
 
@@ -657,12 +655,7 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
     ConsumerGroupRewind: DomainCommand(apply_rewind, rules.OPERATE, since=5),
     MessageTake: DomainCommand(apply_take, rules.CONSUME, since=5),
     MessageSettle: DomainCommand(apply_settle, rules.CONSUME, since=5),
-    MessageComplete: DomainCommand(
-        apply_complete,
-        rules.COMPLETE,
-        is_consuming=True,
-        since=5,
-    ),
+    MessageComplete: DomainCommand(apply_complete, rules.COMPLETE, is_consuming=True, since=5),
     DeadLetterReplay: DomainCommand(apply_replay, rules.OPERATE, since=5),
     DeadLetterDrop: DomainCommand(apply_drop, rules.OPERATE, since=5),
 }

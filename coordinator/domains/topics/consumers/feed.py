@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections import deque
+from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final
@@ -53,14 +54,14 @@ LOOK_AGAIN_SECONDS: Final = 1.0
 """When others are woken for messages that nobody has taken."""
 
 
+@dataclass(slots=True, eq=False)
 class Follower:
     """A member of a group that waits for messages, as its connection steers it."""
 
-    def __init__(self, connection: Connection, id: int, credit: int, group: FollowedGroup) -> None:
-        self.connection = connection
-        self.id = id
-        self.budget = credit
-        self.group = group
+    connection: Connection
+    id: int
+    budget: int
+    group: FollowedGroup
 
     def credit(self, amount: int) -> None:
         """It waits again."""
@@ -113,9 +114,10 @@ class FollowedGroup:
             record.headers,
         )
 
-    def select(self, headers: dict[str, str]) -> None:
-        """Look anew for the messages with these headers."""
-        self.headers = headers
+    def update(self, record: ConsumerGroupRecord) -> None:
+        """Adopt a changed record, and forget how far topics were scanned for the old one."""
+        self.pattern, self.created_revision = record.pattern, record.created_revision
+        self.headers = record.headers
         self._looked_up_to.clear()
 
     def join(self, follower: Follower) -> None:
@@ -227,10 +229,9 @@ class FollowedGroup:
     def _left(self, view: NowView, group: ConsumerGroupRecord, topic: str) -> tuple[int, int]:
         """Give the next message of a topic that nobody has taken, and how many there are."""
         namespace = self._feed.namespace
-        stored = view.get(topics.topic_key(namespace, topic))
-        if stored is None:
+        record = topics.read_topic(view, namespace, topic)
+        if record is None:
             return 0, 0
-        record = topics.decode_topic(stored.value)
         kept_from, last = topics.bounds(view, namespace, topic, record)
         first = records.unread_from(view, namespace, self.name, group, topic, kept_from)
         if group.headers:
@@ -262,13 +263,11 @@ class ConsumerFeed:
             and none has looked at since.
     """
 
-    def __init__(self, node: Node, namespace: str, on_idle: Callable[[ConsumerFeed], None]) -> None:
+    def __init__(self, node: Node, namespace: str) -> None:
         self.node = node
         self.namespace = namespace
-        self._on_idle = on_idle
         self._groups: dict[str, FollowedGroup] = {}
-        self._patterns: Patterns[dict[str, FollowedGroup]] = Patterns()
-        self._by_pattern: dict[str, dict[str, FollowedGroup]] = {}
+        self._patterns: Patterns[FollowedGroup] = Patterns()
         self._watchers: dict[str, Watcher] = {}
         self.last_noted = NOTHING
         self._looking: deque[FollowedGroup] = deque()
@@ -306,17 +305,14 @@ class ConsumerFeed:
         if group is None:
             record = records.group_record(NowView(self.node.keyspace), self.namespace, request.name)
             if record is None:
+                if not self._groups:
+                    self.close()
                 raise _no_group(request.name)
             group = self._groups[request.name] = FollowedGroup(self, request.name, record)
             self._route(group)
             self._survey(group, "")
         credit = request.credit if connection.gives_credit else sys.maxsize
         return Follower(connection, id, credit, group)
-
-    @property
-    def has_groups(self) -> bool:
-        """Whether somebody follows a group."""
-        return bool(self._groups)
 
     def have_look(self, group: FollowedGroup) -> None:
         """Let a group look soon; of many, some after the others."""
@@ -350,7 +346,7 @@ class ConsumerFeed:
         """Follow a group no more."""
         if self._groups.pop(group.name, None) is None:
             return
-        self._unroute(group)
+        self._patterns.remove(group.pattern, group)
         if not self._groups:
             self.close()
 
@@ -361,22 +357,13 @@ class ConsumerFeed:
         watchers, self._watchers = self._watchers, {}
         for watcher in watchers.values():
             self.node.hub.cancel(watcher.sink, watcher.stream)
-        self._on_idle(self)
+        feeds = _FEEDS[self.node]
+        if feeds.get(self.namespace) is self:
+            del feeds[self.namespace]
 
     def _route(self, group: FollowedGroup) -> None:
-        groups = self._by_pattern.get(group.pattern)
-        if groups is None:
-            groups = self._by_pattern[group.pattern] = {}
-            self._patterns.add(group.pattern, groups)
-        groups[group.name] = group
+        self._patterns.add(group.pattern, group)
         self.last_noted = NOTHING
-
-    def _unroute(self, group: FollowedGroup) -> None:
-        groups = self._by_pattern[group.pattern]
-        del groups[group.name]
-        if not groups:
-            del self._by_pattern[group.pattern]
-            self._patterns.remove(group.pattern)
 
     def _survey(self, group: FollowedGroup, after: str) -> None:
         """Note the topics that a group may have messages of, in turns with other long reads."""
@@ -394,8 +381,7 @@ class ConsumerFeed:
             if event.type != EventType.PUT or key.startswith(self.last_noted):
                 continue
             topic = topics.topic_of(key)
-            matching = self._patterns.match(topic)
-            groups = [(group, group.pattern) for each in matching for group in each.values()]
+            groups = [(group, group.pattern) for group in self._patterns.match(topic)]
             self._note(topic, iter(groups))
             self.last_noted, _ = topics.messages(self.namespace, topic)
 
@@ -429,9 +415,8 @@ class ConsumerFeed:
         if record is None:
             group.fail(_no_group(group.name))
         elif group.has_changed(record):
-            self._unroute(group)
-            group.pattern, group.created_revision = record.pattern, record.created_revision
-            group.select(record.headers)
+            self._patterns.remove(group.pattern, group)
+            group.update(record)
             self._route(group)
             group.look_anew()
             self._survey(group, "")
@@ -453,18 +438,8 @@ def serve_follow(connection: Connection, id: int, request: ConsumerGroupFollow) 
     feeds = _FEEDS.setdefault(connection.node, {})
     feed = feeds.get(request.namespace)
     if feed is None:
-
-        def forget(idle: ConsumerFeed) -> None:
-            if feeds.get(request.namespace) is idle:
-                del feeds[request.namespace]
-
-        feed = feeds[request.namespace] = ConsumerFeed(connection.node, request.namespace, forget)
-    try:
-        follower = feed.join(connection, id, request)
-    except NotFound:
-        if not feed.has_groups:
-            feed.close()
-        raise
+        feed = feeds[request.namespace] = ConsumerFeed(connection.node, request.namespace)
+    follower = feed.join(connection, id, request)
     connection.open_stream(id, follower, request)
     connection.answer(id, connection.node.keyspace.revision, None)
     follower.group.join(follower)

@@ -20,13 +20,18 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessageComplete
 
 
+def _group(requester: Requester, namespace: str, name: str) -> records.ConsumerGroupRecord | None:
+    stored = requester.get(records.key("group", namespace, name))
+    return None if stored is None else records.decode_group(stored.value)
+
+
 def _may_consume(requester: Requester, request: Any) -> bool:
     """Tell whether somebody may have the messages that a group has."""
     pattern = getattr(request, "pattern", "")
-    stored = requester.get(records.key("group", request.namespace, request.name))
+    group = _group(requester, request.namespace, request.name)
     patterns = {pattern} if pattern else set()
-    if stored is not None:
-        patterns.add(records.decode_group(stored.value).pattern)
+    if group is not None:
+        patterns.add(group.pattern)
     return (
         all(_may(requester, "topic:subscribe", request.namespace, each) for each in patterns)
         and (bool(patterns) or requester.rights.may_some("topic:subscribe", request.namespace))
@@ -45,8 +50,7 @@ def _may_set(requester: Requester, request: ConsumerGroupSet) -> bool:
     """Tell whether somebody may make or change a group; what it holds concerns publishers."""
     if not _may_consume(requester, request):
         return False
-    stored = requester.get(records.key("group", request.namespace, request.name))
-    group = None if stored is None else records.decode_group(stored.value)
+    group = _group(requester, request.namespace, request.name)
     pattern = request.pattern or (group.pattern if group is not None else "")
     holds_more = bool(request.hold)
     if request.hold is None and group is not None and group.hold:
@@ -73,11 +77,10 @@ def _may_complete(requester: Requester, request: MessageComplete) -> bool:
 
 def _may_operate(requester: Requester, request: Any) -> bool:
     """Tell whether somebody may change all topics that a group has messages of."""
-    stored = requester.get(records.key("group", request.namespace, request.name))
-    if stored is None:
+    group = _group(requester, request.namespace, request.name)
+    if group is None:
         return requester.rights.may_some("topic:operate", request.namespace)
-    pattern = records.decode_group(stored.value).pattern
-    return _may(requester, "topic:operate", request.namespace, pattern)
+    return _may(requester, "topic:operate", request.namespace, group.pattern)
 
 
 def _hide(requester: Requester, request: Any, result: Any) -> None:
@@ -89,9 +92,8 @@ def _hide(requester: Requester, request: Any, result: Any) -> None:
 def _may_see(requester: Requester, namespace: str, group: Any) -> bool:
     """Tell whether somebody may see a group, of which a search knows no more than the name."""
     pattern = getattr(group, "pattern", "")
-    if not pattern:
-        stored = requester.get(records.key("group", namespace, group.name))
-        pattern = "" if stored is None else records.decode_group(stored.value).pattern
+    if not pattern and (record := _group(requester, namespace, group.name)) is not None:
+        pattern = record.pattern
     return bool(pattern) and _may(requester, "topic:subscribe", namespace, pattern)
 
 

@@ -8,6 +8,7 @@ topic where something has changed, and for so many of them at each scrape.
 from __future__ import annotations
 
 from collections import OrderedDict
+from dataclasses import dataclass, field
 from functools import lru_cache
 from heapq import nlargest
 from itertools import islice, repeat
@@ -47,6 +48,7 @@ _SEQUENCE_BYTES: Final = len(systemkey.pack(0))
 _decode_list = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 
 
+@dataclass(slots=True)
 class _Group:
     """A group, and the topics that have messages for it.
 
@@ -55,12 +57,9 @@ class _Group:
         topics: How many in each topic, with the key by which the oldest is found.
     """
 
-    __slots__ = ("record", "topics", "unread")
-
-    def __init__(self, record: ConsumerGroupRecord) -> None:
-        self.record = record
-        self.unread = 0
-        self.topics: dict[str, tuple[int, bytes]] = {}
+    record: ConsumerGroupRecord
+    unread: int = 0
+    topics: dict[str, tuple[int, bytes]] = field(default_factory=dict)
 
 
 class ConsumerTally(NamedTally):
@@ -85,9 +84,7 @@ class ConsumerTally(NamedTally):
         self._under_way = self._waiting = self._dead = self._unread = 0
         self._groups: dict[tuple[str, str], _Group] = {}
         self._patterns: dict[str, Patterns[str]] = {}
-        """The patterns of the groups of each namespace."""
-        self._names: dict[tuple[str, str], dict[str, None]] = {}
-        """The groups of each namespace and pattern."""
+        """For each namespace, the names of its groups by pattern."""
         self._oldest = OrderedKeys()
         """For each group and topic: when the oldest message came that the group has not taken."""
         self.changed: OrderedDict[Place, None] = OrderedDict()
@@ -163,9 +160,8 @@ class ConsumerTally(NamedTally):
             if record is not None:
                 self._waiting += sign * record.waiting
                 self._dead += sign * record.dead
-        if old is not None and new is not None:
-            if _wanted(old) == _wanted(new):
-                return
+        if old is not None and new is not None and _wanted(old) == _wanted(new):
+            return
         stored = after or before
         assert stored is not None
         namespace, _, _, name = map(str, systemkey.unpack(stored.key))
@@ -183,23 +179,14 @@ class ConsumerTally(NamedTally):
 
     def _join(self, namespace: str, name: str, record: ConsumerGroupRecord) -> None:
         self._groups[namespace, name] = _Group(record)
-        names = self._names.setdefault((namespace, record.pattern), {})
-        if not names:
-            self._patterns.setdefault(namespace, Patterns()).add(record.pattern, record.pattern)
-        names[name] = None
+        self._patterns.setdefault(namespace, Patterns()).add(record.pattern, name)
         self.changed[namespace, name, ""] = None
 
     def _leave(self, namespace: str, name: str) -> None:
-        group = self._groups[namespace, name]
+        group = self._groups.pop((namespace, name))
         for topic in list(group.topics):
             self._note(group, topic, 0, b"")
-        del self._groups[namespace, name]
-        pattern = group.record.pattern
-        names = self._names[namespace, pattern]
-        del names[name]
-        if not names:
-            del self._names[namespace, pattern]
-            self._patterns[namespace].remove(pattern)
+        self._patterns[namespace].remove(group.record.pattern, name)
 
     # ------------------------------------------------------------- looks
 
@@ -223,10 +210,8 @@ class ConsumerTally(NamedTally):
                 yield from self._looks_at(namespace, name, topic)
             else:
                 yield
-                patterns = self._patterns.get(namespace, Patterns[str]()).match(topic)
-                for pattern in patterns:
-                    for name in list(self._names.get((namespace, pattern), ())):
-                        yield from self._looks_at(namespace, name, topic)
+                for name in self._patterns.get(namespace, Patterns[str]()).match(topic):
+                    yield from self._looks_at(namespace, name, topic)
 
     def _look_at_topics(self, namespace: str, name: str) -> Iterator[None]:
         """Look at all topics of a group, which is new or has another pattern."""
@@ -257,16 +242,13 @@ class ConsumerTally(NamedTally):
         if group is None:
             return
         view, record = self._view, group.record
-        stored = view.get(topics.topic_key(namespace, topic))
-        content = None if stored is None else topics.decode_topic(stored.value)
+        content = topics.read_topic(view, namespace, topic)
         unread, stamp = 0, b""
         if content is not None and not content.is_deleted and topics.matches(record.pattern, topic):
             first, unread = records.position(view, namespace, name, record, topic, content)
             if unread:
                 first = max(first, content.first_sequence)
-                oldest = view.get(topics.message_key(namespace, topic, first))
-                if oldest is None:  # The sequence leaps over it.
-                    oldest = topics.first_message(view, namespace, topic, first)
+                oldest = topics.first_message(view, namespace, topic, first)
                 assert oldest is not None, "there are messages"
                 since_ms = topics.decode_head(oldest.value).timestamp_ms
                 place = systemkey.pack(namespace, name, topic)

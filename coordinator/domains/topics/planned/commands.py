@@ -141,11 +141,16 @@ def apply_publish_planned(txn: DomainTxn, command: PlannedMessagesPublish) -> No
         size += _publish(txn, due, command.until_ms)
 
 
+def _message_at(txn: DomainTxn, place: Due) -> KeyValue:
+    stored = txn.get(records.planned_key(place.namespace, place.topic, place.id))
+    assert stored is not None, "the keys of a planned message come and go together"
+    return stored
+
+
 def _publish(txn: DomainTxn, due: KeyValue, now_ms: int) -> int:
     """Publish a message that is due; gives the size of its payload."""
     place = Due.of(due.key)
-    stored = txn.get(records.planned_key(place.namespace, place.topic, place.id))
-    assert stored is not None, "the keys of a planned message come and go together"
+    stored = _message_at(txn, place)
     message = records.decode(stored.value)
     remove(txn, stored)
     if leftovers.is_left(txn, place.namespace, place.topic, stored):
@@ -166,8 +171,7 @@ def apply_move(txn: DomainTxn, command: PlannedMessagesMove) -> None:
         if not is_ahead(due, now_ms):
             continue
         place, delay = Due.of(due.key), records.delay_of(due)
-        stored = txn.get(records.planned_key(place.namespace, place.topic, place.id))
-        assert stored is not None, "the keys of a planned message come and go together"
+        stored = _message_at(txn, place)
         assert delay is not None, "only delays are measured"
         txn.delete(due.key)
         delay.since_ms = now_ms

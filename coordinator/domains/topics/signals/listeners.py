@@ -9,6 +9,7 @@ No clock, no I/O: the loop's next turn and the connections are handed in.
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from coordinator.domains.topics.patterns import Patterns
@@ -27,14 +28,12 @@ ROUTES_MAX = 10_000
 """Topics whose listeners are remembered."""
 
 
+@dataclass(slots=True, eq=False)
 class _ListenerGroup:
-    """Those who listen to one pattern."""
+    """The listeners of one pattern, and the signals that they are still to be sent."""
 
-    __slots__ = ("members", "pending")
-
-    def __init__(self) -> None:
-        self.members: dict[SignalListener, None] = {}
-        self.pending: list[TopicSignal] = []
+    members: dict[SignalListener, None] = field(default_factory=dict)
+    pending: list[TopicSignal] = field(default_factory=list)
 
 
 class SignalListener:
@@ -141,7 +140,7 @@ class Listeners:
         if not group.members:
             group.pending.clear()
             del self._groups[listener.pattern]
-            self._patterns.remove(listener.pattern)
+            self._patterns.remove(listener.pattern, group)
             self._routes.clear()
         if not self.members:
             self._on_idle()

@@ -32,6 +32,8 @@ from coordinator_sdk.protocol.topics import TopicPublish
 
 if TYPE_CHECKING:
     from coordinator.api.connection import Connection
+    from coordinator.domains.topics.signals.listeners import Listeners
+    from coordinator.domains.topics.signals.servers import Servers
 
 TIMEOUT_MS_MAX: Final = 3_600_000
 """How long a request may wait for its answer, from and to."""
@@ -79,13 +81,7 @@ def _serve_signal(connection: Connection, id: int, request: SignalSend) -> None:
 
 def _serve_listen(connection: Connection, id: int, request: TopicListen) -> None:
     listeners = exchange_of(connection.node).listeners(request.namespace)
-    listener = listeners.add(connection, id, request.pattern, request.credit)
-    try:
-        connection.open_stream(id, listener, request)
-    except CoordinatorError:
-        listener.cancel()
-        raise
-    connection.answer(id, connection.node.keyspace.revision, None)
+    _open_stream(connection, id, request, listeners)
 
 
 def _serve_request(connection: Connection, id: int, request: TopicRequest) -> None:
@@ -98,11 +94,17 @@ def _serve_request(connection: Connection, id: int, request: TopicRequest) -> No
 
 def _serve_serve(connection: Connection, id: int, request: TopicServe) -> None:
     servers = exchange_of(connection.node).servers(request.namespace)
-    server = servers.add(connection, id, request.pattern, request.credit)
+    _open_stream(connection, id, request, servers)
+
+
+def _open_stream(
+    connection: Connection, id: int, request: TopicListen | TopicServe, streams: Listeners | Servers
+) -> None:
+    stream = streams.add(connection, id, request.pattern, request.credit)
     try:
-        connection.open_stream(id, server, request)
+        connection.open_stream(id, stream, request)
     except CoordinatorError:
-        server.cancel()
+        stream.cancel()
         raise
     connection.answer(id, connection.node.keyspace.revision, None)
 

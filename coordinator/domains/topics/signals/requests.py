@@ -9,6 +9,7 @@ server unless the first one has given it back unread.
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
 from coordinator.domains.topics.signals.between_members import Answered, PassedRequest
@@ -65,24 +66,24 @@ class Others(Protocol):
         """Ask one; False if the request can't be sent."""
 
 
+@dataclass(slots=True)
 class _Open:
-    """A request without an answer."""
+    """A request that waits for its answer.
 
-    __slots__ = ("at", "caller", "deadline", "is_busy", "request", "size", "timer", "tried")
+    Attributes:
+        at: The other member that has it; 0 if none has.
+        tried: The members that were asked.
+        is_busy: Whether the topic was found to have servers, all of them busy.
+    """
 
-    def __init__(
-        self, caller: Asker, request: TopicRequest, size: int, deadline: float, timer: QuestionTimer
-    ) -> None:
-        self.caller = caller
-        self.request = request
-        self.size = size
-        self.deadline = deadline
-        self.timer = timer
-        self.at = 0
-        """The member that has it."""
-        self.tried: set[int] = set()
-        self.is_busy = False
-        """Whether somebody serves it who has no time."""
+    caller: Asker
+    request: TopicRequest
+    size: int
+    deadline: float
+    timer: QuestionTimer
+    at: int = 0
+    tried: set[int] = field(default_factory=set)
+    is_busy: bool = False
 
 
 class Requests:

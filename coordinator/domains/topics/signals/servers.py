@@ -96,18 +96,14 @@ class Servers:
         self._call_later = call_later
         self._abandoned = abandoned
         self._on_idle = on_idle
-        self._groups: dict[str, dict[QuestionServer, None]] = {}
-        self._patterns: Patterns[dict[QuestionServer, None]] = Patterns()
+        self._patterns: Patterns[QuestionServer] = Patterns()
         self._held: dict[str, _GivenQuestion] = {}
 
     def add(self, outlet: Outlet, id: int, pattern: str, credit: int = 0) -> QuestionServer:
         """Have a stream of a connection serve."""
-        group = self._groups.get(pattern)
-        if group is None:
-            group = self._groups[pattern] = {}
-            self._patterns.add(pattern, group)
         server = QuestionServer(self, outlet, id, pattern, credit)
-        self.members[server] = group[server] = None
+        self.members[server] = None
+        self._patterns.add(pattern, server)
         return server
 
     def remove(self, server: QuestionServer) -> None:
@@ -115,11 +111,7 @@ class Servers:
         if server not in self.members:
             return
         del self.members[server]
-        group = self._groups[server.pattern]
-        del group[server]
-        if not group:
-            del self._groups[server.pattern]
-            self._patterns.remove(server.pattern)
+        self._patterns.remove(server.pattern, server)
         for name in list(server.questions):
             self.settle(name)
             self._abandoned(name)
@@ -132,23 +124,16 @@ class Servers:
         Returns:
             The server, None if none is free; and whether anybody serves the topic.
         """
-        free, is_served = None, False
-        for group in self._patterns.match(topic):
-            for server in group:
-                is_served = True
-                if server.is_free and (free is None or len(server.questions) < len(free.questions)):
-                    free = server
-        return free, is_served
+        servers = self._patterns.match(topic)
+        free = [server for server in servers if server.is_free]
+        return min(free, key=lambda server: len(server.questions), default=None), bool(servers)
 
     def note(self, server: QuestionServer, question: TopicQuestion) -> None:
         """Note who has a question."""
         name = question.question
         timer = self._call_later(question.timeout_ms / 1000, self.settle, name)
         self._held[name] = _GivenQuestion(server, timer)
-        # The next one is for somebody else who has as little to do.
-        group = self._groups[server.pattern]
-        del group[server]
-        group[server] = None
+        self._patterns.add(server.pattern, server)  # Round robin among equally busy servers.
 
     def settle(self, name: str, *, is_unused: bool = False) -> None:
         """Note that a question is answered, or that nobody waits for it any more."""
