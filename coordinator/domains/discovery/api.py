@@ -13,9 +13,7 @@ from fastapi import Request, Response
 
 from coordinator.api.auth.caller import Caller
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import (
-    invalid,
-)
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.models import Int64
 from coordinator.api.http.routes import (
     ALWAYS,

@@ -114,11 +114,7 @@ def find(records: Records, namespace: str, token: str) -> TokenRecord:
 def come(records: Records, namespace: str, token: str) -> list[DiscoveryMember]:
     """Give the members that have come, in the order in which they came."""
     stored = records.scan(*members(namespace, token), limit=SIZE_MAX)
-    return sorted(map(_member_view, stored), key=_order)
-
-
-def _order(member: DiscoveryMember) -> int:
-    return member.revision
+    return sorted(map(_member_view, stored), key=lambda member: member.revision)
 
 
 def _member_view(record: KeyValue) -> DiscoveryMember:

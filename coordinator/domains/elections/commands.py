@@ -22,19 +22,14 @@ from coordinator_sdk.protocol.elections import (
 )
 
 _HAND_OVER = HandOver(ELECTIONS)
+_OWN = allowed("election:campaign", owners=ELECTIONS.sessions)
 
 DOMAIN = Domain(
     ELECTIONS.domain,
     commands={
-        ElectionCampaign: DomainCommand(
-            ELECTIONS.acquire, allowed("election:campaign", owners=ELECTIONS.sessions)
-        ),
-        ElectionProclaim: DomainCommand(
-            ELECTIONS.proclaim, allowed("election:campaign", owners=ELECTIONS.sessions)
-        ),
-        ElectionResign: DomainCommand(
-            ELECTIONS.release, allowed("election:campaign", owners=ELECTIONS.sessions)
-        ),
+        ElectionCampaign: DomainCommand(ELECTIONS.acquire, _OWN),
+        ElectionProclaim: DomainCommand(ELECTIONS.proclaim, _OWN),
+        ElectionResign: DomainCommand(ELECTIONS.release, _OWN),
         ElectionCancel: DomainCommand(
             ELECTIONS.cancel,
             allowed("election:campaign", owners=ELECTIONS.sessions, otherwise="election:operate"),

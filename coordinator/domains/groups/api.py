@@ -7,9 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import (
-    invalid,
-)
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.operations.states import follow_state

@@ -209,13 +209,13 @@ class GroupQueue(GrantQueue):
 
     def on_lease_end(self, txn: DomainTxn, record: KeyValue) -> None:
         """Take the members out whose session has ended."""
-        namespace, _, kind, name, *_ = systemkey.unpack(record.key)
+        namespace, _, kind, name, *_ = map(str, systemkey.unpack(record.key))
         if kind == "ticket":
             txn.cancel_timer(record.key)
         elif kind in ("holder", "standby"):  # Beside it may lie what the member was waiting for.
             ticket = decode_holder(record.value).ticket
-            if txn.get(self.ticket_key(str(namespace), str(name), ticket)) is not None:
-                self._take_out(txn, str(namespace), str(name), ticket)
+            if txn.get(self.ticket_key(namespace, name, ticket)) is not None:
+                self._take_out(txn, namespace, name, ticket)
 
     def _take_out(self, txn: DomainTxn, namespace: str, name: str, ticket: str) -> int:
         """Take a member out, and give its rank to another one; returns its session."""

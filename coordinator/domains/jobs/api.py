@@ -7,10 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import (
-    check_session,
-    invalid,
-)
+from coordinator.api.field_rules import check_session, invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.operations.states import follow_state

@@ -21,7 +21,7 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.replica.domain import DomainTxn, ListableRecords, Records
-from coordinator.replica.grant_records import Holder, decode_holder
+from coordinator.replica.grant_records import decode_holder
 from coordinator.replica.grants import GrantQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.jobs import (
@@ -106,8 +106,7 @@ def _by_name(
 def _view(namespace: str, name: str, runner: KeyValue | None, ended: KeyValue | None) -> JobInfo:
     last = None if ended is None else _run(decode(ended.value))
     if runner is not None:
-        holder = decode_holder(runner.value)
-        return JobInfo(namespace, name, RUNNING, _runner(runner, holder), last)
+        return JobInfo(namespace, name, RUNNING, _runner(runner), last)
     return JobInfo(namespace, name, PENDING if last is None else last.state, None, last)
 
 
@@ -126,7 +125,8 @@ def _run(record: RunRecord) -> JobRun:
     )
 
 
-def _runner(record: KeyValue, holder: Holder) -> JobRunner:
+def _runner(record: KeyValue) -> JobRunner:
+    holder = decode_holder(record.value)
     return JobRunner(
         record.create_revision,
         record.lease,

@@ -6,9 +6,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.checks import check_name
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import (
-    invalid,
-)
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.states import follow_state
 from coordinator.api.reading import NowView

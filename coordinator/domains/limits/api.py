@@ -5,9 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import (
-    check_count,
-)
+from coordinator.api.field_rules import check_count
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.registry import Change

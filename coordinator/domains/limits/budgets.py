@@ -124,7 +124,7 @@ class BudgetQueue(PermitQueue):
             place = request.namespace, request.name, request.session
             claim = LimitSettle(*place, ended.owner, ended.token, ended.used)
             if is_held_by(held := txn.get(self.grant_key(claim)), claim):
-                self._end_batch(txn, claim, held)
+                self._end_batch(txn, request.namespace, request.name, held, ended.used)
         return super().acquire(txn, request)
 
     def release(self, txn: DomainTxn, request: Any) -> Struct:
@@ -133,25 +133,23 @@ class BudgetQueue(PermitQueue):
         Raises:
             NotHeld: The caller does not have it with this token.
         """
-        self._end_batch(txn, request, self._held_by(txn, request))
+        held = self._held_by(txn, request)
+        self._end_batch(txn, request.namespace, request.name, held, request.used)
         return self._result(txn.revision, True)
 
-    def _end_batch(self, txn: DomainTxn, claim: LimitSettle, held: KeyValue) -> None:
+    def _end_batch(
+        self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, used: int
+    ) -> None:
         batch = decode_permit_holder(held.value)
         txn.delete(held.key)
-        txn.delete(self.ticket_key(claim.namespace, claim.name, batch.ticket))
-        self._settle(
-            txn, claim.namespace, claim.name, batch.permits, min(claim.used, batch.permits)
-        )
+        txn.delete(self.ticket_key(namespace, name, batch.ticket))
+        self._settle(txn, namespace, name, batch.permits, min(used, batch.permits))
 
     def _take_back(
         self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str = ""
     ) -> Struct:
         """End a batch that its owner has never begun to use."""
-        batch = decode_permit_holder(held.value)
-        txn.delete(held.key)
-        txn.delete(self.ticket_key(namespace, name, batch.ticket))
-        self._settle(txn, namespace, name, batch.permits, 0)
+        self._end_batch(txn, namespace, name, held, used=0)
         return self._result(txn.revision, True)
 
     def _serve(self, txn: DomainTxn, namespace: str, name: str, returned: int = 0) -> None:
@@ -185,12 +183,12 @@ class BudgetQueue(PermitQueue):
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
         """End a wait whose deadline has passed, or forget a limit that nobody has used for long."""
-        namespace, _, kind, name, *_ = systemkey.unpack(key)
-        is_unused = kind == "limit" and self._is_nobody_waiting(txn, str(namespace), str(name))
+        namespace, _, kind, name, *_ = map(str, systemkey.unpack(key))
+        is_unused = kind == "limit" and self._is_nobody_waiting(txn, namespace, name)
         if not is_unused:
             super().on_timer(txn, key)
-        elif (budget := self._limit(txn, str(namespace), str(name))) and not budget.taken:
-            txn.delete(due_key(str(namespace), str(name)))
+        elif (budget := self._limit(txn, namespace, name)) and not budget.taken:
+            txn.delete(due_key(namespace, name))
             if budget.named:
                 txn.delete(key)  # A new one is full, too.
             else:

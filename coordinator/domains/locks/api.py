@@ -7,9 +7,7 @@ from functools import partial
 from coordinator.api.checks import check_name
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import (
-    invalid,
-)
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import GrantApi
 from coordinator.api.registry import Change

@@ -8,11 +8,7 @@ from functools import partial
 
 from coordinator.api.checks import refuse_controls
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import (
-    check_between,
-    check_bytes,
-    check_choice,
-)
+from coordinator.api.field_rules import check_between, check_bytes, check_choice
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.registry import Change, KeyRange, ListQuery, Query, View
@@ -94,7 +90,7 @@ def _list(view: View, request: ScheduleList) -> Iterator[list[ScheduleInfo]]:
 
 def _list_ranges(request: ScheduleList) -> list[KeyRange]:
     kinds = ("schedule", "run", "waiter")
-    return [model.all_of(kind, request.namespace, request.prefix) for kind in kinds]
+    return [model.WORKERS.all_of(kind, request.namespace, request.prefix) for kind in kinds]
 
 
 API = DomainApi(

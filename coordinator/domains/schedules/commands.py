@@ -218,15 +218,12 @@ class OpenSchedule:
         stored = self.txn.scan(
             *model.runs(self.namespace, self.name), limit=record.keep + len(kept) + FORGOTTEN_MAX
         )
-        ended = [old for old in map(_read, stored) if old.planned_ms not in kept]
+        runs = [model.decode_run(old.value) for old in stored]
+        ended = [old for old in runs if old.planned_ms not in kept]
         ended.sort(key=lambda old: (old.planned_ms < run.planned_ms, old.state != SKIPPED))
         for old in ended[: max(0, len(ended) + 1 - record.keep)]:
             self.txn.delete(model.run_key(self.namespace, self.name, old.planned_ms))
         self._put(run)
-
-
-def _read(record: KeyValue) -> ScheduledRunInfo:
-    return model.decode_run(record.value)
 
 
 # ----------------------------------------------------------------- what users ask for
@@ -269,19 +266,11 @@ def _plan_anew(schedule: OpenSchedule) -> None:
     schedule.record.begins_span = True
 
 
-def apply_pause(txn: DomainTxn, command: SchedulePause) -> ScheduleResult:
-    """Let planned times pass without a run."""
-    return _set_paused(txn, command, is_paused=True)
-
-
-def apply_resume(txn: DomainTxn, command: ScheduleResume) -> ScheduleResult:
-    """Go on with the next planned time."""
-    return _set_paused(txn, command, is_paused=False)
-
-
-def _set_paused(
-    txn: DomainTxn, command: SchedulePause | ScheduleResume, *, is_paused: bool
+def apply_pause_or_resume(
+    txn: DomainTxn, command: SchedulePause | ScheduleResume
 ) -> ScheduleResult:
+    """Let planned times pass without a run, or continue with the next planned time."""
+    is_paused = isinstance(command, SchedulePause)
     schedule = OpenSchedule(txn, command.namespace, command.name)
     changed = schedule.record.is_paused != is_paused
     if changed:
@@ -367,11 +356,11 @@ def apply_cancel(txn: DomainTxn, command: ScheduleCancel) -> ScheduleResult:
 
 def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
     """Let another worker go on, if the session that ended was that of the one which ran."""
-    namespace, _, kind, name, *_ = systemkey.unpack(record.key)
+    namespace, _, kind, name, *_ = map(str, systemkey.unpack(record.key))
     if kind != "holder":
         WORKERS.on_lease_end(txn, record)
-    elif txn.get(model.schedule_key(str(namespace), str(name))) is not None:
-        OpenSchedule(txn, str(namespace), str(name)).save()
+    elif txn.get(model.schedule_key(namespace, name)) is not None:
+        OpenSchedule(txn, namespace, name).save()
 
 
 # ----------------------------------------------------------------- what the leader tells
@@ -382,7 +371,7 @@ def apply_due(txn: DomainTxn, command: ScheduleDue) -> None:
     if txn.get(model.schedule_key(command.namespace, command.name)) is None:
         return
     schedule = OpenSchedule(txn, command.namespace, command.name)
-    if is_expected(schedule.record, command):
+    if _is_current(schedule.record, command):
         _give_turn(schedule, command)
     schedule.save()
 
@@ -400,7 +389,7 @@ def _give_turn(schedule: OpenSchedule, command: ScheduleDue) -> None:
     record.next_ms = command.next_ms
 
 
-def is_expected(record: ScheduleRecord, command: ScheduleDue) -> bool:
+def _is_current(record: ScheduleRecord, command: ScheduleDue) -> bool:
     """Tell whether the leader speaks of the schedule as it still is."""
     return (
         not record.is_paused
@@ -432,8 +421,8 @@ DOMAIN = Domain(
         ScheduleFinish: DomainCommand(apply_finish, _SERVE, since=2),
         ScheduleCancel: DomainCommand(apply_cancel, _SERVE, since=2),
         ScheduleRun: DomainCommand(apply_run, _OPERATE, is_consuming=True, since=2),
-        SchedulePause: DomainCommand(apply_pause, _OPERATE, since=2),
-        ScheduleResume: DomainCommand(apply_resume, _OPERATE, since=2),
+        SchedulePause: DomainCommand(apply_pause_or_resume, _OPERATE, since=2),
+        ScheduleResume: DomainCommand(apply_pause_or_resume, _OPERATE, since=2),
         ScheduleRemove: DomainCommand(apply_remove, _OPERATE, since=2),
         ScheduleDue: DomainCommand(apply_due, None, since=2),
         ScheduleMiss: DomainCommand(apply_miss, None, since=2),

@@ -169,14 +169,6 @@ def all_due() -> tuple[bytes, bytes]:
     return systemkey.children("", DOMAIN, "due")
 
 
-def all_of(kind: str, namespace: str, prefix: str, after: str = "") -> tuple[bytes, bytes]:
-    """Give the range of the records of a kind of every schedule whose name has a prefix.
-
-    With ``after``, only of names that come later than that one.
-    """
-    return systemkey.text_prefix(namespace, DOMAIN, kind, prefix=prefix, after=after)
-
-
 def schedule_view(records: Records, namespace: str, name: str) -> ScheduleInfo:
     """Show a schedule with its workers and runs.
 
@@ -196,7 +188,7 @@ def schedule_list(
     records: ListableRecords, namespace: str, prefix: str, after: str = ""
 ) -> Iterator[list[ScheduleInfo]]:
     """Show the schedules whose names begin with a prefix, by name, each with its last run."""
-    for chunk in records.chunks(*all_of("schedule", namespace, prefix, after)):
+    for chunk in records.chunks(*WORKERS.all_of("schedule", namespace, prefix, after)):
         yield [_summary(records, namespace, record) for record in chunk]
 
 

@@ -14,9 +14,7 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
-from coordinator.api.field_rules import (
-    invalid,
-)
+from coordinator.api.field_rules import invalid
 
 FIELDS: Final = 5
 UNITS_SECONDS: Final = {"d": 86_400, "h": 3600, "m": 60, "s": 1}

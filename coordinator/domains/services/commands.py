@@ -129,7 +129,7 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
             service=command.service,
             instance=command.instance,
         )
-    instance = model.instance_view(record)
+    instance = model.decode_instance(record.value)
     is_set = (instance.status, instance.status_reason) == (command.status, command.reason)
     if txn.format >= 2 and command.session:
         _check_owner(record, command, command.session)
@@ -138,7 +138,6 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
         return ServiceResult(txn.revision if is_noted else txn.revision - 1, changed=is_noted)
     instance.status, instance.status_reason = command.status, command.reason
     instance.status_after_probe = ""
-    instance.session = instance.revision = 0
     txn.put(key, model.encode_instance(instance), record.lease)
     return ServiceResult(txn.revision)
 
@@ -148,9 +147,8 @@ def apply_probed(txn: DomainTxn, command: ServiceProbed) -> None:
     record = probed_record(txn, command)
     if record is None:
         return
-    instance = model.instance_view(record)
+    instance = model.decode_instance(record.value)
     if model.take_in_probe(instance, command.reason):
-        instance.session = instance.revision = 0
         txn.put(record.key, model.encode_instance(instance), record.lease)
 
 

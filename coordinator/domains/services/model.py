@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from operator import eq, ge, gt, le, lt, ne
 
 import msgspec
 
@@ -205,6 +206,7 @@ _VERSION = re.compile(
 )
 _STAGES = {"dev": 0, "a": 1, "alpha": 1, "b": 2, "beta": 2, "c": 3, "rc": 3, "pre": 3, "preview": 3}
 _FINAL = 4
+_COMPARISONS = {"==": eq, "!=": ne, ">=": ge, "<=": le, ">": gt, "<": lt}
 
 Version = tuple[tuple[int, ...], int, int, int]
 
@@ -255,13 +257,5 @@ def _clause(text: str) -> Callable[[Version], bool]:
     bound = parse_version(match[2]) if match else None
     if match is None or bound is None:
         raise ValueError(f"{text.strip()!r} is no comparison such as '>=2.1'")
-    limit: Version = bound
-    comparisons: dict[str, Callable[[Version], bool]] = {
-        "==": lambda version: version == limit,
-        "!=": lambda version: version != limit,
-        ">=": lambda version: version >= limit,
-        "<=": lambda version: version <= limit,
-        ">": lambda version: version > limit,
-        "<": lambda version: version < limit,
-    }
-    return comparisons[match[1]]
+    compare = _COMPARISONS[match[1]]
+    return lambda version: compare(version, bound)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from heapq import nlargest
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -115,5 +114,4 @@ class ServiceTally(NamedTally):
 
     def largest(self, count: int) -> list[Named]:
         """Give the services with most instances that take no traffic."""
-        most = nlargest(count, self._idle.items(), key=lambda item: item[1])
-        return [(*name_of(service), number) for service, number in most]
+        return [(*name_of(service), idle) for service, idle in self._idle.most_common(count)]

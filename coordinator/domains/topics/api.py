@@ -5,10 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import (
-    check_choice,
-    invalid,
-)
+from coordinator.api.field_rules import check_choice, invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.http.streaming import StreamPosition
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View

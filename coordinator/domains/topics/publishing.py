@@ -6,9 +6,7 @@ from functools import lru_cache
 from typing import Final
 
 from coordinator.api.checks import NAME_BYTES_MAX, check_name, check_struct
-from coordinator.api.field_rules import (
-    invalid,
-)
+from coordinator.api.field_rules import invalid
 from coordinator.domains.topics import model
 from coordinator.domains.topics.patterns import check_topic_name
 from coordinator_sdk.errors import InvalidRequest

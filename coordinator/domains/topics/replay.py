@@ -18,10 +18,12 @@ import heapq
 from collections import deque
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from coordinator.domains.topics import model, selection
+from coordinator.domains.topics.model import TopicRecord
 from coordinator.replica.domain import ListableRecords
+from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.topics import (
     EARLIEST,
     LAST,
@@ -34,10 +36,6 @@ from coordinator_sdk.protocol.topics import (
     TopicMessages,
     TopicSubscribe,
 )
-
-if TYPE_CHECKING:
-    from coordinator.domains.topics.model import TopicRecord
-    from coordinator_sdk.protocol.kv import KeyValue
 
 READ_AHEAD = 256
 """Messages that a topic's cursor reads at once, if it is alone."""

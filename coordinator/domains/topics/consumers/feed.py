@@ -16,6 +16,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
+from coordinator.api.connection import Connection
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
@@ -30,7 +31,6 @@ from coordinator_sdk.protocol.kv import Event, EventType, Watch
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from coordinator.api.connection import Connection
     from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
     from coordinator.keyspace.watcher import Watcher
     from coordinator.node.node import Node

@@ -19,6 +19,7 @@ import msgspec
 from coordinator.api.totals.tally import Named, NamedTally
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
 from coordinator.domains.topics.patterns import Patterns
 from coordinator.keyspace.ordered import OrderedKeys
 from coordinator.wire import systemkey
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from coordinator.api.registry import View
-    from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
     from coordinator.metrics import Metrics, Sample
     from coordinator.node.node import Node
     from coordinator_sdk.protocol.kv import KeyValue
@@ -248,7 +248,9 @@ class ConsumerTally(NamedTally):
             first, unread = records.position(view, namespace, name, record, topic, content)
             if unread:
                 first = max(first, content.first_sequence)
-                oldest = topics.first_message(view, namespace, topic, first)
+                oldest = view.get(topics.message_key(namespace, topic, first))
+                if oldest is None:  # The sequence leaps over it.
+                    oldest = topics.first_message(view, namespace, topic, first)
                 assert oldest is not None, "there are messages"
                 since_ms = topics.decode_head(oldest.value).timestamp_ms
                 place = systemkey.pack(namespace, name, topic)

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from coordinator.api.field_rules import (
-    invalid,
-)
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change, ListQuery, Operation
 from coordinator.domains.topics.patterns import check_pattern, check_topic

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
 from coordinator.domains.topics.signals.between_members import Answered, PassedRequest
+from coordinator.domains.topics.signals.servers import QuestionTimer
 from coordinator_sdk.errors import (
     AnswerFailed,
     AnswerTimeout,
@@ -27,7 +28,7 @@ from coordinator_sdk.protocol.signals import TopicAnswer, TopicQuestion, TopicRe
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.domains.topics.signals.servers import QuestionServer, QuestionTimer, Servers
+    from coordinator.domains.topics.signals.servers import QuestionServer, Servers
 
 OPEN_BYTES_MAX: Final = 256 << 20
 """What the requests that wait for an answer may take of a member's memory."""
