@@ -115,7 +115,7 @@ def to_milliseconds(seconds: float, name: str) -> int:
     return max(1, round(seconds * 1000)) if seconds else 0
 
 
-def since_ms(since: datetime | timedelta, name: str = "since") -> int:
+def since_ms(since: datetime | timedelta) -> int:
     """Turn a time that has passed, or how long ago it was, into Unix milliseconds.
 
     Raises:
@@ -127,11 +127,11 @@ def since_ms(since: datetime | timedelta, name: str = "since") -> int:
         past_ms = round(since.timestamp() * 1000)
     else:
         raise InvalidRequest(
-            f"{name}: expected a datetime, or a timedelta for how long ago, got {since!r}",
-            field=name,
+            f"since: expected a datetime, or a timedelta for how long ago, got {since!r}",
+            field="since",
         )
     if past_ms > (time.time() + CLOCKS_DIFFER_SECONDS) * 1000:
-        raise InvalidRequest(f"{name}: {since!s} is still to come", field=name)
+        raise InvalidRequest(f"since: {since!s} is still to come", field="since")
     return max(1, past_ms)
 
 

@@ -11,7 +11,7 @@ import hashlib
 import json
 import os
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import TYPE_CHECKING, Any, BinaryIO
 
@@ -23,9 +23,8 @@ from .reaching import connect
 
 if TYPE_CHECKING:
     import socket
-    import ssl
 
-    from ._connection.endpoints import Endpoint
+    from ._connection.connection import ClusterConnection
 
 PATH = "/v1/maintenance/snapshot"
 CHUNK_BYTES = 256 << 10
@@ -56,29 +55,17 @@ class Download:
     """One transfer. `run` blocks; `stop` may be called from any thread.
 
     Args:
-        endpoint: The member.
-        context: TLS, for an endpoint that speaks it.
-        name: What must stand in its certificate then.
-        headers: What to send along.
-        cluster: Id of the cluster that must answer; 0 for any.
+        link: The client's connection; its current endpoint, TLS settings and credential are used.
         progress: Told of every piece, in the thread of `run`.
     """
 
-    def __init__(
-        self,
-        endpoint: Endpoint,
-        context: ssl.SSLContext | None,
-        name: str | None,
-        headers: Mapping[str, str],
-        cluster: int,
-        progress: Progress | None,
-    ) -> None:
-        self._endpoint = endpoint
-        self._headers = dict(headers)
-        self._cluster = cluster
+    def __init__(self, link: ClusterConnection, progress: Progress | None) -> None:
+        self._endpoint = endpoint = link.endpoint
+        self._context, self._name = link.trust.context(endpoint), link.trust.name(endpoint)
+        self._headers = dict(link.prover.headers())
+        self._cluster = link.conversation.cluster
         self._progress = progress
         self._is_stopped = threading.Event()
-        self._context, self._name = context, name
         self._connection = HTTPConnection(endpoint.host, endpoint.port)
 
     def stop(self) -> None:

@@ -8,8 +8,9 @@ import random
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from ._connection.failures import PASSING
-from ._part import ClientPart
-from .consumers import Consumer, check_function, check_workers, group_settings
+from ._part import ServingPart
+from ._work import check_function, check_workers
+from .consumers import Consumer, group_settings
 from .errors import CoordinatorError
 from .sessions import DEFAULT_TTL
 
@@ -17,56 +18,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from datetime import datetime, timedelta
 
-    from ._connection.connection import ClusterConnection
     from .protocol.consumers import ConsumerGroupSet
-    from .sessions import Sessions
 
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 _log = logging.getLogger("coordinator_sdk")
 
 
-class Handler:
-    """A function, and the consumer group whose messages it handles."""
-
-    def __init__(self, function: Any, workers: int, settings: ConsumerGroupSet, ttl: float) -> None:
-        self._function = function
-        self._workers = workers
-        self._settings = settings
-        self._ttl = ttl
-
-    @property
-    def title(self) -> str:
-        """What its task is called."""
-        return f"handler-{self._settings.name}"
-
-    async def serve(self, link: ClusterConnection, sessions: Sessions) -> None:
-        """Handle messages until it is cancelled, or until the cluster will not have it."""
-        attempt = 0
-        while not link.closing:
-            try:
-                async with Consumer(link, sessions, self._settings, self._ttl) as consumer:
-                    attempt = 0
-                    await consumer.handle(self._function, workers=self._workers)
-            except CoordinatorError as error:
-                if not (error.retryable or isinstance(error, PASSING)):
-                    name = self._settings.name
-                    _log.error(
-                        "consumer group %r: nothing is handled here any more: %s", name, error
-                    )
-                    return
-                attempt += 1
-                await asyncio.sleep(link.policy.pause(attempt, random.random))
-
-
-class HandlerCalls(ClientPart):
+class HandlerCalls(ServingPart):
     """How `Client.topics` has functions handle messages."""
-
-    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
-        super().__init__(link, sessions, namespace)
-        self._handlers: list[Handler] = []
-        self._served: ClusterConnection | None = None
-        """The connection over which the handlers get messages."""
-        self._serving: dict[asyncio.Task[None], None] = {}
 
     def handler(
         self,
@@ -129,35 +88,33 @@ class HandlerCalls(ClientPart):
             hold=hold,
         )
 
-        def serve(function: FunctionT) -> FunctionT:
+        def register(function: FunctionT) -> FunctionT:
+            def start_task() -> asyncio.Task[None]:
+                handling = self._run_handler(function, workers, settings, ttl)
+                return self._link.loop.create_task(handling, name=f"handler-{group}")
+
             check_function(function, is_async=True)
-            handler = Handler(function, workers, settings, ttl)
-            self._handlers.append(handler)
-            if self._served is self._link:
-                self._start(handler)
+            self._add_task(start_task)
             return function
 
-        return serve
+        return register
 
-    def _start(self, handler: Handler) -> None:
-        serving = handler.serve(self._link, self._sessions)
-        task = self._link.loop.create_task(serving, name=handler.title)
-        self._serving[task] = None
-        task.add_done_callback(lambda task: self._serving.pop(task, None))
-
-    def _begin_serving(self) -> None:
-        """Have all functions handle messages, now that the client is connected."""
-        if self._served is not self._link:
-            self._served, self._serving = self._link, {}
-            for handler in self._handlers:
-                self._start(handler)
-
-    async def _end_serving(self, within: float) -> None:
-        """Give back what is being handled; gives up after ``within`` seconds."""
-        # Those of a loop that has ended have ended with it.
-        here, this = asyncio.get_running_loop(), asyncio.current_task()
-        tasks = [task for task in self._serving if task is not this and task.get_loop() is here]
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks, timeout=within)
+    async def _run_handler(
+        self, function: Any, workers: int, settings: ConsumerGroupSet, ttl: float
+    ) -> None:
+        """Handle messages until cancelled, or until the cluster refuses the consumer for good."""
+        link, attempt = self._link, 0
+        while not link.closing:
+            try:
+                async with Consumer(link, self._sessions, settings, ttl) as consumer:
+                    attempt = 0
+                    await consumer.handle(function, workers=workers)
+            except CoordinatorError as error:
+                if not (error.retryable or isinstance(error, PASSING)):
+                    name = settings.name
+                    _log.error(
+                        "consumer group %r: nothing is handled here any more: %s", name, error
+                    )
+                    return
+                attempt += 1
+                await asyncio.sleep(link.policy.pause(attempt, random.random))

@@ -13,7 +13,9 @@ if TYPE_CHECKING:
 PAGE_ITEMS = 1000
 
 
-async def whole_list(link: ClusterConnection, request: RepeatableRequest[Any], field: str) -> Any:
+async def whole_list(
+    link: ClusterConnection, request: RepeatableRequest[Any], field: str
+) -> list[Any]:
     """Ask for a list page by page, and give all of it.
 
     What comes or goes meanwhile may be missing or there; the rest is there once. The past does not
@@ -24,11 +26,10 @@ async def whole_list(link: ClusterConnection, request: RepeatableRequest[Any], f
         request: The request, without ``limit`` and ``page``.
         field: The field of the answers that has the list.
     """
-    if getattr(request, "revision", 0):
-        return getattr(await link.call(request), field)
-    answer = await link.call(replace(request, limit=PAGE_ITEMS))
+    is_paged = not getattr(request, "revision", 0)
+    answer = await link.call(replace(request, limit=PAGE_ITEMS) if is_paged else request)
     items: list[Any] = getattr(answer, field)
-    while answer.next:
+    while is_paged and answer.next:
         answer = await link.call(replace(request, limit=PAGE_ITEMS, page=answer.next))
         items += getattr(answer, field)
     return items

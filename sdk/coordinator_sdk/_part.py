@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from ._connection.connection import ClusterConnection
     from .sessions import Sessions
 
@@ -17,6 +20,38 @@ class ClientPart:
         self._link = link
         self._sessions = sessions
         self._namespace = namespace
+
+
+class ServingPart(ClientPart):
+    """A part that runs a background task for each registered function while it is connected."""
+
+    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
+        super().__init__(link, sessions, namespace)
+        self._starters: list[Callable[[], asyncio.Task[None]]] = []
+        self._served: ClusterConnection | None = None
+        """The connection for which the tasks were started."""
+        self._serving: list[asyncio.Task[None]] = []
+
+    def _add_task(self, start: Callable[[], asyncio.Task[None]]) -> None:
+        """Start a task now if the client is connected, and whenever it gets a new connection."""
+        self._starters.append(start)
+        if self._served is self._link:
+            self._serving.append(start())
+
+    def _begin_serving(self) -> None:
+        """Start all tasks; called when the client has connected."""
+        if self._served is not self._link:
+            self._served = self._link
+            self._serving = [start() for start in self._starters]
+
+    async def _end_serving(self, within: float) -> None:
+        """Cancel the tasks, and wait up to ``within`` seconds for them to clean up."""
+        # The tasks of an earlier event loop have ended with it.
+        loop, caller = asyncio.get_running_loop(), asyncio.current_task()
+        tasks = [task for task in self._serving if task is not caller and task.get_loop() is loop]
+        running = [task for task in tasks if task.cancel()]
+        if running:
+            await asyncio.wait(running, timeout=within)
 
 
 class LazyPart:

@@ -346,10 +346,10 @@ class ReceivedMessage:
 class ReceivedBatch:
     """Messages that were taken together; what becomes of them in one turn leaves in one request."""
 
-    def __init__(self, consumer: Consumer, session: Session, token: int) -> None:
+    def __init__(self, consumer: Consumer, session: Session) -> None:
         self.consumer = consumer
         self.session = session
-        self.token = token
+        self.token = 0
         self.messages: dict[int, ReceivedMessage] = {}
         """Those that are not settled."""
         self.is_lost: bool = False
@@ -385,15 +385,11 @@ class ReceivedBatch:
         self.lose(f"it took longer than ack_within={self._within:g} s; long work calls `extend`")
 
     def settle(
-        self,
-        *,
-        begun: list[int] | None = None,
-        done: list[int] | None = None,
-        back: list[GivenBack] | None = None,
+        self, *, done: list[int] | None = None, back: list[GivenBack] | None = None
     ) -> asyncio.Future[None]:
         """Tell the cluster what has become of messages, and wait for its answer."""
         self._awaited += len(done or ()) + len(back or ())
-        return asyncio.shield(self.note(begun=begun, done=done, back=back))
+        return asyncio.shield(self.note(done=done, back=back))
 
     def note(
         self,

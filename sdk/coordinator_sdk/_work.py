@@ -11,6 +11,7 @@ from contextvars import ContextVar, copy_context
 from functools import partial
 from typing import Any
 
+from ._arguments import check_whole
 from .errors import InvalidRequest, WouldDeadlock
 
 ERROR_CHARACTERS_MAX = 1000
@@ -143,6 +144,38 @@ async def call_function(function: Callable[[], object], name: str) -> object:
     """Call a program's function as `start_function` does, and await what it gives."""
     answer = await start_function(function, name)
     return await answer if isinstance(answer, Awaitable) else answer
+
+
+def check_function(function: object, *, is_async: bool) -> None:
+    """Check that a function can handle messages.
+
+    Raises:
+        InvalidRequest: It is none, or would have to be called in another way.
+    """
+    if not callable(function):
+        raise InvalidRequest(f"function: expected a function, got {function!r}", field="function")
+    if is_async and not may_be_async(function):
+        raise InvalidRequest(
+            f"function: {function!r} is not asynchronous, and would stop the event loop: define "
+            "it with `async def`",
+            field="function",
+        )
+    if not is_async and is_coroutine_function(function):
+        raise InvalidRequest(
+            f"function: {function!r} is asynchronous: use `coordinator_sdk.Client`",
+            field="function",
+        )
+
+
+def check_workers(workers: int) -> None:
+    """Check how many messages are to be handled at the same time.
+
+    Raises:
+        InvalidRequest: It is no number of workers.
+    """
+    check_whole(workers, "workers")
+    if workers < 1:
+        raise InvalidRequest("workers: at least 1", field="workers")
 
 
 def text_of(error: BaseException) -> str:

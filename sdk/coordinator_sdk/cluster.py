@@ -422,16 +422,7 @@ class Cluster(ClientPart):
             Exhausted: Another backup is being made there.
             OSError: The file can't be written.
         """
-        link = self._link
-        endpoint = link.endpoint
-        download = Download(
-            endpoint,
-            link.trust.context(endpoint),
-            link.trust.name(endpoint),
-            link.prover.headers(),
-            link.conversation.cluster,
-            on_progress,
-        )
+        download = Download(self._link, on_progress)
         try:
             return await asyncio.to_thread(download.run, target)
         except asyncio.CancelledError:

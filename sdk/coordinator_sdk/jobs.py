@@ -9,10 +9,10 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from ._arguments import check_timeout, check_ttl
+from ._callback_stream import wait_for_item
 from ._connection.calls import note_failure
-from ._connection.client_stream import ClientStream
-from ._connection.connection import now
 from ._grants.grants import Grants, Held
+from ._timeouts import NO_TIMEOUT, deadline_after, seconds_until
 from ._work import Work, enclosing_jobs, text_of
 from .errors import (
     AcquireTimeout,
@@ -47,15 +47,11 @@ from .sessions import DEFAULT_TTL
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from msgspec import Raw
-
     from ._connection.connection import ClusterConnection
-    from .protocol.requests import BaseRequest
     from .sessions import Sessions
 
 __all__ = ["Jobs", "Run"]
 
-FOR_EVER = float("inf")
 GRACE_SECONDS = 1.0
 """How much longer than its timeout a call waits for an answer that is under way."""
 NAMES_KEPT = 1024
@@ -82,7 +78,6 @@ class Run(Held):
         self._work = work
         self._timeout = timeout
         self._ttl = ttl
-        self._loop: asyncio.AbstractEventLoop
         self._task: asyncio.Task[Any] | None = None
         self._ending: JobFinish | None = None
         self._outcome: bytes = b"null"
@@ -108,10 +103,10 @@ class Run(Held):
             AcquireTimeout: It still runs elsewhere.
             JobFailed: It failed elsewhere.
         """
-        self._loop = self._link.loop  # in another event loop than before the client connects anew
+        self._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
         self._link = self._jobs._link
         timeout = self._timeout
-        deadline = None if timeout is None else now() + timeout
+        deadline = deadline_after(timeout)
         try:
             async with asyncio.timeout(None if timeout is None else timeout + GRACE_SECONDS):
                 while True:
@@ -135,7 +130,7 @@ class Run(Held):
             session = self._session = await self._sessions.shared(self._ttl)
             start = JobStart(self._namespace, self.name, session.id, self._owner, self._work)
             try:
-                answer = await self._link.call(start, None if self._timeout is None else FOR_EVER)
+                answer = await self._link.call(start, None if self._timeout is None else NO_TIMEOUT)
             except SessionNotFound as error:
                 session._end(str(error))
                 continue
@@ -163,7 +158,7 @@ class Run(Held):
             How the job stands then; without a last run if that one has left nothing.
         """
         try:
-            async with asyncio.timeout(None if deadline is None else max(0.0, deadline - now())):
+            async with asyncio.timeout(seconds_until(deadline)):
                 return await self._follow(runner.token)
         except TimeoutError:
             raise AcquireTimeout(
@@ -174,12 +169,14 @@ class Run(Held):
 
     async def _follow(self, token: int) -> JobInfo:
         """Follow the job until the run with a token has ended; gives how it stands then."""
-        stream = _JobStream(self._namespace, self.name, token, self._loop)
-        self._link.open(stream, FOR_EVER)
-        try:
-            return await stream.ended
-        finally:
-            self._link.close_stream(stream)
+
+        def has_ended(job: JobInfo) -> bool:
+            return job.state != RUNNING or job.runner is None or job.runner.token != token
+
+        job = await wait_for_item(self._link, JobFollow(self._namespace, self.name), has_ended)
+        if job.last is not None and job.last.token < token:
+            job.last = None  # The run was lost without an outcome.
+        return job
 
     def _take(self, last: JobRun) -> None:
         """Take over how the job ended elsewhere."""
@@ -247,7 +244,7 @@ class Run(Held):
         losing: asyncio.Future[Any] = asyncio.ensure_future(self.lost.wait())
         try:
             while not self.lost.is_set():
-                answer: asyncio.Future[Any] = self._link.firm_call(ending, FOR_EVER)
+                answer: asyncio.Future[Any] = self._link.firm_call(ending, NO_TIMEOUT)
                 await asyncio.wait({answer, losing}, return_when=asyncio.FIRST_COMPLETED)
                 if not answer.done():
                     answer.add_done_callback(note_failure)
@@ -273,7 +270,7 @@ class Run(Held):
             abandon = JobAbandon(
                 self._namespace, self.name, self._session.id, self._owner, self._token
             )
-            self._link.send_and_forget(abandon, FOR_EVER)
+            self._link.send_and_forget(abandon, NO_TIMEOUT)
 
     # ------------------------------------------------------------- losing it
 
@@ -427,34 +424,3 @@ class Jobs(Grants[JobInfo]):
             Conflict: It runs, or has run again since.
         """
         return await self._link.call(JobForget(self._namespace, name, token))
-
-
-class _JobStream(ClientStream[JobInfo]):
-    """Tells when the run with a token has ended."""
-
-    def __init__(
-        self, namespace: str, name: str, token: int, loop: asyncio.AbstractEventLoop
-    ) -> None:
-        super().__init__()
-        self.ended: asyncio.Future[JobInfo] = loop.create_future()
-        self._namespace, self._name, self._token = namespace, name, token
-
-    def request(self) -> BaseRequest[Any]:
-        return JobFollow(self._namespace, self._name)
-
-    def deliver(self, raw: Raw) -> None:
-        self._establish()
-        job: JobInfo = JobFollow.decode_item(raw)
-        if self.ended.done() or (job.state == RUNNING and self._runs(job)):
-            return
-        if job.last is not None and job.last.token < self._token:
-            job.last = None  # The run was lost, and left nothing.
-        self.ended.set_result(job)
-
-    def _runs(self, job: JobInfo) -> bool:
-        return job.runner is not None and job.runner.token == self._token
-
-    def set_exception(self, exception: BaseException, /) -> None:
-        super().set_exception(exception)
-        if not self.ended.done():
-            self.ended.set_exception(exception)

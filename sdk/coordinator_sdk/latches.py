@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from ._arguments import check_timeout, texts
-from ._connection.client_stream import ClientStream
+from ._callback_stream import wait_for_item
 from ._connection.process import process_facts
 from ._grants.grants import Grants
 from .errors import AcquireTimeout
@@ -26,13 +26,9 @@ from .protocol.latches import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from msgspec import Raw
-
     from ._part import ClientPart
 
 __all__ = ["Latch", "Latches"]
-
-FOR_EVER = float("inf")
 
 
 class Latch:
@@ -95,20 +91,24 @@ class Latch:
             LimitDiffers: The latch is for another number, or for others.
         """
         check_timeout(timeout)
-        loop = self._part._link.loop  # In another event loop than before the client connects anew.
-        link, stream = self._part._link, _LatchStream(self, loop)
-        link.open(stream, FOR_EVER)
+        self._part._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
+        request = LatchFollow(self._part._namespace, self.name, self.count, self.parties)
+        first: LatchState | None = None
+
+        def has_opened(state: LatchState) -> bool:
+            nonlocal first
+            first = first or state
+            return state.is_open or state.opened > first.opened
+
         try:
             async with asyncio.timeout(timeout):
-                await stream.opened
+                await wait_for_item(self._part._link, request, has_opened)
         except TimeoutError:
             raise AcquireTimeout(
                 f"latch {self.name!r}: not all {self.count} have arrived within {timeout:g} s; "
                 f"`coordctl latch show {self.name}` tells who has",
                 name=self.name,
             ) from None
-        finally:
-            link.close_stream(stream)
 
     def __repr__(self) -> str:
         return f"<Latch {self.name!r} for {self.count}>"
@@ -136,30 +136,3 @@ class Latches(Grants[LatchInfo]):
             Whether it has ``changed`` anything: not if nobody had arrived.
         """
         return await self._link.call(LatchReset(self._namespace, name))
-
-
-class _LatchStream(ClientStream[Any]):
-    """Tells when a latch has opened."""
-
-    def __init__(self, latch: Latch, loop: asyncio.AbstractEventLoop) -> None:
-        super().__init__()
-        self.opened: asyncio.Future[None] = loop.create_future()
-        self._latch = latch
-        self._former: int | None = None
-
-    def request(self) -> LatchFollow:
-        latch = self._latch
-        return LatchFollow(latch._part._namespace, latch.name, latch.count, latch.parties)
-
-    def deliver(self, raw: Raw) -> None:
-        self._establish()
-        state: LatchState = LatchFollow.decode_item(raw)
-        if self._former is None:
-            self._former = state.opened
-        if (state.is_open or state.opened > self._former) and not self.opened.done():
-            self.opened.set_result(None)
-
-    def set_exception(self, exception: BaseException, /) -> None:
-        super().set_exception(exception)
-        if not self.opened.done():
-            self.opened.set_exception(exception)

@@ -148,8 +148,7 @@ class Leases(ClientPart):
 
     async def list(self) -> list[LeaseInfo]:
         """List all leases of the cluster; sessions are not among them."""
-        leases: list[LeaseInfo] = await whole_list(self._link, LeaseList(), "leases")
-        return leases
+        return await whole_list(self._link, LeaseList(), "leases")
 
     async def _grant(self, ttl: float, lease: int, keepalive: bool) -> Lease:
         check_ttl(ttl)

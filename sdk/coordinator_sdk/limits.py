@@ -222,7 +222,7 @@ class RateLimits(Grants[LimitInfo]):
                 spender.give_all_back()
 
     def _spender(self, name: str, pace: Pace, away: str) -> Spender:
-        key = self._link, name, pace.rate, pace.per_ms, pace.burst, away
+        key = self._link, name, pace, away
         spender = self._spenders.get(key)
         if spender is None:
             spender = self._spenders[key] = Spender(self, name, pace, goes_on=away == SHARE)

@@ -6,10 +6,12 @@ import asyncio
 import logging
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._arguments import check_ttl, to_milliseconds
 from ._grants.grants import Grant, Grants
+from ._part import ServingPart
 from ._work import Work, text_of
 from .errors import (
     ClientClosed,
@@ -185,7 +187,7 @@ class Worker:
             self.joined.exception()  # nobody has to ask
 
 
-class Schedules(Grants[ScheduleInfo]):
+class Schedules(ServingPart, Grants[ScheduleInfo]):
     """Schedules; `Client.schedules`."""
 
     _kind = "schedules"
@@ -194,10 +196,8 @@ class Schedules(Grants[ScheduleInfo]):
 
     def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
         super().__init__(link, sessions, namespace)
-        self._wanted: dict[str, tuple[ScheduleSet, Work, float]] = {}
-        self._workers: dict[asyncio.Task[None], Worker] = {}
-        self._served: ClusterConnection | None = None
-        """The connection over which the workers serve."""
+        self._names: set[str] = set()
+        self._workers: dict[str, Worker] = {}
 
     def every(
         self,
@@ -318,39 +318,18 @@ class Schedules(Grants[ScheduleInfo]):
 
     def _serve(self, definition: ScheduleSet, work: Work, ttl: float) -> None:
         name = definition.name
-        if name in self._wanted:
+        if name in self._names:
             raise InvalidRequest(f"name: schedule {name!r} has a function already", field="name")
-        self._wanted[name] = (definition, work, ttl)
-        if self._served is self._link:
-            self._start(definition, work, ttl)
+        self._names.add(name)
+        self._add_task(partial(self._start, definition, work, ttl))
 
-    def _start(self, definition: ScheduleSet, work: Work, ttl: float) -> None:
+    def _start(self, definition: ScheduleSet, work: Work, ttl: float) -> asyncio.Task[None]:
         loop = self._link.loop
         worker = Worker(self, definition, work, ttl, loop.create_future())
         task = loop.create_task(worker.serve(), name=f"schedule-{definition.name}")
-        self._workers[task] = worker
+        self._workers[definition.name] = worker
         task.add_done_callback(worker.end)
-
-    def _begin_serving(self) -> None:
-        """Stand ready for all schedules, now that the client is connected."""
-        if self._served is not self._link:
-            self._served, self._workers = self._link, {}
-            for wanted in self._wanted.values():
-                self._start(*wanted)
-
-    async def _end_serving(self, within: float) -> None:
-        """Stop what runs, so that others can go on; gives up after ``within`` seconds."""
-        # The workers of a loop that has ended have ended with it.
-        here = asyncio.get_running_loop()
-        workers = [
-            task
-            for task in self._workers
-            if task is not asyncio.current_task() and task.get_loop() is here
-        ]
-        for task in workers:
-            task.cancel()
-        if workers:
-            await asyncio.wait(workers, timeout=within)
+        return task
 
 
 def interval_of(every: Any) -> str:

@@ -316,8 +316,7 @@ class Sessions:
 
     async def list(self) -> list[SessionInfo]:
         """List all sessions of the cluster."""
-        sessions: list[SessionInfo] = await whole_list(self._link, SessionList(), "sessions")
-        return sessions
+        return await whole_list(self._link, SessionList(), "sessions")
 
     async def shared(self, ttl: float) -> Session:
         """The session that everything with this TTL shares; opened when first needed."""

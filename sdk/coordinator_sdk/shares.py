@@ -7,9 +7,10 @@ from functools import lru_cache
 from heapq import heappush, heapreplace
 from typing import TYPE_CHECKING, Any, Self
 
+from ._grants.grants import may_ask_again
 from ._grants.member import GroupMember
 from ._unused import Unused
-from .errors import AcquireTimeout, CoordinatorError, OutcomeUnknown, SessionLost
+from .errors import CoordinatorError
 from .locks import Lock
 from .protocol.groups import part_owner
 
@@ -168,7 +169,7 @@ class _Holdings:
             try:
                 await self._member._acquire()
             except CoordinatorError as error:
-                if not _may_pass(error):
+                if not may_ask_again(error):
                     raise
                 await asyncio.sleep(AGAIN_SECONDS)
             finally:
@@ -192,7 +193,7 @@ class _Holdings:
         try:
             await part._acquire()
         except CoordinatorError as error:
-            if _may_pass(error):
+            if may_ask_again(error):
                 await asyncio.sleep(AGAIN_SECONDS)
             else:
                 self._failure = error
@@ -221,11 +222,6 @@ class _Holdings:
             await self._give_back(parts)
             if self._member.held and not self._is_joining:  # Else the step that joins leaves.
                 await self._member._give_back()
-
-
-def _may_pass(error: CoordinatorError) -> bool:
-    # Without a timeout, `AcquireTimeout` says that somebody has cancelled the ticket.
-    return error.retryable or isinstance(error, AcquireTimeout | SessionLost | OutcomeUnknown)
 
 
 class Share(Unused):

@@ -12,8 +12,7 @@ from ._connection.clock import now
 from ._part import ClientPart
 from ._reader import Reader
 from ._unused import made_here
-from ._work import text_of
-from .consumers import check_function, check_workers
+from ._work import check_function, check_workers, text_of
 from .errors import AnswerTimeout, ConnectFailed, ConnectionLost, NotHeld, OutcomeUnknown
 from .protocol.signals import (
     SignalSend,
@@ -195,8 +194,7 @@ class Question:
         """Tell its caller of an error, without waiting for anything."""
         if not self._is_answered:
             self._is_answered = True
-            is_stopped = error is None or not isinstance(error, Exception)
-            text = "the work was stopped" if is_stopped or error is None else text_of(error)
+            text = text_of(error) if isinstance(error, Exception) else "the work was stopped"
             self._link.send_and_forget(self._reply(error=text), GRACE_SECONDS)
 
     def _give_back(self) -> None:

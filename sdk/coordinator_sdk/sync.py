@@ -47,24 +47,26 @@ from ._blocking.consumers import Consumer, Consumers, ReceivedMessage
 from ._blocking.functions import handle_messages, run_on_schedule
 from ._blocking.portal import Portal
 from ._blocking.signals import Listener, Question, Questions
-from ._blocking.wrappers import (
-    Attribute,
+from ._blocking.with_blocks import (
     EnteredWrapper,
     Iteration,
     OpenableWrapper,
     OpenedWrapper,
     Reading,
+    WithBlock,
+    leaving,
+)
+from ._blocking.wrappers import (
+    Attribute,
     Signal,
     SignalAttribute,
     SyncWrapper,
-    WithBlock,
     arguments_of,
     blocking,
     direct,
     ending,
     explained_by,
     immediate,
-    leaving,
     making,
     opening,
 )
@@ -327,14 +329,12 @@ class GroupMember(_GrantWrapper[_groups.GroupMember]):
 
 
 @explained_by(_latches.Latch)
-class Latch(SyncWrapper[_latches.Latch]):
+class Latch(SyncWrapper[_latches.Latch], covers=_latches.Latch):
     """See `coordinator_sdk.latches.Latch`."""
 
     name = Attribute(str)
     count = Attribute(int)
     parties = Attribute(list[str])
-    arrive = blocking(_latches.Latch.arrive)
-    wait = blocking(_latches.Latch.wait)
 
 
 @explained_by(_shares.OwnParts)
@@ -386,10 +386,6 @@ class Used(EnteredWrapper[_limits.Used]):
     units = Attribute(int)
     actual = immediate(_limits.Used.actual)
 
-    def _block(self) -> WithBlock:
-        inner = self._inner
-        return WithBlock(self._portal.background(), inner.__aenter__, inner.__aexit__)
-
 
 class Budget(EnteredWrapper[_limits.Budget]):
     """What all clients together may use, such as tokens of a model or calls of an API.
@@ -400,10 +396,6 @@ class Budget(EnteredWrapper[_limits.Budget]):
 
     name = Attribute(str)
     take = making(_limits.Budget.take, Used)
-
-    def _block(self) -> WithBlock:
-        inner = self._inner
-        return WithBlock(self._portal.background(), inner.__aenter__, inner.__aexit__)
 
     def __call__(self, function: FunctionT) -> FunctionT:
         """Decorate a function, each call of which takes one unit."""
@@ -481,27 +473,17 @@ class Cache(OpenableWrapper[_cache.Cache]):
 
 
 @explained_by(_kv.KV)
-class KV(SyncWrapper[_kv.KV]):
+class KV(SyncWrapper[_kv.KV], covers=_kv.KV):
     """See `coordinator_sdk.kv.KV`."""
 
-    put = blocking(_kv.KV.put)
-    get = blocking(_kv.KV.get)
-    range = blocking(_kv.KV.range)
-    delete = blocking(_kv.KV.delete)
-    txn = blocking(_kv.KV.txn)
-    compact = blocking(_kv.KV.compact)
     watch = making(_kv.KV.watch, KeyWatch)
 
 
 @explained_by(_leases.Leases)
-class Leases(SyncWrapper[_leases.Leases]):
+class Leases(SyncWrapper[_leases.Leases], covers=_leases.Leases):
     """See `coordinator_sdk.leases.Leases`."""
 
     grant = opening(_leases.Leases.grant, Lease)
-    revoke = blocking(_leases.Leases.revoke)
-    keepalive = blocking(_leases.Leases.keepalive)
-    ttl = blocking(_leases.Leases.ttl)
-    list = blocking(_leases.Leases.list)
 
 
 @explained_by(_sessions.Sessions)
@@ -515,13 +497,10 @@ class Sessions(SyncWrapper[_sessions.Sessions]):
 
 
 @explained_by(_services.Services)
-class Services(SyncWrapper[_services.Services]):
+class Services(SyncWrapper[_services.Services], covers=_services.Services):
     """See `coordinator_sdk.services.Services`."""
 
     register = opening(_services.Services.register, Registration)
-    discover = blocking(_services.Services.discover)
-    set_status = blocking(_services.Services.set_status)
-    list = blocking(_services.Services.list)
     watch = making(_services.Services.watch, ServiceWatch)
     _client: Callable[[], Client | None]
 
@@ -536,10 +515,7 @@ class Services(SyncWrapper[_services.Services]):
         """See the asynchronous method."""
         from .transports import SyncServiceTransport
 
-        client = self._client()
-        if client is None:
-            raise ClientClosed("the client is gone")
-        return SyncServiceTransport(client, zone, disk, inner)
+        return SyncServiceTransport(self._living_client(), zone, disk, inner)
 
     @explained_by(_services.Services.channel)
     def channel(
@@ -553,48 +529,39 @@ class Services(SyncWrapper[_services.Services]):
         """See the asynchronous method."""
         from ._instances.channels import SyncServiceChannel
 
+        return SyncServiceChannel(self._living_client(), service, zone, disk, connect)
+
+    def _living_client(self) -> Client:
         client = self._client()
         if client is None:
             raise ClientClosed("the client is gone")
-        return SyncServiceChannel(client, service, zone, disk, connect)
+        return client
 
 
 @explained_by(_locks.Locks)
-class Locks(SyncWrapper[_locks.Locks]):
+class Locks(SyncWrapper[_locks.Locks], covers=_locks.Locks):
     """See `coordinator_sdk.locks.Locks`."""
 
     lock = making(_locks.Locks.lock, Lock)
     all = making(_locks.Locks.all, LockSet)
     semaphore = making(_locks.Locks.semaphore, Semaphore)
-    get = blocking(_locks.Locks.get)
-    list = blocking(_locks.Locks.list)
-    force_release = blocking(_locks.Locks.force_release)
-    hand_over = blocking(_locks.Locks.hand_over)
 
 
 @explained_by(_semaphores.Semaphores)
-class Semaphores(SyncWrapper[_semaphores.Semaphores]):
+class Semaphores(SyncWrapper[_semaphores.Semaphores], covers=_semaphores.Semaphores):
     """See `coordinator_sdk.semaphores.Semaphores`."""
-
-    get = blocking(_semaphores.Semaphores.get)
-    list = blocking(_semaphores.Semaphores.list)
-    resize = blocking(_semaphores.Semaphores.resize)
-    force_release = blocking(_semaphores.Semaphores.force_release)
 
 
 @explained_by(_elections.Elections)
-class Elections(SyncWrapper[_elections.Elections]):
+class Elections(SyncWrapper[_elections.Elections], covers=_elections.Elections):
     """See `coordinator_sdk.elections.Elections`."""
 
     lead = making(_elections.Elections.lead, Leadership)
-    get = blocking(_elections.Elections.get)
-    list = blocking(_elections.Elections.list)
     observe = making(_elections.Elections.observe, ElectionWatch)
-    hand_over = blocking(_elections.Elections.hand_over)
 
 
 @explained_by(_jobs.Jobs)
-class Jobs(SyncWrapper[_jobs.Jobs]):
+class Jobs(SyncWrapper[_jobs.Jobs], covers=_jobs.Jobs):
     """See `coordinator_sdk.jobs.Jobs`."""
 
     @explained_by(_jobs.Jobs.once)
@@ -629,33 +596,20 @@ class Jobs(SyncWrapper[_jobs.Jobs]):
                 inner._succeed(value)
         return json.loads(inner._outcome)
 
-    get = blocking(_jobs.Jobs.get)
-    list = blocking(_jobs.Jobs.list)
-    forget = blocking(_jobs.Jobs.forget)
-
 
 @explained_by(_groups.Groups)
-class Groups(SyncWrapper[_groups.Groups]):
+class Groups(SyncWrapper[_groups.Groups], covers=_groups.Groups):
     """See `coordinator_sdk.groups.Groups`."""
 
     join = making(_groups.Groups.join, GroupMember)
     share = making(_groups.Groups.share, Share)
     latch = making(_groups.Groups.latch, Latch)
-    get = blocking(_groups.Groups.get)
-    list = blocking(_groups.Groups.list)
-    remove = blocking(_groups.Groups.remove)
 
 
 @explained_by(_topics.Topics)
-class Topics(SyncWrapper[_topics.Topics]):
+class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
     """See `coordinator_sdk.topics.Topics`."""
 
-    publish = blocking(_topics.Topics.publish)
-    publish_many = blocking(_topics.Topics.publish_many)
-    planned = blocking(_topics.Topics.planned)
-    cancel = blocking(_topics.Topics.cancel)
-    create = blocking(_topics.Topics.create)
-    delete = blocking(_topics.Topics.delete)
     subscribe = making(_topics.Topics.subscribe, Subscription)
     consume = making(_topics.Topics.consume, Consumer)
 
@@ -671,28 +625,17 @@ class Topics(SyncWrapper[_topics.Topics]):
         wrap = partial(ReceivedMessage, self._portal)
         return handle_messages(self._portal, wrap, args, options)
 
-    signal = blocking(_topics.Topics.signal)
     listen = making(_topics.Topics.listen, Listener)
-    request = blocking(_topics.Topics.request)
     serve = making(_topics.Topics.serve, Questions)
-    get = blocking(_topics.Topics.get)
-    list = blocking(_topics.Topics.list)
-    read = blocking(_topics.Topics.read)
-    last = blocking(_topics.Topics.last)
-    subscribers = blocking(_topics.Topics.subscribers)
 
 
 @explained_by(_discovery.Discovery)
-class Discovery(SyncWrapper[_discovery.Discovery]):
+class Discovery(SyncWrapper[_discovery.Discovery], covers=_discovery.Discovery):
     """See `coordinator_sdk.discovery.Discovery`."""
-
-    new = blocking(_discovery.Discovery.new)
-    get = blocking(_discovery.Discovery.get)
-    register = blocking(_discovery.Discovery.register)
 
 
 @explained_by(_config.Configuration)
-class Configuration(SyncWrapper[_config.Configuration]):
+class Configuration(SyncWrapper[_config.Configuration], covers=_config.Configuration):
     """See `coordinator_sdk.config.Configuration`."""
 
     @explained_by(_config.Configuration.follow)
@@ -707,25 +650,19 @@ class Configuration(SyncWrapper[_config.Configuration]):
         on_change: Callable[[T], object] | None = None,
     ) -> LiveConfig[T]:
         """See the asynchronous method."""
-        options = {
-            "disk": disk,
-            "defaults": defaults,
-            "instance": instance,
-            "on_change": on_change,
-        }
-        return follow(self._portal, name, model, options)
-
-    put = blocking(_config.Configuration.put)
-    promote = blocking(_config.Configuration.promote)
-    rollback = blocking(_config.Configuration.rollback)
-    delete = blocking(_config.Configuration.delete)
-    get = blocking(_config.Configuration.get)
-    history = blocking(_config.Configuration.history)
-    list = blocking(_config.Configuration.list)
+        return follow(
+            self._portal,
+            name,
+            model,
+            disk=disk,
+            defaults=defaults,
+            instance=instance,
+            on_change=on_change,
+        )
 
 
 @explained_by(_schedules.Schedules)
-class Schedules(SyncWrapper[_schedules.Schedules]):
+class Schedules(SyncWrapper[_schedules.Schedules], covers=_schedules.Schedules):
     """See `coordinator_sdk.schedules.Schedules`."""
 
     @arguments_of(_schedules.Schedules.every)
@@ -741,91 +678,29 @@ class Schedules(SyncWrapper[_schedules.Schedules]):
         wrap = partial(ScheduledRun, self._portal)
         return run_on_schedule(self._portal, wrap, args, options)
 
-    ready = blocking(_schedules.Schedules.ready)
-    get = blocking(_schedules.Schedules.get)
-    list = blocking(_schedules.Schedules.list)
-    run = blocking(_schedules.Schedules.run)
-    pause = blocking(_schedules.Schedules.pause)
-    resume = blocking(_schedules.Schedules.resume)
-    remove = blocking(_schedules.Schedules.remove)
-
 
 @explained_by(_latches.Latches)
-class Latches(SyncWrapper[_latches.Latches]):
+class Latches(SyncWrapper[_latches.Latches], covers=_latches.Latches):
     """See `coordinator_sdk.latches.Latches`."""
-
-    get = blocking(_latches.Latches.get)
-    list = blocking(_latches.Latches.list)
-    reset = blocking(_latches.Latches.reset)
 
 
 @explained_by(_limits.RateLimits)
-class RateLimits(SyncWrapper[_limits.RateLimits]):
+class RateLimits(SyncWrapper[_limits.RateLimits], covers=_limits.RateLimits):
     """See `coordinator_sdk.limits.RateLimits`."""
 
     rate = making(_limits.RateLimits.rate, Budget)
-    resize = blocking(_limits.RateLimits.resize)
-    get = blocking(_limits.RateLimits.get)
-    list = blocking(_limits.RateLimits.list)
 
 
 @explained_by(_cluster.Cluster)
-class Cluster(SyncWrapper[_cluster.Cluster]):
+class Cluster(SyncWrapper[_cluster.Cluster], covers=_cluster.Cluster):
     """See `coordinator_sdk.cluster.Cluster`."""
 
     header = Attribute(Header)
-    status = blocking(_cluster.Cluster.status)
-    members = blocking(_cluster.Cluster.members)
-    blame = blocking(_cluster.Cluster.blame)
-    grants = blocking(_cluster.Cluster.grants)
-    search = blocking(_cluster.Cluster.search)
-    waits = blocking(_cluster.Cluster.waits)
-    findings = blocking(_cluster.Cluster.findings)
-    events = blocking(_cluster.Cluster.events)
-    metrics = blocking(_cluster.Cluster.metrics)
-    add_member = blocking(_cluster.Cluster.add_member)
-    remove_member = blocking(_cluster.Cluster.remove_member)
-    promote_member = blocking(_cluster.Cluster.promote_member)
-    update_member = blocking(_cluster.Cluster.update_member)
-    move_leader = blocking(_cluster.Cluster.move_leader)
-    alarms = blocking(_cluster.Cluster.alarms)
-    disarm = blocking(_cluster.Cluster.disarm)
-    hash_keys = blocking(_cluster.Cluster.hash_keys)
-    defragment = blocking(_cluster.Cluster.defragment)
-    revision_at = blocking(_cluster.Cluster.revision_at)
-    snapshot = blocking(_cluster.Cluster.snapshot)
-    ping = blocking(_cluster.Cluster.ping)
 
 
 @explained_by(_auth.Auth)
-class Auth(SyncWrapper[_auth.Auth]):
+class Auth(SyncWrapper[_auth.Auth], covers=_auth.Auth):
     """See `coordinator_sdk.auth.Auth`."""
-
-    init = blocking(_auth.Auth.init)
-    enable = blocking(_auth.Auth.enable)
-    disable = blocking(_auth.Auth.disable)
-    status = blocking(_auth.Auth.status)
-    whoami = blocking(_auth.Auth.whoami)
-    token = blocking(_auth.Auth.token)
-    add_user = blocking(_auth.Auth.add_user)
-    delete_user = blocking(_auth.Auth.delete_user)
-    change_password = blocking(_auth.Auth.change_password)
-    set_certificate_names = blocking(_auth.Auth.set_certificate_names)
-    grant_role = blocking(_auth.Auth.grant_role)
-    revoke_role = blocking(_auth.Auth.revoke_role)
-    user = blocking(_auth.Auth.user)
-    users = blocking(_auth.Auth.users)
-    add_role = blocking(_auth.Auth.add_role)
-    delete_role = blocking(_auth.Auth.delete_role)
-    allow_keys = blocking(_auth.Auth.allow_keys)
-    disallow_keys = blocking(_auth.Auth.disallow_keys)
-    allow = blocking(_auth.Auth.allow)
-    disallow = blocking(_auth.Auth.disallow)
-    role = blocking(_auth.Auth.role)
-    roles = blocking(_auth.Auth.roles)
-    create_key = blocking(_auth.Auth.create_key)
-    revoke_key = blocking(_auth.Auth.revoke_key)
-    keys = blocking(_auth.Auth.keys)
 
 
 class Client(SyncWrapper[_client.Client]):

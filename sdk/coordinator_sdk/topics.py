@@ -203,8 +203,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             pattern: Name or pattern of the topics.
         """
         request = PlannedMessageList(self._namespace, pattern)
-        messages: list[PlannedMessage] = await whole_list(self._link, request, "messages")
-        return messages
+        return await whole_list(self._link, request, "messages")
 
     async def cancel(self, topic: str, id: str) -> TopicResult:
         """Take back a message that is still to be published.
@@ -476,8 +475,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             serializable,
             to_milliseconds(max_staleness, "max_staleness"),
         )
-        messages: list[TopicMessage] = await whole_list(self._link, request, "messages")
-        return messages
+        return await whole_list(self._link, request, "messages")
 
     async def subscribers(self, topic: str = "") -> list[SubscriptionInfo]:
         """List the subscriptions that the member at hand serves, with their positions."""

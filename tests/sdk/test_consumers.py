@@ -24,6 +24,7 @@ from coordinator_sdk import (
     OutcomeUnknown,
     ReceivedMessage,
     TopicFull,
+    _consumer,
     _received,
     consumers,
     sync,
@@ -348,7 +349,7 @@ async def test_handle_waits_for_no_acknowledgement(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """One worker has messages acknowledged many at a time; one whose answer is lost is logged."""
-    monkeypatch.setattr(consumers, "AHEAD_SECONDS", 1000)
+    monkeypatch.setattr(_consumer, "AHEAD_SECONDS", 1000)
     client, link, answers = workers[0], workers[0]._link, list[int]()
     firm_call: Any = link.firm_call
     are_handled = asyncio.Event()

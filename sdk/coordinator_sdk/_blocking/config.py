@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 from .. import config as _config
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
-from .wrappers import OpenedWrapper, blocking, ending, explained_by
+from .with_blocks import OpenedWrapper
+from .wrappers import blocking, ending, explained_by
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator
@@ -87,7 +88,7 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
             yield value
 
 
-def follow(portal: Portal, name: str, model: type[T], options: dict[str, Any]) -> LiveConfig[T]:
+def follow(portal: Portal, name: str, model: type[T], **options: Any) -> LiveConfig[T]:
     """Follow a document; a forked child does so by itself, when it first reads it."""
     in_children: dict[int, _config.LiveConfig[T]] = {}
 
@@ -113,9 +114,4 @@ def follow(portal: Portal, name: str, model: type[T], options: dict[str, Any]) -
     async def wrap() -> LiveConfig[T]:
         return LiveConfig(portal, await open_it(), again)
 
-    return portal.run(wrap, undo=_close)
-
-
-async def _close(live: LiveConfig[Any]) -> None:
-    """Close what was opened for a thread that does not want it any more."""
-    await live._block.leave()
+    return portal.run(wrap, undo=LiveConfig._undo_open)

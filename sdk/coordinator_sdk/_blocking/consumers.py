@@ -2,22 +2,13 @@
 
 from __future__ import annotations
 
-from threading import Thread
 from typing import TYPE_CHECKING
 
 from .. import consumers as _consumers
-from .wrappers import (
-    Attribute,
-    EnteredWrapper,
-    Iteration,
-    MessageBlock,
-    SignalAttribute,
-    SyncWrapper,
-    WithBlock,
-    blocking,
-    explained_by,
-    immediate,
-)
+from .._work import check_function, check_workers
+from .functions import run_workers
+from .with_blocks import EnteredWrapper, Iteration, MessageBlock, WithBlock
+from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, explained_by, immediate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,23 +54,9 @@ class Consumer(Iteration[ReceivedMessage]):
     @explained_by(_consumers.Consumer.handle)
     def handle(self, function: Callable[[ReceivedMessage], object], *, workers: int = 1) -> None:
         """See the asynchronous method."""
-        _consumers.check_workers(workers)
-        _consumers.check_function(function, is_async=False)
-        errors: list[Exception] = []
-
-        def work() -> None:
-            try:
-                self._handle_all(function)
-            except Exception as error:  # All have the same.
-                errors.append(error)
-
-        threads = [Thread(target=work, daemon=True) for _ in range(workers)]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        if errors:
-            raise errors[0]
+        check_workers(workers)
+        check_function(function, is_async=False)
+        run_workers(lambda: self._handle_all(function), workers)
 
     def _handle_all(self, function: Callable[[ReceivedMessage], object]) -> None:
         for message in self:
@@ -95,15 +72,5 @@ class Consumer(Iteration[ReceivedMessage]):
 
 
 @explained_by(_consumers.Consumers)
-class Consumers(SyncWrapper[_consumers.Consumers]):
+class Consumers(SyncWrapper[_consumers.Consumers], covers=_consumers.Consumers):
     """See `coordinator_sdk.consumers.Consumers`."""
-
-    get = blocking(_consumers.Consumers.get)
-    list = blocking(_consumers.Consumers.list)
-    set = blocking(_consumers.Consumers.set)
-    positions = blocking(_consumers.Consumers.positions)
-    dead_letters = blocking(_consumers.Consumers.dead_letters)
-    replay = blocking(_consumers.Consumers.replay)
-    drop = blocking(_consumers.Consumers.drop)
-    rewind = blocking(_consumers.Consumers.rewind)
-    remove = blocking(_consumers.Consumers.remove)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from functools import partial
+from threading import Thread
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._work import Work, call_in_thread
-from ..consumers import check_function
+from .._work import Work, call_in_thread, check_function
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -56,6 +56,25 @@ def handle_messages(
         return function
 
     return serve
+
+
+def run_workers(work: Callable[[], None], workers: int) -> None:
+    """Run a function in several threads, wait for all, and raise the first error."""
+    errors: list[Exception] = []
+
+    def run() -> None:
+        try:
+            work()
+        except Exception as error:  # All workers fail for the same reason.
+            errors.append(error)
+
+    threads = [Thread(target=run, daemon=True) for _ in range(workers)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    if errors:
+        raise errors[0]
 
 
 def _prepare(portal: Portal, prepare: Callable[[Client], object]) -> None:

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-from threading import Lock, Thread
+from threading import Lock
 from typing import TYPE_CHECKING
 
-from .. import consumers as _consumers
 from .. import signals as _signals
+from .._work import check_function, check_workers
 from ..protocol.signals import TopicSignal
-from .wrappers import (
-    Attribute,
-    EnteredWrapper,
-    MessageBlock,
-    Reading,
-    WithBlock,
-    blocking,
-    explained_by,
-)
+from .functions import run_workers
+from .with_blocks import EnteredWrapper, MessageBlock, Reading, WithBlock
+from .wrappers import Attribute, blocking, explained_by
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -54,29 +48,19 @@ class Questions(Reading[Question]):
     @explained_by(_signals.Questions.handle)
     def handle(self, function: Callable[[Question], Bytes | None], *, workers: int = 1) -> None:
         """See the asynchronous method."""
-        _consumers.check_workers(workers)
-        _consumers.check_function(function, is_async=False)
-        errors: list[Exception] = []
-        turn = Lock()
+        check_workers(workers)
+        check_function(function, is_async=False)
+        reading = Lock()
 
         def work() -> None:
-            try:
-                while True:
-                    with turn:
-                        question = next(self, None)
-                    if question is None:
-                        return
-                    self._handle(function, question)
-            except Exception as error:  # All have the same.
-                errors.append(error)
+            while True:
+                with reading:
+                    question = next(self, None)
+                if question is None:
+                    return
+                self._handle(function, question)
 
-        threads = [Thread(target=work, daemon=True) for _ in range(workers)]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        if errors:
-            raise errors[0]
+        run_workers(work, workers)
 
     def _handle(self, function: Callable[[Question], Bytes | None], question: Question) -> None:
         try:

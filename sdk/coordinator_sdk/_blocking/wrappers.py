@@ -9,26 +9,20 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
-import operator
 import sys
-import threading
-import weakref
-from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, cast
 
 from .._arguments import check_timeout
 from .._connection.process import PROCESS
 from .._unused import Unused, made_at
-from ..errors import ClientClosed, CoordinatorError
+from ..errors import ClientClosed
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-    from .._received import ReceivedMessage
-    from ..signals import Question
-    from .background import Background, Tether
     from .portal import Portal
+    from .with_blocks import OpenedWrapper
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -234,7 +228,7 @@ def opening(
         async def run() -> OpenedT:
             return wrapper(portal, await start())
 
-        return portal.run(run, undo=_end)
+        return portal.run(run, undo=wrapper._undo_open)
 
     return call
 
@@ -257,11 +251,6 @@ def ending(
     return call
 
 
-async def _end(wrapper: OpenedWrapper[Any]) -> None:
-    """End what was opened for a thread that does not want it any more."""
-    await wrapper._block.leave()
-
-
 class Attribute(Generic[T]):
     """An attribute of the inner object, read in the loop."""
 
@@ -279,222 +268,6 @@ class Attribute(Generic[T]):
 
     def _of(self, wrapper: SyncWrapper[Any]) -> T:
         return cast("T", wrapper._read(self._name))
-
-
-# ---------------------------------------------------------------- with
-
-
-class WithBlock:
-    """One ``with``, as the loop knows it: entered, and left once.
-
-    Attributes:
-        background: Where its loop runs.
-        is_begun: Whether ``__enter__`` has begun.
-        is_inside: Whether there is something to leave.
-    """
-
-    def __init__(
-        self,
-        background: Background,
-        enter: Callable[[], Coroutine[Any, Any, Any]] | None,
-        leave: Callable[[], Coroutine[Any, Any, Any]],
-    ) -> None:
-        """Prepare it; what has no ``enter`` is entered already."""
-        self.background = background
-        self.is_begun = False
-        self.is_inside = enter is None
-        self._enter = enter
-        self._leave = leave
-        self._tether: Tether | None = None
-        self.has_said: bool = False
-        """Whether the ``with`` has told how it ended, before it was left."""
-        self.error: BaseException | None = None
-        """What ended it."""
-        self._is_over = False
-        self._task: asyncio.Task[Any] | None = None
-
-    def exit(self, leave: Callable[..., None]) -> Callable[..., None]:
-        """Make what a ``with`` calls at its end; once it has gone, the ``with`` has ended."""
-        exit = partial(leave, self)
-        self._tether = self.background.tie(exit, self.drop, self.is_in_use)
-        return exit
-
-    def is_in_use(self) -> bool:
-        """Whether its ``with`` may end at any moment."""
-        return True
-
-    def is_awaited(self) -> bool:
-        """Whether its ``with`` still runs."""
-        return self._tether is not None and self._tether() is not None
-
-    async def enter(self) -> None:
-        """Enter, unless the ``with`` has ended meanwhile."""
-        if self._enter is not None and not self._is_over:
-            self.background.watch()
-            self._task = asyncio.current_task()
-            try:
-                await self._enter()
-                self.is_inside = True
-            finally:
-                self._task = None
-
-    async def leave(self, *_: object) -> None:
-        """Leave, unless that has happened."""
-        if self.is_inside:
-            self.forget()
-            await self._leave()
-
-    def forget(self) -> None:
-        """There is nothing to leave any more."""
-        self.is_inside = False
-        if self._tether is not None:
-            self.background.untie(self._tether)
-
-    def drop(self) -> None:
-        """Its ``with`` has ended, and may not have said so."""
-        self._is_over = True
-        if self._task is not None:
-            self._task.cancel()
-        elif self.is_inside:
-            self.background.spawn(self.leave())
-
-
-def _leave(
-    block: WithBlock, kind: object = None, error: BaseException | None = None, trace: object = None
-) -> None:
-    if block.background.is_foreign:  # in a forked child: it is the parent's
-        return
-    block.has_said, block.error = True, error
-    try:
-        block.background.run(block.leave, is_firm=True)
-    except CoordinatorError:
-        if error is None:
-            raise
-
-
-class Leaving(property):
-    """``__exit__`` of something that must be left, whatever happens.
-
-    A ``with`` asks for ``__exit__`` before it enters, and lets go of it when it has ended. What it
-    gets is its own, so the loop sees when it has gone: an exception out of a signal handler can
-    prevent every line of ``__exit__``, but not that.
-    """
-
-    def __call__(self, wrapper: Any, *exc: Any) -> None:
-        """Leave, as `contextlib.ExitStack` does it, which asks the class."""
-        wrapper._leave_now(*exc)
-
-
-def leaving(exit_of: Callable[[Any], Callable[..., None]]) -> Callable[..., None]:
-    """Make an ``__exit__`` of what gives one for each ``with``; see `Leaving`."""
-    return cast("Callable[..., None]", Leaving(exit_of))
-
-
-class EnteredWrapper(SyncWrapper[InnerT]):
-    """Wraps something that is taken by ``with``, and given back at its end."""
-
-    def _prepare(self) -> None:
-        self._wanted: dict[int, WithBlock] = {}
-        self._current: WithBlock | None = None
-
-    def _block(self) -> WithBlock:
-        """Prepare to enter."""
-        raise NotImplementedError
-
-    def _want(self) -> Callable[..., None]:
-        block = self._block()
-        self._wanted[threading.get_ident()] = block
-        return block.exit(self._leave_block)
-
-    def _leave_block(self, block: WithBlock, *exc: Any) -> None:
-        if block.is_begun:
-            _leave(block, *exc)
-        else:  # called by hand, and so was `__enter__`
-            self._leave_now(*exc)
-
-    def _leave_now(self, *exc: Any) -> None:
-        block, self._current = self._current, None
-        if block is not None:
-            _leave(block, *exc)
-
-    def __enter__(self) -> Self:
-        block = self._wanted.pop(threading.get_ident(), None)
-        if block is None or not block.is_awaited():
-            block = self._block()  # whoever enters by hand has not asked for `__exit__` yet
-        block.is_begun = True
-        self._portal.run(block.enter, block.leave)
-        self._current = block
-        return self
-
-    __exit__ = leaving(_want)
-
-
-class MessageBlock(WithBlock):
-    """The ``with`` of a message or request, whose end tells whether it was handled."""
-
-    def __init__(self, background: Background, message: ReceivedMessage | Question) -> None:
-        super().__init__(background, message.__aenter__, self._settle)
-        self._message = message
-
-    async def _settle(self) -> None:
-        if self.has_said:
-            await self._message.__aexit__(None, self.error)
-        else:
-            self._message._return(None)
-
-
-class OpenedWithBlock(WithBlock):
-    """A ``with`` over something that was opened before.
-
-    Its exit is made with it and only handed out by ``__exit__``, so that no line of Python lies
-    between the two. Not everybody who asks for ``__exit__`` is a ``with``: a debugger shows it. So
-    before ``__enter__`` has begun, it ends no sooner than the wrapper.
-
-    Attributes:
-        exits: What ``__exit__`` hands out.
-    """
-
-    def __init__(
-        self, background: Background, wrapper: OpenedWrapper[Any], leave: Callable[[], Any]
-    ) -> None:
-        super().__init__(background, None, leave)
-        self.exits = [self.exit(_leave)]
-        self._wrapper = weakref.ref(wrapper)
-
-    def is_in_use(self) -> bool:
-        return self.is_begun or not self.exits
-
-    def drop(self) -> None:
-        wrapper = self._wrapper()
-        if self.is_begun or wrapper is None:
-            super().drop()
-        else:
-            self.exits.append(partial(_leave, self))
-            self._tether = self.background.tie(wrapper, super().drop, self.is_in_use)
-
-
-class OpenedWrapper(SyncWrapper[InnerT]):
-    """Wraps something that was opened, and is ended by ``with``; made in the loop."""
-
-    def _prepare(self) -> None:
-        background = self._portal.background()
-        close: Any = self._covered
-        self._block = OpenedWithBlock(background, self, partial(close.__aexit__, None, None, None))
-        self._next_exit = self._block.exits.pop
-        background.watch()
-
-    def _leave_now(self, *exc: Any) -> None:
-        _leave(self._block, *exc)
-
-    def __enter__(self) -> Self:
-        block = self._block
-        if not block.exits:
-            block.is_begun = block.is_awaited()  # else somebody only looked at the exit
-            block.exits.append(partial(_leave, block))  # for another `with`
-            block.background.watch_soon()
-        return self
-
-    __exit__ = leaving(operator.methodcaller("_next_exit"))
 
 
 class Signal(SyncWrapper[Any]):
@@ -528,77 +301,3 @@ class SignalAttribute(Attribute[Signal]):
 
     def _of(self, wrapper: SyncWrapper[Any]) -> Signal:
         return Signal(wrapper._portal, getattr(wrapper._inner, self._name))
-
-
-class OpenableWrapper(EnteredWrapper[InnerT]):
-    """Wraps something with ``open`` and ``close``, which ``with`` calls."""
-
-    def open(self) -> Self:
-        """Open it, and wait until it is."""
-        return self._open_with()
-
-    def _open_with(self, **options: Any) -> Self:
-        self._portal.run(partial(_open, self._inner, **options), partial(_close, self._inner))
-        return self
-
-    def close(self) -> None:
-        """End it."""
-        inner: Any = self._inner
-        if not self._portal.is_closed:
-            self._portal.run(inner.close, is_firm=True)
-
-    def _block(self) -> WithBlock:
-        inner: Any = self._inner
-        return WithBlock(self._portal.background(), partial(_open, inner), inner.close)
-
-
-class Iteration(OpenableWrapper[Any], Generic[T]):
-    """A plain iterator over what an asynchronous one gives."""
-
-    def _prepare(self) -> None:
-        super()._prepare()
-        self._undelivered: deque[T] = deque()
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> T:
-        self._inner  # noqa: B018 - it is used, even if it can't be reached
-        try:
-            return self._portal.run(self._next, self._keep)
-        except StopAsyncIteration:
-            raise StopIteration from None
-
-    async def _next(self) -> T:
-        if self._undelivered:
-            return self._undelivered.popleft()
-        return self._wrap(await self._inner.__anext__())
-
-    def _wrap(self, item: Any) -> T:
-        """Make of an item what a thread gets; runs in the loop."""
-        return cast("T", item)
-
-    def _keep(self, item: T) -> None:
-        """Keep what an interrupted thread did not get, for its next look."""
-        self._undelivered.append(item)
-
-
-class Reading(Iteration[T], Generic[T]):
-    """A plain iterator over a stream."""
-
-    resumes = Attribute(int)
-    stands_still = Attribute(bool)
-    closed = Attribute(bool)
-
-
-async def _open(stream: Any, **options: Any) -> None:
-    """Open something, whole or not at all."""
-    try:
-        await stream.open(**options)
-    except BaseException:
-        await stream.close()
-        raise
-
-
-async def _close(stream: Any, _: object) -> None:
-    await stream.close()

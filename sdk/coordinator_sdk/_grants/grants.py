@@ -18,6 +18,7 @@ from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._pages import whole_list
 from .._part import ClientPart
+from .._timeouts import NO_TIMEOUT
 from .._unused import Unused
 from ..errors import (
     AcquireTimeout,
@@ -59,6 +60,12 @@ LABEL_BYTES_MAX = 200
 
 _serial = count(1)
 FREE, _WAITING, HELD, _RELEASING = "free", "waiting", "held", "releasing"
+
+
+def may_ask_again(error: CoordinatorError) -> bool:
+    """Return whether a grant that was requested without a timeout may succeed on another try."""
+    # Without a timeout, `AcquireTimeout` means that the ticket was cancelled.
+    return error.retryable or isinstance(error, AcquireTimeout | OutcomeUnknown | SessionLost)
 
 
 class Held:
@@ -259,7 +266,7 @@ class Grant(Held, Unused):
             if not session.alive:
                 self._stop_following(session)
                 if ticket.state == GRANTED:
-                    self._link.send_and_forget(self._cancel(), float("inf"))
+                    self._link.send_and_forget(self._cancel(), NO_TIMEOUT)
                 raise SessionLost(f"the session was lost: {session.reason}")
             if ticket.state != GRANTED:
                 raise self._not_granted(timeout, ticket.reason)
@@ -301,7 +308,7 @@ class Grant(Held, Unused):
         """Lose it if its health check fails; the next in the queue has it in the same moment."""
         if reason and self._state == HELD:
             self._lose(f"its health check fails: {reason}")
-            self._link.send_and_forget(self._cancel(), float("inf"))
+            self._link.send_and_forget(self._cancel(), NO_TIMEOUT)
 
     def _refuse_deadlock(self, timeout: float | None, body: object) -> None:
         taken = self._sessions.bodies.get(body or asyncio.current_task())
@@ -410,7 +417,7 @@ class Grant(Held, Unused):
             self._stop_following(session)
             if not isinstance(error, NotApplied) and not self._link.closed:
                 # However long the cluster is away: else it grants what nobody awaits any more.
-                self._link.send_and_forget(self._cancel(), float("inf"))
+                self._link.send_and_forget(self._cancel(), NO_TIMEOUT)
             raise
         if ticket.state != GRANTED:
             self._stop_following(session)
@@ -483,7 +490,7 @@ class Grant(Held, Unused):
         if self._state == HELD and self._stream is not None and not self._link.closed:
             self._link.close_stream(self._stream)
             self._stream = TicketStream(self)
-            self._link.open(self._stream, float("inf"))
+            self._link.open(self._stream, NO_TIMEOUT)
 
     def _stop_following(self, session: Session) -> None:
         session.detach(self)
@@ -708,8 +715,7 @@ class Listing(ClientPart, Generic[InfoT]):
         """
         staleness_ms = to_milliseconds(max_staleness, "max_staleness")
         request = self._list_request(self._namespace, prefix, revision, serializable, staleness_ms)
-        infos: list[InfoT] = await whole_list(self._link, request, self._kind)
-        return infos
+        return await whole_list(self._link, request, self._kind)
 
 
 class Grants(Listing[InfoT]):

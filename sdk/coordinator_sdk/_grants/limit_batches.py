@@ -8,11 +8,14 @@ from collections import deque
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from msgspec import Struct
+
 from .._connection.connection import now
-from ..errors import AcquireTimeout, CoordinatorError, LimitDiffers, OutcomeUnknown, SessionLost
+from .._timeouts import NO_TIMEOUT
+from ..errors import AcquireTimeout, CoordinatorError, LimitDiffers, SessionLost
 from ..protocol.limits import EndedBatch, LimitCancel, LimitSettle, LimitTake, LimitTicket
 from ..sessions import DEFAULT_TTL
-from .grants import FREE, HELD, Grant
+from .grants import FREE, HELD, Grant, may_ask_again
 
 if TYPE_CHECKING:
     from .._connection.connection import ClusterConnection
@@ -31,17 +34,12 @@ LOOK_SECONDS: Final = 0.05
 """How often a process that goes on alone looks whether the next may go on."""
 
 
-class Pace:
+class Pace(Struct, frozen=True):
     """So many units in so long, and how many of them gather: what a program says of a limit."""
 
-    burst: int
-    per_ms: int
     rate: int
-
-    __slots__ = ("burst", "per_ms", "rate")
-
-    def __init__(self, rate: int, per_ms: int, burst: int) -> None:
-        self.rate, self.per_ms, self.burst = rate, per_ms, burst
+    per_ms: int
+    burst: int
 
     @property
     def per_second(self) -> float:
@@ -118,16 +116,14 @@ class Batch(Grant):
         return settle
 
 
-class Demand:
+class Demand(Struct, eq=False):
     """Units to get from the cluster: for a task that awaits the answer, or without one, owed.
 
     A call owes units if it has used more than it took.
     """
 
-    __slots__ = ("answer", "units")
-
-    def __init__(self, units: int, answer: asyncio.Future[Batch | None] | None) -> None:
-        self.units, self.answer = units, answer
+    units: int
+    answer: asyncio.Future[Batch | None] | None
 
 
 class Spender:
@@ -300,7 +296,7 @@ class Spender:
             facts = error.details
             self._pace = pace = Pace(facts["rate"], facts["per_ms"], facts["burst"])
             self._refuse(error, [each for each in self._waiting if each.units > pace.burst])
-        elif self._link.closed or not _may_pass(error):
+        elif self._link.closed or not may_ask_again(error):
             self._refuse(error, list(self._waiting))
         else:
             await asyncio.sleep(AGAIN_SECONDS)
@@ -355,7 +351,7 @@ class Spender:
     def _tell(self) -> None:
         ended, self._ended, self._telling = self._ended, [], None
         for settle in ended:
-            self._link.send_and_forget(settle, float("inf"))
+            self._link.send_and_forget(settle, NO_TIMEOUT)
 
     # ------------------------------------------------------------- while the cluster is away
 
@@ -372,8 +368,3 @@ class Spender:
                 if wanted.answer is not None and not wanted.answer.done():
                     wanted.answer.set_result(None)
         self._looking = self._loop.call_later(LOOK_SECONDS, self._go_on)
-
-
-def _may_pass(error: CoordinatorError) -> bool:
-    """Tell whether the cluster may give units later; a limit that was made smaller may, too."""
-    return error.retryable or isinstance(error, AcquireTimeout | OutcomeUnknown | SessionLost)

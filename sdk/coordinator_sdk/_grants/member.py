@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from .._arguments import check_timeout
-from .._connection.client_stream import ClientStream
-from .._connection.connection import now
+from .._callback_stream import CallbackStream
+from .._timeouts import NO_TIMEOUT, deadline_after, seconds_until
 from ..errors import (
     AcquireTimeout,
     Conflict,
@@ -32,12 +32,8 @@ from .grants import FREE, HELD, Grant
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from msgspec import Raw
-
     from ..protocol.requests import ChangeRequest
     from ..sessions import Session
-
-FOR_EVER = float("inf")
 
 
 class GroupMember(Grant):
@@ -83,7 +79,7 @@ class GroupMember(Grant):
         self._passed = 0
         self._is_at_barrier = False
         self._news = GroupState(0)
-        self._states: _StateStream | None = None
+        self._states: CallbackStream[GroupState] | None = None
         self._failure: Exception | None = None
         self._arrival: GroupArrive | None = None
         self._refusal: BaseException | None = None
@@ -197,18 +193,19 @@ class GroupMember(Grant):
     async def _acquire(self, timeout: float | None = None, body: object = None) -> None:
         """Join, and wait until the group is whole."""
         timeout = self._timeout if timeout is None else timeout
-        deadline = None if timeout is None else now() + timeout
+        deadline = deadline_after(timeout)
         await super()._acquire(timeout, body)
         self._news, self._failure = GroupState(0), None
-        self._states = _StateStream(self)
-        self._link.open(self._states, FOR_EVER)
+        follow = GroupFollow(self._namespace, self.name, self._ticket)
+        self._states = CallbackStream(follow, self._take_in, self._fail)
+        self._link.open(self._states, NO_TIMEOUT)
         try:
-            async with asyncio.timeout(None if deadline is None else max(0.0, deadline - now())):
+            async with asyncio.timeout(seconds_until(deadline)):
                 await self._take_part()
         except BaseException as error:
             if self._state == HELD and self._session is not None:
                 self._stop_following(self._session)
-                self._link.send_and_forget(self._cancel(), FOR_EVER)
+                self._link.send_and_forget(self._cancel(), NO_TIMEOUT)
                 self._state, self._token = FREE, 0
             if isinstance(error, TimeoutError):
                 raise self._not_whole(timeout) from None
@@ -284,7 +281,7 @@ class GroupMember(Grant):
                 self._refusal, self._arrival = error, None
                 self._wake()
 
-        self._link.firm_call(arrival, FOR_EVER).add_done_callback(answered)
+        self._link.firm_call(arrival, NO_TIMEOUT).add_done_callback(answered)
 
     def _other_members(self) -> GenerationChanged:
         return GenerationChanged(
@@ -341,23 +338,3 @@ class GroupMember(Grant):
     def _lose(self, reason: str) -> None:
         super()._lose(reason)
         self._wake()
-
-
-class _StateStream(ClientStream[None]):
-    """How a group stands for one member, whenever that changes."""
-
-    def __init__(self, member: GroupMember) -> None:
-        super().__init__()
-        self._member = member
-
-    def request(self) -> GroupFollow:
-        member = self._member
-        return GroupFollow(member._namespace, member.name, member._ticket)
-
-    def deliver(self, raw: Raw) -> None:
-        self._member._take_in(GroupFollow.decode_item(raw))
-
-    def set_exception(self, exception: BaseException, /) -> None:
-        super().set_exception(exception)
-        if isinstance(exception, Exception):
-            self._member._fail(exception)

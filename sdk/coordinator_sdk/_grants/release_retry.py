@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from .._connection.calls import LEAVE_SECONDS, Sink, call_for
+from .._timeouts import NO_TIMEOUT
 from ..errors import ClientClosed, CoordinatorError, OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -57,7 +58,7 @@ class ReleaseRetry(Sink):
     def send(self) -> None:
         """Send it (again)."""
         if self._is_wanted() and not self._link.closed:
-            self._link.submit(call_for(self._body, self, float("inf")))
+            self._link.submit(call_for(self._body, self, NO_TIMEOUT))
 
     def set_exception(self, exception: BaseException, /) -> None:
         if _may_pass(exception) and not self._link.closed:

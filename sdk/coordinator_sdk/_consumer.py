@@ -1,0 +1,494 @@
+"""A member of a consumer group: it fetches messages in batches and hands them to readers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import random
+from collections import deque
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self
+
+from ._connection.calls import LEAVE_SECONDS, note_failure
+from ._connection.client_stream import ClientStream
+from ._connection.connection import now
+from ._connection.failures import PASSING
+from ._received import ReceivedBatch, ReceivedMessage
+from ._timeouts import NO_TIMEOUT
+from ._unused import Unused
+from ._work import check_function, check_workers, text_of
+from .errors import (
+    ClientClosed,
+    CoordinatorError,
+    Exhausted,
+    NotFound,
+    OutcomeUnknown,
+    SessionNotFound,
+)
+from .protocol.consumers import (
+    TAKE_MAX,
+    ConsumerGroupFollow,
+    ConsumerGroupSet,
+    GivenBack,
+    MessagesReady,
+    MessagesTaken,
+    MessageTake,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from msgspec import Raw
+
+    from ._connection.connection import ClusterConnection
+    from .protocol.requests import BaseRequest
+    from .protocol.topics import TopicGap
+    from .sessions import Session, Sessions
+
+_log = logging.getLogger("coordinator_sdk")
+
+AHEAD_SECONDS = 0.1
+"""A consumer takes as many messages ahead as its readers handle in this time."""
+TOPICS_KNOWN_FOR = 4
+"""Each time after so many requests in a row, a consumer asks for messages of any topic."""
+GAPS_KEPT = 100
+GAPS_LOGGED_EVERY = 60.0
+"""Who is too slow for retention all the time need not read it all the time."""
+
+
+class _ReadyStream(ClientStream[MessagesReady]):
+    """Tells when there are messages to take, once for each credit."""
+
+    def __init__(self, consumer: Consumer) -> None:
+        super().__init__()
+        self._consumer = consumer
+        self.is_armed = True
+
+    def request(self) -> BaseRequest[Any]:
+        return ConsumerGroupFollow(
+            self._consumer._namespace, self._consumer.group, 1 if self.is_armed else 0
+        )
+
+    def deliver(self, raw: Raw) -> None:
+        item = ConsumerGroupFollow.decode_item(raw)
+        self.is_armed = False
+        self._consumer._messages_ready(item.topics)
+
+    def set_exception(self, exception: BaseException, /) -> None:
+        super().set_exception(exception)
+        if isinstance(exception, Exception):
+            self._consumer._end(exception)
+
+
+class Consumer(Unused):
+    """The messages that this member of a consumer group gets; made by `Topics.consume`.
+
+    Any number of tasks may read it, in ``async for``, at the same time. It goes on by itself after
+    a broken connection and a lost session. At the end of ``async with`` it gives back what it has.
+
+    Attributes:
+        group: The consumer group.
+        gaps: The last messages that retention removed before the group had handled them.
+    """
+
+    def __init__(
+        self,
+        link: ClusterConnection,
+        sessions: Sessions,
+        settings: ConsumerGroupSet,
+        ttl: float,
+    ) -> None:
+        self.group: str = settings.name
+        self.gaps: deque[TopicGap] = deque(maxlen=GAPS_KEPT)
+        self._link = link
+        self._sessions = sessions
+        self._namespace = settings.namespace
+        self._settings = settings
+        self._ack_within = 0.0
+        """That of the group, once it is joined; so are its tries."""
+        self._tries = 0
+        self._ttl = ttl
+        self._session: Session | None = None
+        self._stream: _ReadyStream | None = None
+        self._ready: deque[ReceivedMessage] = deque()
+        self._readers: deque[asyncio.Future[None]] = deque()
+        self._batches: dict[ReceivedBatch, None] = {}
+        """Those with messages that are not settled."""
+        self._answers: set[asyncio.Future[Any]] = set()
+        """What `close` waits for."""
+        self._opening = asyncio.Lock()
+        self._joining: asyncio.Task[None] | None = None
+        self._topics: list[str] = []
+        self._may_have_more = False
+        self._taken_in_row = 0
+        self._gaps_logged_at = -GAPS_LOGGED_EVERY
+        self._refusals = 0
+        """How often in a row the cluster had no time to give messages."""
+        self._is_busy = False
+        """Whether it asks for messages, or for a session."""
+        self._is_closed = False
+        self._error: Exception | None = None
+        self._handled = 0
+        self._since = 0.0
+
+    def _left_undone(self) -> str:
+        return f"the consumer of {self.group!r} was never opened: use it in `async with`"
+
+    async def open(self) -> Self:
+        """Make the group if there is none, and join it.
+
+        Raises:
+            CoordinatorError: It cannot be made.
+        """
+        if not self._is_closed:
+            await self._open()
+        if self._is_closed:
+            raise ClientClosed(f"the consumer of consumer group {self.group!r} was closed")
+        return self
+
+    async def _open(self) -> None:
+        """Open it, unless another task has done so, or has closed it."""
+        self._made_at = None
+        async with self._opening:
+            if self._stream is None and not self._is_closed:
+                joined = await self._link.call(self._settings)
+                self._ack_within, self._tries = joined.ack_within_ms / 1000, joined.tries
+                for difference in joined.differences:
+                    _log.warning("consumer group %r: %s: set here", self.group, difference)
+                await self._join()
+                if not self._is_closed:
+                    self._stream = _ReadyStream(self)
+                    self._link.open(self._stream, NO_TIMEOUT)
+
+    async def close(self) -> None:
+        """Leave the group; what this member has and has not settled goes to others at once.
+
+        Bodies that still run are cancelled, with `MessageLost`. Only the one that calls this keeps
+        its message to its end.
+        """
+        self._made_at = None
+        if self._is_closed:
+            return
+        self._is_closed = True
+        if self._joining is not None:
+            self._joining.cancel()
+        if self._stream is not None:
+            self._link.close_stream(self._stream)
+        self._ready.clear()
+        for batch in list(self._batches):
+            batch.leave("its consumer was closed", asyncio.current_task())
+        self._wake()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LEAVE_SECONDS):
+                while self._answers:
+                    await asyncio.wait(self._answers)
+        self._leave_session()
+
+    async def handle(
+        self, function: Callable[[ReceivedMessage], Awaitable[object]], *, workers: int = 1
+    ) -> None:
+        """Call a function with each message, for as long as the caller is not cancelled.
+
+        The function runs in the ``async with`` of its message. If it raises, the error is logged,
+        the message goes back to the group, and the next one is handled. The next one also begins
+        while a message that brings nothing with it is being acknowledged.
+
+        Args:
+            function: An asynchronous function that takes a `ReceivedMessage`.
+            workers: How many messages are handled at the same time.
+
+        Raises:
+            NotFound: Somebody has removed the group.
+            InvalidRequest: The function is not asynchronous.
+        """
+        check_workers(workers)
+        check_function(function, is_async=True)
+        try:
+            async with asyncio.TaskGroup() as group:
+                for _ in range(workers):
+                    group.create_task(self._handle_all(function))
+        except ExceptionGroup as errors:  # All have the same.
+            raise errors.exceptions[0] from None
+
+    async def _handle_all(self, function: Callable[[ReceivedMessage], Awaitable[object]]) -> None:
+        async for message in self:
+            message._is_ack_awaited = False
+            try:
+                async with message:
+                    await function(message)
+            except asyncio.CancelledError as error:
+                task = asyncio.current_task()
+                if task is None or task.cancelling():
+                    raise
+                self._log(message, error)  # of something that the function waited for
+            except Exception as error:
+                self._log(message, error)
+
+    def _acknowledged(self, message: ReceivedMessage, answer: asyncio.Future[None]) -> None:
+        """Log that a message for whose acknowledgement nobody has waited comes again."""
+        if not answer.cancelled() and (error := answer.exception()) is not None:
+            self._log(message, error)
+
+    def _log(self, message: ReceivedMessage, error: BaseException) -> None:
+        _log.warning(
+            "consumer group %r: %s %s: %s",
+            self.group,
+            message._title,
+            "is a dead letter" if message._is_given_up else "comes again",
+            text_of(error),
+            exc_info=error,
+        )
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> ReceivedMessage:
+        while not self._is_closed:
+            if self._stream is None:
+                await self._open()
+                continue
+            if self._error is not None:
+                raise self._error
+            if self._ready:
+                message = self._ready.popleft()
+                if not message._is_begun:
+                    message._is_begun = True
+                    message._batch.note(begun=[message._number])
+                return message
+            reader = self._link.loop.create_future()
+            self._readers.append(reader)
+            try:
+                self._go_on()
+                await reader
+            except BaseException:
+                self._leave_off(reader)
+                raise
+        raise StopAsyncIteration
+
+    def _leave_off(self, reader: asyncio.Future[None]) -> None:
+        """A reader waits no more: what it was woken for goes to the next one, or back."""
+        if reader in self._readers:
+            self._readers.remove(reader)
+        elif self._readers:
+            self._wake(1)
+        elif self._ready and self._ready[0]._is_begun:
+            self._ready.popleft()._return(None)
+
+    async def __aenter__(self) -> Self:
+        return await self.open()
+
+    async def __aexit__(self, *exc: object) -> None:
+        await self.close()
+
+    # ------------------------------------------------------------- its session
+
+    @property
+    def _title(self) -> str:
+        return f"the messages of consumer group {self.group!r}" if self._batches else ""
+
+    def session_lost(self, reason: str) -> None:
+        """Lose all messages with the session, and go on with another one."""
+        self._session = None
+        for batch in list(self._batches):
+            batch.lose(reason)
+        self._go_on()
+
+    async def _join(self) -> None:
+        """Get a session, unless it has one or is closed meanwhile."""
+        while self._session is None and not self._is_closed:
+            session = await self._sessions.shared(self._ttl)
+            if session.alive and not self._is_closed:
+                session.attach(self)
+                self._session = session
+
+    async def _join_again(self) -> None:
+        """Get another session, however long the cluster is away."""
+        attempt = 0
+        while self._session is None and not self._is_closed:
+            try:
+                await self._join()
+            except CoordinatorError as error:
+                if not (error.retryable or isinstance(error, PASSING)):
+                    self._refuse(error)
+                    break
+                attempt += 1
+                await asyncio.sleep(self._link.policy.pause(attempt, random.random))
+        self._is_busy = False
+        self._may_have_more = True
+        self._go_on()
+
+    def _leave_session(self) -> None:
+        """Let go of the session, unless a body still has a message on it."""
+        if self._session is not None and not self._batches:
+            self._session.detach(self)
+            self._session = None
+
+    # ------------------------------------------------------------- taking messages
+
+    def _go_on(self) -> None:
+        """See to it that those who wait get messages."""
+        if self._is_busy or self._is_closed or not self._readers or self._stream is None:
+            return
+        if self._link.closing or self._link.closed:  # which tells those who wait
+            return
+        if self._session is None:
+            self._is_busy = True
+            self._joining = self._link.loop.create_task(self._join_again(), name="join-consumers")
+        elif self._may_have_more:
+            self._take(self._session)
+        elif not self._stream.is_armed:
+            self._stream.is_armed = True
+            self._link.grant(self._stream, 1)
+
+    def _messages_ready(self, topics: list[str]) -> None:
+        self._topics, self._may_have_more = topics or self._topics, True
+        self._taken_in_row = 0
+        self._go_on()
+
+    def _take(self, session: Session) -> None:
+        waiting = len(self._readers)
+        moment = now()
+        per_second = self._handled / max(moment - self._since, 0.001)
+        self._handled, self._since = 0, moment
+        limit = min(TAKE_MAX, max(waiting, int(per_second * AHEAD_SECONDS)))
+        self._taken_in_row += 1
+        # While these have more and more, others may have got some.
+        topics = self._topics if self._taken_in_row % TOPICS_KNOWN_FOR else []
+        body = MessageTake(
+            self._namespace, self.group, session.id, limit, topics, min(waiting, limit)
+        )
+        self._is_busy, self._may_have_more = True, False
+        batch = ReceivedBatch(self, session)
+        batch.start_timer()
+        call = self._await_answer(self._link.firm_call(body, NO_TIMEOUT))
+        call.add_done_callback(partial(self._taken, batch, body.begin))
+
+    def _taken(self, batch: ReceivedBatch, begun: int, call: asyncio.Future[MessagesTaken]) -> None:
+        self._is_busy = False
+        error = None if call.cancelled() else call.exception()
+        if call.cancelled() or error is not None:
+            batch.stop_timer()
+            self._may_have_more = True
+            if isinstance(error, SessionNotFound):
+                batch.session._end(str(error))
+                if self._session is batch.session:
+                    self._session = None
+            elif isinstance(error, Exhausted):
+                self._take_later(error)
+            elif isinstance(error, Exception) and not isinstance(error, OutcomeUnknown):
+                self._refuse(error)
+        else:
+            self._refusals = 0
+            taken = call.result()
+            self._note_gaps(taken.gaps)
+            self._may_have_more = self._may_have_more or taken.has_more
+            batch.note_time(taken.ack_within_ms)
+            self._receive(batch, begun, taken)
+        self._go_on()
+
+    def _note_gaps(self, gaps: list[TopicGap]) -> None:
+        """Keep what retention has taken away, and log it now and then."""
+        self.gaps.extend(gaps)
+        if gaps and now() >= self._gaps_logged_at + GAPS_LOGGED_EVERY:
+            self._gaps_logged_at = now()
+            _log.warning(
+                "consumer group %r: retention removed messages of topic %r that nobody had "
+                "handled; what is left begins with %d",
+                self.group,
+                gaps[0].topic,
+                gaps[0].first_sequence,
+            )
+
+    def _take_later(self, error: Exhausted) -> None:
+        """Ask again after a while, as the cluster has too much to do at the moment."""
+        self._refusals += 1
+        if self._refusals == 1:
+            _log.warning("consumer group %r: no messages for now: %s", self.group, error)
+        self._is_busy = True
+        pause = self._link.policy.pause(self._refusals, random.random)
+        self._link.loop.call_later(pause, self._take_again)
+
+    def _take_again(self) -> None:
+        self._is_busy = False
+        self._go_on()
+
+    def _receive(self, batch: ReceivedBatch, begun: int, taken: MessagesTaken) -> None:
+        """Take in messages; those that nobody waits for any more go back at once."""
+        batch.token = taken.token
+        waiting = sum(not reader.done() for reader in self._readers)
+        if batch.is_lost or self._session is not batch.session or not batch.session.alive:
+            waiting = 0
+        gone: list[int] = []
+        unwanted: list[GivenBack] = []
+        for delivery in taken.deliveries:
+            number = delivery.number
+            if not delivery.message.revision:  # retention has just removed it
+                gone.append(number)
+            elif self._is_closed or not waiting or waiting <= number < begun:
+                unwanted.append(GivenBack(number, is_unused=True))
+            else:
+                message = ReceivedMessage(self, batch, delivery)
+                message._is_begun = number < begun
+                batch.messages[number] = message
+                self._ready.append(message)
+        if batch.messages:
+            self._batches[batch] = None
+        else:
+            batch.stop_timer()
+        if gone or unwanted:
+            batch.note(done=gone, back=unwanted)
+        self._wake(len(self._ready))
+
+    def _begin_ahead(self, batch: ReceivedBatch, count: int) -> list[int]:
+        """Give the numbers of messages with which those who have just settled some go on."""
+        numbers = []
+        for message in list(self._ready)[:count]:
+            if message._batch is batch and not message._is_begun:
+                message._is_begun = True
+                numbers.append(message._number)
+        return numbers
+
+    def _await_answer(self, answer: asyncio.Future[Any]) -> asyncio.Future[Any]:
+        """Have `close` wait for an answer."""
+        self._answers.add(answer)
+        answer.add_done_callback(self._answers.discard)
+        answer.add_done_callback(note_failure)
+        return answer
+
+    def _forget(self, batch: ReceivedBatch) -> None:
+        """Forget a batch of which nothing is left."""
+        self._batches.pop(batch, None)
+        if self._is_closed:
+            self._leave_session()
+
+    def _dropped(self, batch: ReceivedBatch) -> None:
+        """Forget a batch that was lost."""
+        self._ready = deque(message for message in self._ready if message._batch is not batch)
+        self._forget(batch)
+
+    def _refuse(self, error: Exception) -> None:
+        """Tell those who wait; whoever reads later tries again."""
+        while self._readers:
+            reader = self._readers.popleft()
+            if not reader.done():
+                reader.set_exception(error)
+                note_failure(reader)  # Its task may be cancelled before it looks.
+
+    def _end(self, error: Exception) -> None:
+        """Tell those who wait, and whoever reads later, that nothing more will come."""
+        self._error = error
+        if isinstance(error, NotFound):  # The group was removed, with all that its members had.
+            for batch in list(self._batches):
+                batch.lose(str(error))
+        self._wake()
+
+    def _wake(self, count: int | None = None) -> None:
+        """Have so many of those who wait look again; all by default."""
+        for _ in range(len(self._readers) if count is None else min(count, len(self._readers))):
+            reader = self._readers.popleft()
+            if not reader.done():
+                reader.set_result(None)
+
+    def __repr__(self) -> str:
+        return f"<Consumer {self.group!r}>"
