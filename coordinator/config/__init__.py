@@ -23,6 +23,7 @@ from coordinator.config.values import (
     Address,
     count,
     duration_ms,
+    flag_text,
     names,
     parse_url,
     size_bytes,
@@ -81,7 +82,7 @@ _BOTH = "TLS for clients and members"
 _HISTORY, _LIMITS, _PROTECTION = "History and quota", "Limits", "Protection"
 _BACKUPS = "Backups"
 _AUTH = "Authentication"
-LOG_GROUP = _SHARED = "Log in another system"
+LOG_GROUP = "Log in another system"
 Names = tuple[str, ...]
 
 
@@ -254,25 +255,25 @@ class Config:
     discovery_srv: str = _flag("", "Domain whose SRV records name the members.", _CLUSTER)
     discovery_srv_name: str = _flag("", "Ends the service's name there: -NAME.", _CLUSTER)
     engine: str = _flag(
-        "raft", "What keeps the log: the members, or a system for them.", _SHARED, choices=ENGINES
+        "raft", "What keeps the log: the members, or a system for them.", LOG_GROUP, choices=ENGINES
     )
-    etcd_endpoints: Names = _flag((), "Members of that etcd: URLs, by commas.", _SHARED, names)
+    etcd_endpoints: Names = _flag((), "Members of that etcd: URLs, by commas.", LOG_GROUP, names)
     etcd_prefix: str = _flag(
-        "coordinator/", "What all keys there begin with; one for each cluster.", _SHARED
+        "coordinator/", "What all keys there begin with; one for each cluster.", LOG_GROUP
     )
-    etcd_cacert: str = _flag("", "Who signs the certificates of that etcd, PEM.", _SHARED)
-    etcd_cert: str = _flag("", "What this replica shows there, PEM.", _SHARED)
-    etcd_key: str = _flag("", "Its private key, PEM.", _SHARED)
-    etcd_user: str = _flag("", "User there; COORDINATOR_ETCD_PASSWORD has the password.", _SHARED)
+    etcd_cacert: str = _flag("", "Who signs the certificates of that etcd, PEM.", LOG_GROUP)
+    etcd_cert: str = _flag("", "What this replica shows there, PEM.", LOG_GROUP)
+    etcd_key: str = _flag("", "Its private key, PEM.", LOG_GROUP)
+    etcd_user: str = _flag("", "User there; COORDINATOR_ETCD_PASSWORD has the password.", LOG_GROUP)
     etcd_allow_faulty: bool = _flag(
-        False, "Use a release that may lose what it has confirmed.", _SHARED, switch
+        False, "Use a release that may lose what it has confirmed.", LOG_GROUP, switch
     )
     postgres_url: str = _flag(
-        "", "That PostgreSQL: postgresql://user@host/database.", _SHARED, is_secret=True
+        "", "That PostgreSQL: postgresql://user@host/database.", LOG_GROUP, is_secret=True
     )
-    postgres_schema: str = _flag("coordinator", "Schema there; one for each cluster.", _SHARED)
+    postgres_schema: str = _flag("coordinator", "Schema there; one for each cluster.", LOG_GROUP)
     postgres_password_file: str = _flag(
-        "", "File with the password; or COORDINATOR_POSTGRES_PASSWORD.", _SHARED, is_secret=True
+        "", "File with the password; or COORDINATOR_POSTGRES_PASSWORD.", LOG_GROUP, is_secret=True
     )
     etcd_password: str = field(default="", repr=False)
     postgres_password: str = field(default="", repr=False)
@@ -312,6 +313,10 @@ class Config:
     def backup_age_ms(self) -> int:
         """Backups younger than this are kept; 0 if age does not count."""
         return 0 if self.backup_retention.isdigit() else duration_ms(self.backup_retention)
+
+    def value_of(self, flag: str) -> Any:
+        """Return a setting by the name of its flag, such as ``data-dir``."""
+        return getattr(self, flag.replace("-", "_"))
 
     def validate(self) -> list[str]:
         """List everything that is wrong; each problem names flag, value and rule."""
@@ -439,11 +444,6 @@ def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> 
 
 
 def shown(config: Config, flag: str) -> str:
-    """Give the value of a flag as it would be written, without secrets."""
-    setting = setting_fields()[flag]
-    if setting.metadata.get("is_secret"):
-        return "***"
-    value = getattr(config, setting.name)
-    if isinstance(value, tuple):
-        return ",".join(value)
-    return str(value).lower() if isinstance(value, bool) else str(value)
+    """Format the value of a flag for display; secrets are masked."""
+    is_secret = setting_fields()[flag].metadata["is_secret"]
+    return "***" if is_secret else flag_text(config.value_of(flag))

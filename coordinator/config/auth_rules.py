@@ -10,46 +10,48 @@ from coordinator.config.tokens import parse_token_setting
 from coordinator.config.values import parse_url
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.config import Config
 
 COST_MIN, COST_MAX = 10, 20
 
 
-def problems(config: Config) -> list[str]:
-    """List everything that is wrong."""
-    return [*_token_problems(config), *_outside_problems(config), *_cost_problems(config)]
+def problems(config: Config) -> Iterator[str]:
+    """Yield the problems of the authentication settings."""
+    yield from _token_problems(config)
+    yield from _oidc_problems(config)
+    if not COST_MIN <= config.password_cost <= COST_MAX:
+        yield f"--password-cost {config.password_cost}: from {COST_MIN} to {COST_MAX}"
 
 
-def _token_problems(config: Config) -> list[str]:
+def _token_problems(config: Config) -> Iterator[str]:
     try:
         setting = parse_token_setting(config.auth_token)
     except ValueError as error:
         # Nothing of it is quoted: somebody may have put the key itself where its file belongs.
-        return [f"--auth-token: {error}"]
-    return [
-        f"--auth-token {file}: no such file" for file in setting.files if not Path(file).is_file()
-    ]
+        yield f"--auth-token: {error}"
+        return
+    for file in setting.files:
+        if not Path(file).is_file():
+            yield f"--auth-token {file}: no such file"
 
 
-def _outside_problems(config: Config) -> list[str]:
-    complaints = []
+def _oidc_problems(config: Config) -> Iterator[str]:
     sources = [config.oidc_jwks_file, config.oidc_jwks_url]
     if config.oidc_issuer:
         if not config.oidc_audience:
-            complaints.append(f"--oidc-issuer {config.oidc_issuer}: needs --oidc-audience")
+            yield f"--oidc-issuer {config.oidc_issuer}: needs --oidc-audience"
         if len(list(filter(None, sources))) != 1:
-            complaints.append(
-                f"--oidc-issuer {config.oidc_issuer}: needs --oidc-jwks-file or --oidc-jwks-url"
-            )
+            yield f"--oidc-issuer {config.oidc_issuer}: needs --oidc-jwks-file or --oidc-jwks-url"
     elif any((*sources, config.oidc_audience)):
-        complaints.append("--oidc-audience, --oidc-jwks-file, --oidc-jwks-url: need --oidc-issuer")
+        yield "--oidc-audience, --oidc-jwks-file, --oidc-jwks-url: need --oidc-issuer"
     if config.oidc_jwks_file and not Path(config.oidc_jwks_file).is_file():
-        complaints.append(f"--oidc-jwks-file {config.oidc_jwks_file}: no such file")
+        yield f"--oidc-jwks-file {config.oidc_jwks_file}: no such file"
     if config.oidc_jwks_url and not _may_be_fetched(config.oidc_jwks_url):
-        complaints.append(f"--oidc-jwks-url {config.oidc_jwks_url}: https, or http on this machine")
+        yield f"--oidc-jwks-url {config.oidc_jwks_url}: https, or http on this machine"
     if not config.oidc_user_claim:
-        complaints.append("--oidc-user-claim: must not be empty")
-    return complaints
+        yield "--oidc-user-claim: must not be empty"
 
 
 def _may_be_fetched(url: str) -> bool:
@@ -59,12 +61,6 @@ def _may_be_fetched(url: str) -> bool:
     except ValueError:
         return False
     return bool(parts.hostname) and (parts.scheme == "https" or (parts.scheme == "http" and near))
-
-
-def _cost_problems(config: Config) -> list[str]:
-    if COST_MIN <= config.password_cost <= COST_MAX:
-        return []
-    return [f"--password-cost {config.password_cost}: from {COST_MIN} to {COST_MAX}"]
 
 
 def warnings(config: Config) -> list[str]:

@@ -7,9 +7,11 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from coordinator.config import auth_rules, engines, tls_rules
-from coordinator.config.values import HOUR_MS, count, dns_zone, duration_ms, parse_url
+from coordinator.config.values import HOUR_MS, Address, count, dns_zone, duration_ms, parse_url
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.config import Config
 
 
@@ -28,7 +30,6 @@ def problems(config: Config) -> list[str]:
         *_zone_problems(config),
         *tls_rules.problems(config),
         *_exposure_problems(config),
-        *_peer_exposure_problems(config),
         *_discovery_problems(config),
         *engines.problems(config),
         *auth_rules.problems(config),
@@ -62,37 +63,30 @@ def problem(flag: str, value: object, rule: str) -> str:
     return f"--{flag} {value}: {rule}"
 
 
-def _url_problems(flag: str, urls: tuple[str, ...]) -> list[str]:
-    complaints = []
+def _url_problems(flag: str, urls: tuple[str, ...]) -> Iterator[str]:
     for url in urls:
         try:
             address = parse_url(url)
         except ValueError as error:
-            complaints.append(problem(flag, url, str(error)))
+            yield problem(flag, url, str(error))
             continue
         if flag.startswith("listen") and address.host != "localhost":
             try:
                 ipaddress.ip_address(address.host)
             except ValueError:
-                complaints.append(problem(flag, url, "listening needs an IP address or localhost"))
-    return complaints
+                yield problem(flag, url, "listening needs an IP address or localhost")
 
 
-def _member_problems(config: Config) -> list[str]:
-    complaints = []
+def _member_problems(config: Config) -> Iterator[str]:
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}", config.name):
-        complaints.append(
-            problem("name", config.name, "1 to 63 letters, digits, dots, dashes, underscores")
-        )
+        yield problem("name", config.name, "1 to 63 letters, digits, dots, dashes, underscores")
     if not config.listen_client_urls:
-        complaints.append("--listen-client-urls: at least one URL is needed")
+        yield "--listen-client-urls: at least one URL is needed"
     beat, timeout = config.heartbeat_interval, config.election_timeout
     if not 10 <= beat <= 10_000:
-        complaints.append(problem("heartbeat-interval", beat, "from 10 ms to 10 s"))
+        yield problem("heartbeat-interval", beat, "from 10 ms to 10 s")
     if not 5 * beat <= timeout <= 50_000:
-        complaints.append(
-            problem("election-timeout", timeout, "at least 5 heartbeat intervals, at most 50 s")
-        )
+        yield problem("election-timeout", timeout, "at least 5 heartbeat intervals, at most 50 s")
     retention = config.auto_compaction_retention
     try:
         (count if config.auto_compaction_mode == "revision" else duration_ms)(retention)
@@ -100,23 +94,20 @@ def _member_problems(config: Config) -> list[str]:
         rule = "a duration such as 90m, 12h, 7d, or a number of hours; 0 for all history"
         if config.auto_compaction_mode == "revision":
             rule = f"{error}, of revisions"
-        complaints.append(problem("auto-compaction-retention", retention, rule))
-    return complaints
+        yield problem("auto-compaction-retention", retention, rule)
 
 
-def _backup_problems(config: Config) -> list[str]:
-    complaints = []
+def _backup_problems(config: Config) -> Iterator[str]:
     interval, retention = config.backup_interval, config.backup_retention
     if not 1000 <= interval <= 30 * 24 * HOUR_MS:
-        complaints.append(problem("backup-interval", interval, "from 1 s to 30 days"))
+        yield problem("backup-interval", interval, "from 1 s to 30 days")
     try:
         is_some = duration_ms(retention) > 0
     except ValueError:
         is_some = False
     if not is_some:
         rule = "a number of backups such as 48, or an age such as 14d; at least one is kept"
-        complaints.append(problem("backup-retention", retention, rule))
-    return complaints
+        yield problem("backup-retention", retention, rule)
 
 
 RANGES: Final = {
@@ -146,97 +137,79 @@ RANGES: Final = {
 """The least and the greatest value of settings that are numbers."""
 
 
-def _limit_problems(config: Config) -> list[str]:
-    complaints = []
+def _limit_problems(config: Config) -> Iterator[str]:
     for name, (low, high) in RANGES.items():
         value = getattr(config, name)
         if not low <= value <= high:
-            complaints.append(problem(name.replace("_", "-"), value, f"from {low} to {high}"))
+            yield problem(name.replace("_", "-"), value, f"from {low} to {high}")
     if config.silence_timeout < 2 * config.ping_interval:
-        complaints.append(
-            problem("silence-timeout", config.silence_timeout, "at least two ping intervals")
-        )
-    return complaints
+        yield problem("silence-timeout", config.silence_timeout, "at least two ping intervals")
 
 
-def _network_problems(config: Config) -> list[str]:
-    complaints = []
+def _network_problems(config: Config) -> Iterator[str]:
     for network in config.probe_networks:
         try:
             ipaddress.ip_network(network)
         except ValueError:
             rule = "a network such as 10.0.0.0/8, with nothing set behind its prefix"
-            complaints.append(problem("probe-networks", network, rule))
-    return complaints
+            yield problem("probe-networks", network, rule)
 
 
-def _zone_problems(config: Config) -> list[str]:
+def _zone_problems(config: Config) -> Iterator[str]:
     """No zone lies in another one: its names would be theirs, too."""
-    complaints = []
     domains: list[str] = []
     for text in config.dns_zones:
         try:
             domain = dns_zone(text).domain
         except ValueError as error:
-            complaints.append(problem("dns-zones", text, str(error)))
+            yield problem("dns-zones", text, str(error))
             continue
-        complaints += [
-            problem("dns-zones", text, f"not together with {other}")
-            for other in domains
-            if f".{domain}".endswith(f".{other}") or f".{other}".endswith(f".{domain}")
-        ]
+        for other in domains:
+            if f".{domain}".endswith(f".{other}") or f".{other}".endswith(f".{domain}"):
+                yield problem("dns-zones", text, f"not together with {other}")
         domains.append(domain)
-    return complaints
 
 
-def _exposure_problems(config: Config) -> list[str]:
-    """Nothing is reachable from elsewhere without being allowed."""
-    complaints = []
-    for url in config.listen_client_urls:
+def _exposure_problems(config: Config) -> Iterator[str]:
+    """Refuse URLs at which other machines could connect without authenticating."""
+    if config.insecure_open:
+        return
+    requires_certificates = config.client_cert_auth and config.cert_file
+    for url, address in _exposed(config.listen_client_urls):
+        if not (config.require_auth or (address.scheme == "https" and requires_certificates)):
+            yield problem(
+                "listen-client-urls",
+                url,
+                "other machines could use it without proving who they are. Either listen on "
+                "127.0.0.1, or have everybody prove it: by users (--require-auth, then "
+                "`coordctl auth init` on this machine) or by client certificates (https URL, "
+                "--cert-file, --key-file, --trusted-ca-file, --client-cert-auth); or allow it "
+                "to everybody with --insecure-open",
+            )
+    # A peer can read and write everything.
+    for url, address in _exposed(config.listen_peer_urls):
+        if not (address.scheme == "https" and config.peer_cert_file):
+            yield problem(
+                "listen-peer-urls",
+                url,
+                "other machines could pass for members without proving who they are. Either "
+                "use https (--peer-cert-file, --peer-key-file, --peer-trusted-ca-file), or "
+                "allow it to everybody with --insecure-open",
+            )
+
+
+def _exposed(urls: tuple[str, ...]) -> Iterator[tuple[str, Address]]:
+    """Yield the valid URLs that other machines can reach, each with its parsed address."""
+    for url in urls:
         try:
             address = parse_url(url)
         except ValueError:
             continue
-        proves = address.scheme == "https" and config.client_cert_auth and config.cert_file
-        is_safe = proves or config.require_auth
-        if not (address.is_loopback or is_safe or config.insecure_open):
-            complaints.append(
-                problem(
-                    "listen-client-urls",
-                    url,
-                    "other machines could use it without proving who they are. Either listen on "
-                    "127.0.0.1, or have everybody prove it: by users (--require-auth, then "
-                    "`coordctl auth init` on this machine) or by client certificates (https URL, "
-                    "--cert-file, --key-file, --trusted-ca-file, --client-cert-auth); or allow it "
-                    "to everybody with --insecure-open",
-                )
-            )
-    return complaints
+        if not address.is_loopback:
+            yield url, address
 
 
-def _peer_exposure_problems(config: Config) -> list[str]:
-    """Who reaches a peer URL without a certificate could read and write everything."""
-    complaints = []
-    for url in config.listen_peer_urls:
-        try:
-            address = parse_url(url)
-        except ValueError:
-            continue
-        proves = address.scheme == "https" and config.peer_cert_file
-        if not (address.is_loopback or proves or config.insecure_open):
-            complaints.append(
-                problem(
-                    "listen-peer-urls",
-                    url,
-                    "other machines could pass for members without proving who they are. Either "
-                    "use https (--peer-cert-file, --peer-key-file, --peer-trusted-ca-file), or "
-                    "allow it to everybody with --insecure-open",
-                )
-            )
-    return complaints
-
-
-def _discovery_problems(config: Config) -> list[str]:
+def _discovery_problems(config: Config) -> Iterator[str]:
     """One way to find the first members, and all of it."""
     ways = {
         "initial-cluster": config.initial_cluster,
@@ -245,28 +218,13 @@ def _discovery_problems(config: Config) -> list[str]:
         "discovery-srv": config.discovery_srv,
     }
     ways_in_use = [f"--{flag}" for flag, value in ways.items() if value]
-    complaints = []
     if len(ways_in_use) > 1:
-        complaints.append(
-            f"{' and '.join(ways_in_use)}: only one of them can tell the first members"
-        )
+        yield f"{' and '.join(ways_in_use)}: only one of them can tell the first members"
     if bool(config.discovery_token) != bool(config.discovery_endpoints):
-        complaints.append("--discovery-token and --discovery-endpoints: one needs the other")
+        yield "--discovery-token and --discovery-endpoints: one needs the other"
     if config.discovery_srv_name and not config.discovery_srv:
-        complaints.append(
-            problem("discovery-srv-name", config.discovery_srv_name, "needs --discovery-srv")
-        )
-    if (
-        ways_in_use
-        and ways_in_use != ["--initial-cluster"]
-        and config.initial_cluster_state == "existing"
-    ):
-        complaints.append(
-            f"{ways_in_use[-1]}: is for a new cluster, not with --initial-cluster-state existing"
-        )
-    for url in config.discovery_endpoints:
-        try:
-            parse_url(url)
-        except ValueError as error:
-            complaints.append(problem("discovery-endpoints", url, str(error)))
-    return complaints
+        yield problem("discovery-srv-name", config.discovery_srv_name, "needs --discovery-srv")
+    uses_discovery = config.discovery or config.discovery_token or config.discovery_srv
+    if uses_discovery and config.initial_cluster_state == "existing":
+        yield f"{ways_in_use[-1]}: is for a new cluster, not with --initial-cluster-state existing"
+    yield from _url_problems("discovery-endpoints", config.discovery_endpoints)

@@ -46,15 +46,16 @@ def spelled(number: int, read: object) -> str:
         number: The value.
         read: What would read it.
     """
-    units = {duration_ms: _DURATIONS, size_bytes: _SIZES}.get(read, {}) if callable(read) else {}
-    for unit, size in units.items():
+    for unit, size in _UNITS.get(read, {}).items():
         if number and number % size == 0:
             return f"{number // size}{unit}"
     return str(number)
 
 
-_DURATIONS = {"h": HOUR_MS, "m": 60_000, "s": 1000, "ms": 1}
-_SIZES = {"GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10}
+_UNITS: dict[object, dict[str, int]] = {
+    duration_ms: {"h": HOUR_MS, "m": 60_000, "s": 1000, "ms": 1},
+    size_bytes: {"GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10},
+}
 
 
 def count(text: str) -> int:
@@ -80,16 +81,21 @@ def switch(text: str) -> bool:
     return words[text.lower()]
 
 
+def flag_text(value: object) -> str:
+    """Format the value of a setting as it is written on the command line."""
+    if isinstance(value, tuple):
+        return ",".join(value)
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
 def written(value: object) -> str | None:
-    """Write a value of a settings file as it would stand behind its flag; None if it can't."""
+    """Convert a value from a TOML or YAML file to the text of a flag; None for other types."""
     if isinstance(value, list):
         parts = [written(item) for item in value if not isinstance(item, list)]
         return None if None in parts or len(parts) < len(value) else ",".join(filter(None, parts))
-    if isinstance(value, bool):
-        return str(value).lower()
     if isinstance(value, float) and value.is_integer():
         return str(int(value))
-    return str(value) if isinstance(value, str | int | float) else None
+    return flag_text(value) if isinstance(value, str | int | float) else None
 
 
 def names(text: str) -> tuple[str, ...]:

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import warnings
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from cryptography import x509
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from coordinator.tls.material import hosts_of, missing_purposes
+from coordinator.tls.material import (
+    CLIENT,
+    SERVER,
+    common_names_of,
+    hosts_of,
+    missing_purposes,
+    subject_of,
+)
 
 if TYPE_CHECKING:
     from coordinator.tls.material import Material
     from coordinator.tls.ports import TlsPort
-
-_BOTH: Final = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 
 
 def refusal(port: TlsPort, material: Material, shown: bytes | None) -> str:
@@ -40,19 +44,14 @@ def refusal(port: TlsPort, material: Material, shown: bytes | None) -> str:
 
 
 def _refusal(port: TlsPort, material: Material, certificate: x509.Certificate) -> str:
-    subject = certificate.subject
-    name = subject.rfc4514_string() or "no name"
+    name = subject_of(certificate)
     if (certificate.issuer.public_bytes(), certificate.serial_number) in material.revoked:
         return f"the certificate of {name} is revoked"
     # A member both dials and is dialled; certificates of clients are for one of the two.
-    if port.is_peer and (missing := missing_purposes(certificate, _BOTH)):
+    if port.is_peer and (missing := missing_purposes(certificate, (SERVER, CLIENT))):
         return f"the certificate of {name} is no member's: it is not for {' and '.join(missing)}"
-    if port.allowed_cn:
-        common = [
-            attribute.value for attribute in subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-        ]
-        if common != [port.allowed_cn]:
-            return f"the common name of {name} is not the allowed one"
+    if port.allowed_cn and common_names_of(certificate) != [port.allowed_cn]:
+        return f"the common name of {name} is not the allowed one"
     allowed = port.allowed_hostname.lower()
     if allowed and not any(_matches(host.lower(), allowed) for host in hosts_of(certificate)):
         return f"the certificate of {name} does not have the allowed host name"

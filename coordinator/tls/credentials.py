@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.config import ConfigError
 from coordinator.tls.admission import refusal
 from coordinator.tls.contexts import client_context, server_context
-from coordinator.tls.material import Material, UnusableFiles, read_material
+from coordinator.tls.material import Material, read_material, subject_of
 
 if TYPE_CHECKING:
     import ssl
@@ -56,10 +56,7 @@ class TlsCredentials:
         self._doubted: tuple[object, ...] | None = None
         """Changed files that could not be used; they may be amid being written."""
         self._warned_s: float | None = None
-        try:
-            self._material, self.server, self.client = self._load()
-        except UnusableFiles as error:
-            raise ConfigError(error.problems) from error
+        self._material, self.server, self.client = self._load()
         self._warn()
 
     def refresh(self) -> None:
@@ -105,12 +102,12 @@ class TlsCredentials:
             return material, server_context(self.port), client_context(self.port)
         except (OSError, ValueError) as error:
             files = ", ".join(self.port.flag(file) for file in ("cert", "key"))
-            raise UnusableFiles([f"{files}: can't be used: {error}"]) from error
+            raise ConfigError([f"{files}: can't be used: {error}"]) from error
 
     def _reload(self, files_state: tuple[object, ...]) -> None:
         try:
             self._material, self.server, self.client = self._load()
-        except UnusableFiles as error:
+        except ConfigError as error:
             if files_state != self._doubted:
                 self._doubted = files_state
                 return
@@ -122,12 +119,12 @@ class TlsCredentials:
         self._seen = files_state
         self.reloads += 1
         self._warned_s = None
-        until = self._material.chain[0].not_valid_after_utc
+        certificate = self._material.chain[0]
         logger.info(
             "new certificates for the %s port, of %s, until %s UTC",
             self.port.name,
-            self._material.chain[0].subject.rfc4514_string() or "no name",
-            f"{until:%Y-%m-%d %H:%M:%S}",
+            subject_of(certificate),
+            f"{certificate.not_valid_after_utc:%Y-%m-%d %H:%M:%S}",
         )
 
     def _warn(self) -> None:
@@ -146,7 +143,7 @@ class TlsCredentials:
                     logger.warning(
                         "%s: %s %s on %s UTC",
                         self.port.flag(file),
-                        certificate.subject.rfc4514_string() or "no name",
+                        subject_of(certificate),
                         "expired" if now > last else "expires",
                         f"{last:%Y-%m-%d %H:%M:%S}",
                     )

@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from cryptography import x509
-from cryptography.x509.oid import NameOID
 
 from coordinator.tls.files import FOLDER_MODE, write_private
 from coordinator.tls.making import (
@@ -26,7 +25,7 @@ from coordinator.tls.making import (
     new_certificate,
     read_pair,
 )
-from coordinator.tls.material import hosts_of
+from coordinator.tls.material import common_names_of, hosts_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -139,18 +138,14 @@ class CertificateFolder:
             CannotMake: There are none.
             OSError: They can't be written.
         """
-        names = sorted(
-            path.name.removesuffix("-key.pem")
-            for path in self.path.glob("*-key.pem")
-            if path.name.removesuffix("-key.pem") not in AUTHORITIES
-        )
+        names = self._leaf_names()
         if not names:
             raise CannotMake(f"{self.path}: there are no certificates to renew")
         for name in names:
             old = x509.load_pem_x509_certificate(self._read(f"{name}.pem"))
-            common = old.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-            hosts, purposes = hosts_of(old), _purposes_of(old)
-            self._issue(name, str(common[0].value), hosts, purposes, days)
+            common_name = str(common_names_of(old)[0])
+            purposes = old.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+            self._issue(name, common_name, hosts_of(old), list(purposes), days)
         return names
 
     def new_authorities(self, days: int) -> list[str]:
@@ -180,21 +175,22 @@ class CertificateFolder:
             CannotMake: There are none, or certificates of old ones are still there.
             OSError: They can't be written.
         """
-        newest = {name: self._authority(name).certificate for name in AUTHORITIES}
-        for path in sorted(self.path.glob("*-key.pem")):
-            name = path.name.removesuffix("-key.pem")
-            if name in AUTHORITIES:
-                continue
-            leaf = x509.load_pem_x509_certificate(self._read(f"{name}.pem"))
-            if leaf.issuer not in {certificate.subject for certificate in newest.values()}:
+        newest = {name: self._authority(name) for name in AUTHORITIES}
+        issuers = {authority.certificate.subject for authority in newest.values()}
+        for name in self._leaf_names():
+            if x509.load_pem_x509_certificate(self._read(f"{name}.pem")).issuer not in issuers:
                 raise CannotMake(f"{name}.pem is of an old authority: renew it first")
         dropped = []
-        for name, certificate in newest.items():
+        for name, authority in newest.items():
             if len(x509.load_pem_x509_certificates(self._read(f"{name}.pem"))) > 1:
-                pair = Pair(certificate, self._authority(name).key)
-                write_private(self.path / f"{name}.pem", pair.certificate_pem)
+                write_private(self.path / f"{name}.pem", authority.certificate_pem)
                 dropped.append(name)
         return dropped
+
+    def _leaf_names(self) -> list[str]:
+        """List the certificates in the folder that are not authorities."""
+        names = (path.name.removesuffix("-key.pem") for path in self.path.glob("*-key.pem"))
+        return sorted(name for name in names if name not in AUTHORITIES)
 
     def _refuse_overwrite(self, names: Sequence[str], force: bool) -> None:
         files = [f"{name}{ending}.pem" for name in names for ending in ("", "-key")]
@@ -237,7 +233,3 @@ class CertificateFolder:
             return (self.path / file).read_bytes()
         except FileNotFoundError:
             raise CannotMake(f"{self.path / file}: there is no such file") from None
-
-
-def _purposes_of(certificate: x509.Certificate) -> list[x509.ObjectIdentifier]:
-    return list(certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)

@@ -62,7 +62,7 @@ class TlsListener:
         self.make = make
         self.plain = plain
         self.refuse = refuse
-        self.warn = warn
+        self._warn = warn
         self._listening = listening
         self._handshake_s = handshake_s
         self._pending_max = pending_max
@@ -105,14 +105,14 @@ class TlsListener:
             except OSError as error:
                 if error.errno not in _EXHAUSTED:
                     raise
-                self.warn(f"no connection can be accepted for a moment: {error.strerror}")
+                self._warn(f"no connection can be accepted for a moment: {error.strerror}")
                 self._loop.remove_reader(self._listening)
                 self._pause = self._loop.call_later(_PAUSE_SECONDS, self._go_on)
                 return
             connection.setblocking(False)
             if len(self._pending) >= self._pending_max:
                 next(iter(self._pending)).end("too many are about it")
-            arrival = _Arrival(self, connection, str(address[0]), self._loop)
+            arrival = _Arrival(self, connection, str(address[0]))
             self._pending[arrival] = None
             arrival.begin(self._handshake_s)
 
@@ -124,21 +124,19 @@ class TlsListener:
         """Forget one who has come in, or has not."""
         self._pending.pop(arrival, None)
 
+    def report_rejected(self, address: str, reason: str) -> None:
+        """Warn that a connection was rejected."""
+        self._warn(f"a connection from {address} did not come in: {reason}")
+
 
 class _Arrival:
     """A connection until its protocol has it."""
 
-    def __init__(
-        self,
-        listener: TlsListener,
-        connection: socket.socket,
-        address: str,
-        loop: asyncio.AbstractEventLoop,
-    ) -> None:
+    def __init__(self, listener: TlsListener, connection: socket.socket, address: str) -> None:
         self._listener = listener
         self._socket = connection
         self._address = address
-        self._loop = loop
+        self._loop = asyncio.get_running_loop()
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
 
@@ -190,7 +188,7 @@ class _Arrival:
             listener.gone(self)
         if reason:
             self._socket.close()
-            self._tell(reason)
+            self._listener.report_rejected(self._address, reason)
 
     def _stop_waiting(self) -> None:
         if self._timer:
@@ -207,10 +205,7 @@ class _Arrival:
         self._listener.gone(self)
         self._socket.close()
         if reason:
-            self._tell(reason)
-
-    def _tell(self, reason: str) -> None:
-        self._listener.warn(f"a connection from {self._address} did not come in: {reason}")
+            self._listener.report_rejected(self._address, reason)
 
 
 class _Admission(asyncio.Protocol):
@@ -231,7 +226,7 @@ class _Admission(asyncio.Protocol):
             connected.set_protocol(protocol)
             protocol.connection_made(connected)
             return
-        listener.warn(f"a connection from {self._address} did not come in: {problem}")
+        listener.report_rejected(self._address, problem)
         if connection.selected_alpn_protocol() != "h2":
             connected.write(listener.refuse(problem))
         connected.close()

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Final
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
-from cryptography.x509.oid import ExtendedKeyUsageOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from coordinator.config import ConfigError
 from coordinator_sdk.trust import pem_of
 
 if TYPE_CHECKING:
@@ -21,20 +22,8 @@ if TYPE_CHECKING:
 
 _CRL_PEM: Final = re.compile(rb"-----BEGIN X509 CRL-----.*?-----END X509 CRL-----", re.DOTALL)
 _ANY: Final = ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE
-_SERVER: Final = ExtendedKeyUsageOID.SERVER_AUTH
-_CLIENT: Final = ExtendedKeyUsageOID.CLIENT_AUTH
-
-
-class UnusableFiles(Exception):
-    """Files of a port can't be used.
-
-    Attributes:
-        problems: Everything that is wrong, a sentence each that names the flag.
-    """
-
-    def __init__(self, problems: list[str]) -> None:
-        super().__init__("; ".join(problems))
-        self.problems = problems
+SERVER: Final = ExtendedKeyUsageOID.SERVER_AUTH
+CLIENT: Final = ExtendedKeyUsageOID.CLIENT_AUTH
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +51,7 @@ def read_material(port: TlsPort, now: datetime | None = None) -> Material:
         now: The time; the system's by default.
 
     Raises:
-        UnusableFiles: With every problem found.
+        ConfigError: With every problem found.
     """
     reading = _MaterialReader(port, now or datetime.now(UTC))
     chain = reading.chain()
@@ -70,7 +59,7 @@ def read_material(port: TlsPort, now: datetime | None = None) -> Material:
     authorities = reading.authorities() if port.ca_file else []
     revocations = reading.revocations(authorities) if port.crl_file else []
     if reading.problems:
-        raise UnusableFiles(reading.problems)
+        raise ConfigError(reading.problems)
     revoked = frozenset(
         (crl.issuer.public_bytes(), entry.serial_number) for crl in revocations for entry in crl
     )
@@ -111,7 +100,7 @@ class _MaterialReader:
         for certificate in chain:
             if problem := self._out_of_time(certificate):
                 self._wrong("cert", problem)
-        needed = [_SERVER, _CLIENT] if self._port.is_peer else [_SERVER]
+        needed = [SERVER, CLIENT] if self._port.is_peer else [SERVER]
         try:
             missing = missing_purposes(chain[0], needed) if chain else []
         except ValueError as error:
@@ -202,7 +191,7 @@ def missing_purposes(
     except x509.ExtensionNotFound:
         return []
     allowed = list(usage)
-    names = {_SERVER: "server authentication", _CLIENT: "client authentication"}
+    names = {SERVER: "server authentication", CLIENT: "client authentication"}
     return [
         names[purpose] for purpose in purposes if purpose not in allowed and _ANY not in allowed
     ]
@@ -220,6 +209,16 @@ def hosts_of(certificate: x509.Certificate) -> list[str]:
         return []
     addresses = [str(address) for address in names.get_values_for_type(x509.IPAddress)]
     return [*names.get_values_for_type(x509.DNSName), *addresses]
+
+
+def subject_of(certificate: x509.Certificate) -> str:
+    """Format the subject of a certificate for a message."""
+    return certificate.subject.rfc4514_string() or "no name"
+
+
+def common_names_of(certificate: x509.Certificate) -> list[str | bytes]:
+    """List the common names in the subject of a certificate."""
+    return [name.value for name in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
 
 
 def _has_signed(authority: x509.Certificate, crl: x509.CertificateRevocationList) -> bool:

@@ -47,7 +47,7 @@ def read_file(path: str) -> dict[str, str]:
             for name, inner_value in value.items():
                 prefix = "" if name in PLAIN_IN_SECTIONS else SECTIONS[key]
                 _take(f"{prefix}{name}", inner_value, settings, problems)
-        elif value is not None:
+        else:
             _take(str(key), value, settings, problems)
     if problems:
         raise ConfigError([f"--config-file {path}: {problem}" for problem in problems])

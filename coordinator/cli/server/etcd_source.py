@@ -135,21 +135,16 @@ class Source:
         Raises:
             SourceError: It cannot be read.
         """
-        contents = Contents()
-        contents.leases = self._leases()
+        contents = Contents(leases=self._leases())
         self._read_keys(contents)
         lease_ids = {lease.lease for lease in contents.leases}
         late = {key.lease for key in contents.keys if key.lease} - lease_ids
         contents.leases += [lease for lease_id in sorted(late) for lease in self._lease(lease_id)]
         lease_ids = {lease.lease for lease in contents.leases}
-        ended = [key for key in contents.keys if key.lease and key.lease not in lease_ids]
-        if ended:
-            contents.keys = [
-                key for key in contents.keys if not key.lease or key.lease in lease_ids
-            ]
-            contents.warnings.append(
-                f"{len(ended)} keys are left out: their leases have ended since"
-            )
+        live = [key for key in contents.keys if not key.lease or key.lease in lease_ids]
+        if expired := len(contents.keys) - len(live):
+            contents.keys = live
+            contents.warnings.append(f"{expired} keys are left out: their leases have ended since")
         try:
             self._read_users(contents)
         except SourceError as error:
@@ -160,7 +155,7 @@ class Source:
         return contents
 
     def _read_keys(self, contents: Contents) -> None:
-        start, end = b64encode(b"\0").decode(), b64encode(b"\0").decode()
+        start = end = b64encode(b"\0").decode()
         revision, limit = 0, PAGE
         while True:
             answer = self.ask(

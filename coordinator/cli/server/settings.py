@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.config import LOG_GROUP, PASSWORDS, resolve, setting_fields
-from coordinator.config.values import count, duration_ms, size_bytes, spelled
+from coordinator.config.values import count, duration_ms, flag_text, size_bytes, spelled
 
 if TYPE_CHECKING:
     import argparse
@@ -114,8 +114,4 @@ def kind_of(flag: str, setting: Any) -> str:
 def default_of(setting: Any) -> str:
     """Write the default of a setting with its unit; empty if there is none."""
     value = setting.default
-    if isinstance(value, tuple):
-        return ",".join(value)
-    if isinstance(value, bool):
-        return str(value).lower()
-    return spelled(value, setting.metadata["read"]) if isinstance(value, int) else str(value)
+    return spelled(value, setting.metadata["read"]) if type(value) is int else flag_text(value)
