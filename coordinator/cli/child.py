@@ -7,17 +7,20 @@ import contextlib
 import os
 import signal
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from coordinator.cli.command import CommandError, Signals, seconds
+from coordinator.cli.errors import CommandError
 from coordinator.cli.output import tell
-
-ON_LOST = ("term", "kill", "ignore")
+from coordinator.cli.values import seconds
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-    from coordinator.cli.command import Context, Parser
+    from coordinator.cli.command import Context, Parser, Signals
+
+ON_LOST = ("term", "kill", "ignore")
+NOT_FOUND = 127
+NOT_EXECUTABLE = 126
 
 
 def loss_flags(parser: Parser) -> None:
@@ -29,8 +32,28 @@ def loss_flags(parser: Parser) -> None:
     )
 
 
-NOT_FOUND = 127
-NOT_EXECUTABLE = 126
+async def spawn(
+    command: Sequence[str], environment: Mapping[str, str], **options: Any
+) -> asyncio.subprocess.Process:
+    """Start a command with additional environment variables; ``options`` are those of `Popen`.
+
+    Raises:
+        CommandError: It cannot be started.
+    """
+    try:
+        return await asyncio.create_subprocess_exec(
+            *command, env={**os.environ, **environment}, **options
+        )
+    except FileNotFoundError:
+        raise CommandError(f"{command[0]}: command not found", NOT_FOUND) from None
+    except OSError as error:
+        raise CommandError(f"{command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
+
+
+async def exit_status(process: asyncio.subprocess.Process) -> int:
+    """Wait for a process; return its exit code, or 128 + n if signal n ended it."""
+    code = await process.wait()
+    return code if code >= 0 else 128 - code
 
 
 class Child:
@@ -52,22 +75,12 @@ class Child:
             CommandError: It cannot be started.
         """
         has_group = not sys.stdin.isatty()
-        try:
-            process = await asyncio.create_subprocess_exec(
-                *command,
-                env={**os.environ, **environment},
-                process_group=0 if has_group else None,
-            )
-        except FileNotFoundError:
-            raise CommandError(f"{command[0]}: command not found", NOT_FOUND) from None
-        except OSError as error:
-            raise CommandError(f"{command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
+        process = await spawn(command, environment, process_group=0 if has_group else None)
         return cls(process, has_group)
 
     async def wait(self) -> int:
         """Wait for the exit; returns the exit code, or 128 + n after signal n."""
-        code = await self._process.wait()
-        return code if code >= 0 else 128 - code
+        return await exit_status(self._process)
 
     def send(self, number: int) -> None:
         """Send a signal to the command."""

@@ -1,108 +1,28 @@
-"""The base of all coordctl commands: parser, flags, errors, exit codes, connection, signals."""
+"""The framework of coordctl: how a command is declared and parsed, and the context it runs in."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
-import contextlib
-import os
 import re
 import signal
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, Self, TypedDict
 
-from coordinator.cli import credentials, examples
+from coordinator.cli import examples, prompt
+from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.help import GLOBAL_FLAGS, HelpfulParser
+from coordinator.cli.values import seconds
 from coordinator_sdk import TLS, Client
-from coordinator_sdk.client import endpoints_of
 from coordinator_sdk.credentials import Credential, Password
-from coordinator_sdk.errors import InvalidRequest
-
-OK = 0
-ERROR = 1
-BAD_CONNECTION = 2
-BAD_INPUT = 3
-UNSUPPORTED = 4
-BAD_ARGUMENTS = 128
 
 DEFAULT_ADDRESS = "127.0.0.1:2379"
+DEFAULT_FORMATS = ("simple", "json")
 ALL_FORMATS = ("simple", "fields", "json", "protobuf", "table")
+TRUE = ("true", "1", "t")
 STOPPING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-
-_DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h|d)")
-_UNIT_SECONDS = {
-    "ns": 1e-9,
-    "us": 1e-6,
-    "µs": 1e-6,
-    "ms": 1e-3,
-    "s": 1.0,
-    "m": 60.0,
-    "h": 3600.0,
-    "d": 86_400.0,
-}
-
-
-class CommandError(Exception):
-    """A command failed; the message is printed, and the exit code returned.
-
-    Attributes:
-        status: The exit code.
-    """
-
-    def __init__(self, message: str, status: int = ERROR) -> None:
-        super().__init__(message)
-        self.status = status
-
-
-# ---------------------------------------------------------------- values
-
-
-def seconds(text: str) -> float:
-    """Read a duration such as ``5s``, ``1m30s`` or ``7d``; a bare number is seconds."""
-    if re.fullmatch(r"\d+(\.\d*)?", text):
-        return float(text)
-    total, at = 0.0, 0
-    for match in _DURATION.finditer(text):
-        if match.start() != at:
-            break
-        total += float(match[1]) * _UNIT_SECONDS[match[2]]
-        at = match.end()
-    if not text or at != len(text):
-        raise argparse.ArgumentTypeError(f"{text!r} is no duration; it looks like 5s, 100ms or 7d")
-    return total
-
-
-def whole(text: str) -> int:
-    """Read a whole number."""
-    try:
-        number = int(text)
-    except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no whole number") from None
-    if not -(1 << 63) <= number < 1 << 63:
-        raise argparse.ArgumentTypeError(f"{text!r} does not fit 64 bits")
-    return number
-
-
-def hexadecimal(text: str, complaint: str, parser: str = "ParseInt") -> int:
-    """Read an id.
-
-    Args:
-        text: Up to 16 hexadecimal digits.
-        complaint: What the error calls it, such as ``bad lease ID``.
-        parser: What etcdctl reads it with.
-    """
-    try:
-        number = int(text, 16)
-    except ValueError:
-        number = -1
-    if not re.fullmatch(r"[0-9a-fA-F]+", text) or not 0 <= number < 1 << 63:
-        reason = "value out of range" if number >= 0 else "invalid syntax"
-        parsing = f'strconv.{parser}: parsing "{text}": {reason}'
-        raise CommandError(f"{complaint} ({parsing}), expecting ID in Hex", BAD_ARGUMENTS)
-    return number
-
 
 # ---------------------------------------------------------------- parsing
 
@@ -118,14 +38,12 @@ class Parser(HelpfulParser):
     there is none.
 
     Attributes:
-        words: Commands that may stand as the very first argument, each with its own parser.
         is_raw: Whether everything is an argument, for a command that runs another one.
         lacks_globals: Whether it takes the global flags, and has none of them yet.
     """
 
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self.words: dict[str, Parser] = {}
+    def __init__(self, **kwargs: Any) -> None:
+        super().__init__(**kwargs)
         self.is_raw = False
         self.lacks_globals = False
 
@@ -139,8 +57,8 @@ class Parser(HelpfulParser):
     def add_word(self, word: str, run: Run, usage: str) -> Parser:
         """Make a word a command of its own, if it is the first argument."""
         prog = f"{self.prog} {word}"
-        parser = Parser(prog=prog, usage=f"{prog} [flags] {usage}", allow_abbrev=False)
-        parser.set_defaults(run=run, text_args=None)
+        parser = Parser(prog=prog, usage=f"{prog} [flags] {usage}")
+        parser.set_defaults(run=run, text_args=None, formats=DEFAULT_FORMATS)
         parser.lacks_globals = True
         self.words[word] = parser
         return parser
@@ -159,22 +77,21 @@ class Parser(HelpfulParser):
     ) -> tuple[argparse.Namespace, list[str]]:
         """Parse the rest of the command line; a parser with commands below leaves it to them."""
         self.complete()
+        words = list(args or ())
         if self._subparsers is not None:
-            words = list(args or ())
             at = self._leading(words)
             plain = [*self._plain(words[:at]), *words[at:]]
             return super().parse_known_args(plain, namespace)
-        own_words = list(args or ())
-        if own_words and own_words[0] in self.words:
-            return self.words[own_words[0]].parse_known_args(own_words[1:], namespace)
-        if self.is_raw and own_words[:1] not in (["-h"], ["--help"]):
+        if words and words[0] in self.words:
+            return self.words[words[0]].parse_known_args(words[1:], namespace)
+        if self.is_raw and words[:1] not in (["-h"], ["--help"]):
             parsed, _ = super().parse_known_args([], namespace)
-            parsed.args, parsed.dashed = own_words, None
+            parsed.args, parsed.dashed = words, None
             return parsed, []
-        flags, after, dashed = own_words, [], "--" in own_words
+        flags, after, dashed = words, [], "--" in words
         if dashed:
-            at = own_words.index("--")
-            flags, after = own_words[:at], own_words[at + 1 :]
+            at = words.index("--")
+            flags, after = words[:at], words[at + 1 :]
         parsed, rest = super().parse_known_args(self._plain(flags), namespace)
         for word in rest:
             if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
@@ -218,7 +135,7 @@ class Parser(HelpfulParser):
             name, equals, value = word.partition("=")
             if not equals or name not in switches:
                 plain.append(word)
-            elif value.lower() in ("true", "1", "t"):
+            elif value.lower() in TRUE:
                 plain.append(name)
             elif value.lower() not in ("false", "0", "f"):
                 self.error(f"{name}: {value!r} is neither true nor false")
@@ -250,44 +167,39 @@ _LEFT_OUT = _LeftOut()
 
 
 class Nouns:
-    """Adds commands and groups of commands to the parser.
+    """Adds commands and groups of commands to a parser.
 
-    Attributes:
-        parsers: Those of the commands.
+    Args:
+        parser: The parser that the commands belong to.
+        wanted: The only command or group to build; by default, all.
     """
 
     def __init__(self, parser: Parser, wanted: str = "") -> None:
-        """Begin without any.
-
-        Args:
-            parser: What the commands belong to.
-            wanted: The only command or group to be made; all unless given.
-        """
-        self._sections: dict[str, str] = {}
-        parser.sections = self._sections
-        self._section = ""
-        self.parsers: list[Parser] = []
+        self._parser = parser
         self._wanted = wanted
-        self._prog = "" if parser is _LEFT_OUT else parser.prog
-        self._children = (
-            None
-            if parser is _LEFT_OUT
-            else parser.add_subparsers(
+        self._section = ""
+        self._children = None
+        if parser is not _LEFT_OUT:
+            self._children = parser.add_subparsers(
                 metavar="<command>", required=True, parser_class=Parser, prog=parser.prog
             )
-        )
 
     @property
     def is_empty(self) -> bool:
-        """Whether there is no command, as none has the name that was wanted."""
+        """Whether no command has the wanted name."""
         return self._children is None or not self._children.choices
 
-    def _make(self, name: str, **how: Any) -> Parser:
+    def _add_parser(self, name: str, usage: str, summary: str) -> Parser:
         if self._children is None or self._wanted not in ("", name):
             return _LEFT_OUT
         if self._section:
-            self._sections[name] = self._section
-        parser: Parser = self._children.add_parser(name, **how)
+            self._parser.sections[name] = self._section
+        parser = self._children.add_parser(
+            name,
+            help=summary,
+            description=summary[0].upper() + summary[1:] + ".",
+            usage=f"{self._parser.prog} {name} [flags] {usage}".rstrip(),
+        )
         parser.lacks_globals = True
         return parser
 
@@ -296,39 +208,33 @@ class Nouns:
         self._section = title
 
     def command(
-        self, name: str, run: Run, usage: str, summary: str, text_args: int | None = None
+        self,
+        name: str,
+        run: Run,
+        usage: str,
+        summary: str,
+        text_args: int | None = None,
+        *,
+        formats: Sequence[str] = DEFAULT_FORMATS,
     ) -> Parser:
         """Add a command.
 
         Args:
             name: Its name.
-            run: What it does.
-            usage: Its arguments, for its help.
+            run: The coroutine function that implements it.
+            usage: Its arguments, for the help.
             summary: What it does, in one line.
-            text_args: How many of its arguments are text; the others may be any bytes. All
-                unless given.
+            text_args: How many leading arguments must be UTF-8; the others may be any bytes. By
+                default, all.
+            formats: The values of ``--write-out`` that it supports.
         """
-        parser = self._make(
-            name,
-            help=summary,
-            description=summary[0].upper() + summary[1:] + ".",
-            usage=f"{self._prog} {name} [flags] {usage}".rstrip(),
-            allow_abbrev=False,
-        )
-        parser.set_defaults(run=run, text_args=text_args)
-        self.parsers.append(parser)
+        parser = self._add_parser(name, usage, summary)
+        parser.set_defaults(run=run, text_args=text_args, formats=formats)
         return parser
 
     def group(self, name: str, summary: str) -> Nouns:
         """Add a group of commands, such as ``lock`` or ``member``."""
-        return Nouns(
-            self._make(
-                name,
-                help=summary,
-                description=summary[0].upper() + summary[1:] + ".",
-                usage=f"{self._prog} {name} [flags] <command> ...",
-            )
-        )
+        return Nouns(self._add_parser(name, "<command> ...", summary))
 
 
 def _add_globals(parser: argparse.ArgumentParser) -> None:
@@ -350,7 +256,21 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
     add("--hex", action="store_true", help="print bytes as hexadecimal digits")
     add("--namespace", metavar="NAME", help="of services, locks, topics and so on [default]")
     add("--debug", action="store_true", help="show a traceback with an error")
-    credentials.add_flags(add)
+    add("--cacert", metavar="FILE", help="certificates to trust")
+    add("--cert", metavar="FILE", help="certificate to show")
+    add("--key", metavar="FILE", help="its private key")
+    add("--insecure-skip-tls-verify", action="store_true", help="trust every certificate")
+    add("--insecure-transport", action="store_true", help="=false: endpoints are https://")
+    add(
+        "--no-insecure-transport",
+        dest="insecure_transport",
+        action="store_false",
+        help=argparse.SUPPRESS,
+    )
+    add("--user", metavar="NAME[:PASSWORD]", help="who you are; asks for the password")
+    add("--password", metavar="TEXT", help="of --user; others may see it in the process list")
+    add("--token", metavar="TOKEN", help="a bearer token in place of --user")
+    add("--api-key", metavar="KEY", help="an API key in place of --user")
     add("-d", "--discovery-srv", metavar="DOMAIN", help="domain whose SRV records name members")
     add("--discovery-srv-name", metavar="NAME", help="tells clusters of one domain apart")
     add(
@@ -414,6 +334,20 @@ def reads(parser: Parser) -> None:
     )
 
 
+def split_at_dashes(flags: argparse.Namespace) -> tuple[list[str], list[str]]:
+    """Return the positional arguments before ``--``, and those after it."""
+    at = len(flags.args) if flags.dashed is None else flags.dashed
+    return flags.args[:at], flags.args[at:]
+
+
+def is_serializable(flags: argparse.Namespace) -> bool:
+    """Parse ``--consistency``."""
+    consistency: str = flags.consistency
+    if consistency not in ("l", "s"):
+        raise CommandError(f'unknown consistency flag "{consistency}"', UNSUPPORTED)
+    return consistency == "s"
+
+
 @dataclass
 class Context:
     """One run of coordctl: the parsed flags, and the connection to the cluster.
@@ -459,28 +393,19 @@ class Context:
     @property
     def reading(self) -> ReadOptions:
         """Give the options with which a listing reads."""
-        consistency = self.flags.consistency
-        if consistency not in ("l", "s"):
-            raise CommandError(f'unknown consistency flag "{consistency}"', UNSUPPORTED)
-        return {"revision": self.revision, "serializable": consistency == "s"}
+        return {"revision": self.revision, "serializable": is_serializable(self.flags)}
 
     @property
     def is_json(self) -> bool:
         """Whether to print JSON."""
         return self.write_out == "json"
 
-    @contextlib.asynccontextmanager
-    async def client(self, *endpoints: str) -> AsyncIterator[Client]:
-        """Connect to the cluster, or to the member at ``endpoints``."""
-        async with self.unconnected(*endpoints) as client:
-            yield client
-
-    def unconnected(self, *endpoints: str, waits: bool = True) -> Client:
-        """Create a client that is not connected yet; the caller has to close it.
+    def client(self, *endpoints: str, waits: bool = True) -> Client:
+        """Create a client; ``async with`` connects and closes it.
 
         Args:
-            endpoints: Of which members; those of the command line unless given.
-            waits: Whether connecting it waits for the cluster.
+            endpoints: The members to connect to; by default, those of the command line.
+            waits: Whether connecting waits for the cluster.
         """
         return Client(
             *(endpoints or self.endpoints),
@@ -497,83 +422,19 @@ class Context:
         if asks_first is not None:
             asks_first(self)
         if self.asks_password_of and getattr(self.flags, "connects", True):
-            password = credentials.ask("Password: ", sys.stderr)
+            password = prompt.ask("Password: ", sys.stderr)
             if not password:
-                raise CommandError("empty password", BAD_ARGUMENTS)
+                raise UsageError("empty password")
             self.credential = Password(self.asks_password_of, password)
 
     def arguments(self, least: int, most: int | None, complaint: str) -> list[str]:
         """Give the positional arguments, after checking their number."""
         if len(self.args) < least or (most is not None and len(self.args) > most):
-            raise CommandError(complaint, BAD_ARGUMENTS)
+            raise UsageError(complaint)
         return self.args
 
-
-def context_of(parsed: argparse.Namespace) -> Context:
-    """Build the context from flags, environment and defaults."""
-    _check_text(parsed)
-    settings = credentials.Settings(parsed, os.environ)
-    write_out = settings.own("write_out", "simple")
-    formats = getattr(parsed, "formats", ("simple", "json"))
-    if write_out not in formats:
-        usable = " or ".join((", ".join(formats[:-1]), formats[-1]))
-        if write_out in ALL_FORMATS:
-            raise CommandError(
-                f"--write-out: {write_out} not supported as output format here; use {usable}",
-                UNSUPPORTED,
-            )
-        raise CommandError(
-            f"--write-out: {write_out!r} is an unsupported output format; use {usable}", UNSUPPORTED
-        )
-    addresses = settings.text("endpoints")
-    try:
-        tls = credentials.tls_of(settings)
-        credential, asks_password_of = credentials.credential_of(settings)
-        if tls is not None or not settings.switch("insecure_transport", True):
-            addresses = credentials.https(addresses, DEFAULT_ADDRESS)
-        endpoints = [endpoint.url for endpoint in endpoints_of((addresses,) if addresses else ())]
-    except InvalidRequest as error:
-        raise CommandError(str(error), BAD_ARGUMENTS) from None
-    return Context(
-        parsed,
-        parsed.args,
-        parsed.dashed,
-        endpoints,
-        _duration(settings, "dial_timeout", "2s"),
-        _duration(settings, "command_timeout", "5s"),
-        write_out,
-        settings.own("hex").lower() in credentials.ON,
-        settings.own("namespace", "default"),
-        tls,
-        credential,
-        asks_password_of,
-        domain="" if addresses else settings.own("discovery_srv"),
-        domain_name=settings.own("discovery_srv_name"),
-        is_insecure_taken=settings.switch("insecure_discovery", True),
-    )
-
-
-def _check_text(parsed: argparse.Namespace) -> None:
-    """Refuse what is no text where only text can be meant: everywhere but in keys and payloads."""
-    args = parsed.args[: parsed.text_args]
-    for name, value in (*vars(parsed).items(), *(("argument", arg) for arg in args)):
-        for text in value if isinstance(value, list) and name != "args" else [value]:
-            if isinstance(text, str) and not text.isascii():
-                try:
-                    text.encode()
-                except UnicodeEncodeError:
-                    shown = repr(text.encode("utf-8", "surrogateescape"))
-                    if name in credentials.SECRETS or getattr(parsed, "hides_args", False):
-                        shown = "a secret"
-                    raise CommandError(f"{name}: {shown} is not UTF-8", BAD_ARGUMENTS) from None
-
-
-def _duration(settings: credentials.Settings, name: str, default: str) -> float:
-    length = settings.flag(name)
-    try:
-        length = seconds(settings.own(name, default)) if length is None else length
-        if length <= 0:
-            raise argparse.ArgumentTypeError("must be positive")
-    except argparse.ArgumentTypeError as error:
-        raise CommandError(f"--{name.replace('_', '-')}: {error}", BAD_ARGUMENTS) from None
-    return float(length)
+    def arguments_and_command(self, count: int, complaint: str) -> list[str]:
+        """Return the positional arguments, which must be ``count`` words and then a command."""
+        if self.dashed not in (None, count):
+            raise UsageError(complaint)
+        return self.arguments(count + 1, None, complaint)

@@ -45,12 +45,12 @@ def add(nouns: Nouns, build: Callable[[], Parser]) -> None:
         build: Makes the parser of all commands.
     """
     from coordinator.cli import output
-    from coordinator.cli.command import CommandError
+    from coordinator.cli.errors import UsageError
 
     async def run(context: Context) -> None:
-        (shell,) = context.arguments(1, 1, f"completion takes one of {', '.join(SHELLS)}")
+        [shell] = context.arguments(1, 1, f"completion takes one of {', '.join(SHELLS)}")
         if shell not in SHELLS:
-            raise CommandError(f"completion: {shell!r} is none of {', '.join(SHELLS)}", 128)
+            raise UsageError(f"completion: {shell!r} is none of {', '.join(SHELLS)}")
         output.write(script(shell, build()).encode())
 
     usage = "|".join(SHELLS)

@@ -17,7 +17,7 @@ import traceback
 from typing import TYPE_CHECKING, Final
 
 from coordinator import __version__
-from coordinator.cli import completion, credentials, output, past
+from coordinator.cli import completion, errors, output, past
 from coordinator.cli.access import api_key, auth, blame, certs, role, user
 from coordinator.cli.cluster import (
     check,
@@ -32,18 +32,11 @@ from coordinator.cli.cluster import (
     top,
     upgrade,
 )
-from coordinator.cli.command import (
-    BAD_ARGUMENTS,
-    BAD_CONNECTION,
-    ERROR,
-    CommandError,
-    Context,
-    Nouns,
-    Parser,
-    context_of,
-)
+from coordinator.cli.command import Context, Nouns, Parser
 from coordinator.cli.domain_commands import DOMAIN_COMMANDS
 from coordinator.cli.domains import config, consumer, run, session
+from coordinator.cli.errors import BAD_CONNECTION, CommandError
+from coordinator.cli.global_flags import context_of
 from coordinator.cli.keys import kv, lease, txn, watch
 from coordinator.storage.errors import StorageError
 from coordinator_sdk import ConnectFailed, CoordinatorError
@@ -81,7 +74,6 @@ def build_parser(words: Sequence[str] = ()) -> Parser:
         usage=f"{PROGRAM} <command> [arguments] [flags]",
         description="Drive a Coordinator cluster from the shell.",
         epilog=EPILOG,
-        allow_abbrev=False,
     )
     parser.lacks_globals = True
     nouns = Nouns(parser, parser.command_of(words))
@@ -120,9 +112,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     except CommandError as error:
         return _fail(str(error), error.status, words)
     except ConnectFailed as error:
-        return _fail(credentials.words_of(error), BAD_CONNECTION, words)
+        return _fail(errors.message_of(error), BAD_CONNECTION, words)
     except (CoordinatorError, StorageError) as error:
-        return _refused(error, words)
+        status = _fail(errors.message_of(error), errors.status_of(error), words)
+        if (hint := errors.hint(error)) and sys.stderr.isatty():
+            output.tell(hint)
+        return status
     except BrokenPipeError:
         # Whoever read the output has gone: end as other programs do, without a complaint.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
@@ -171,18 +166,6 @@ async def _run(context: Context) -> int | None:
             )
         )
     status: int | None = await context.flags.run(context)
-    return status
-
-
-def _refused(error: Exception, words: list[str]) -> int:
-    status = ERROR
-    if credentials.is_refused_login(error):
-        status = BAD_CONNECTION
-    elif credentials.is_bad_file(error):
-        status = BAD_ARGUMENTS
-    _fail(credentials.words_of(error), status, words)
-    if (hint := credentials.hint(error)) and sys.stderr.isatty():
-        output.tell(hint)
     return status
 
 

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
 
     from coordinator.cli.output import Response
 
+FORMATS = ("simple", "fields", "json")
 _ESCAPES = {
     '"': '\\"',
     "\\": "\\\\",
@@ -43,10 +44,15 @@ def quoted(value: bytes) -> str:
     return f'"{"".join(parts)}"'
 
 
+def boolean(value: bool) -> str:
+    """Format a boolean as Go does."""
+    return "true" if value else "false"
+
+
 def line(name: str, value: object) -> str:
     """Format one field as Go does: ``true`` and ``false``, and text in quotes."""
     if isinstance(value, bool):
-        shown = "true" if value else "false"
+        shown = boolean(value)
     elif isinstance(value, bytes):
         shown = quoted(value)
     elif isinstance(value, str):

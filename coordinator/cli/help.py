@@ -7,7 +7,7 @@ import shutil
 from typing import TYPE_CHECKING, Any, Final, Self
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
 GLOBAL_FLAGS: Final = "global flags"
 """The title of the flags that every command takes; only the first page lists them."""
@@ -63,11 +63,11 @@ class HelpfulParser(argparse.ArgumentParser):
         words: Commands that may stand as the very first argument, each with its own parser.
     """
 
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **{"formatter_class": Formatter, **kwargs})
-        self.examples: Sequence[str] = ()
-        self.sections: Mapping[str, str] = {}
-        self.words: dict[str, Any] = {}
+    def __init__(self, *, examples: Sequence[str] = (), **kwargs: Any) -> None:
+        super().__init__(formatter_class=Formatter, allow_abbrev=False, **kwargs)
+        self.examples = examples
+        self.sections: dict[str, str] = {}
+        self.words: dict[str, HelpfulParser] = {}
 
     def complete(self) -> Self:
         """Add what is made only when it is needed; give the parser."""

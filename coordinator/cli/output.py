@@ -54,7 +54,7 @@ def read_input(what: str) -> bytes:
 
 def json_text(value: Any) -> str:
     """Encode a value as one line of JSON."""
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False, default=plain)
 
 
 def say_json(value: Any) -> None:
@@ -78,16 +78,20 @@ def shown(value: bytes, as_hex: bool) -> bytes:
     return b"".join(b"\\x%02x" % byte for byte in value) if as_hex else value
 
 
-def record_lines(kv: KeyValue, as_hex: bool) -> bytes:
-    """Format a record as two lines: key and value."""
-    return b"%b\n%b\n" % (shown(kv.key, as_hex), shown(kv.value, as_hex))
+def pair_lines(key: bytes, value: bytes, as_hex: bool) -> bytes:
+    """Format a key and a value as two lines."""
+    return b"%b\n%b\n" % (shown(key, as_hex), shown(value, as_hex))
+
+
+def record_lines(kv: KeyValue | None, as_hex: bool) -> bytes:
+    """Format a record as two lines, key and value; empty if there is no record."""
+    return pair_lines(kv.key, kv.value, as_hex) if kv else b""
 
 
 def response_lines(response: Response, as_hex: bool) -> bytes:
     """Format the result of one operation."""
     if isinstance(response, PutResult):
-        before = record_lines(response.prev_kv, as_hex) if response.prev_kv else b""
-        return b"OK\n" + before
+        return b"OK\n" + record_lines(response.prev_kv, as_hex)
     if isinstance(response, RangeResult):
         return b"".join(record_lines(kv, as_hex) for kv in response.kvs)
     if isinstance(response, DeleteResult):
@@ -101,8 +105,7 @@ def response_lines(response: Response, as_hex: bool) -> bytes:
 def event_lines(event: Event, as_hex: bool) -> bytes:
     """Format a watch event: its type, the previous record if known, key and value."""
     kind = b"PUT\n" if event.type == 0 else b"DELETE\n"
-    before = record_lines(event.prev_kv, as_hex) if event.prev_kv else b""
-    return kind + before + record_lines(event.kv, as_hex)
+    return kind + record_lines(event.prev_kv, as_hex) + record_lines(event.kv, as_hex)
 
 
 # ---------------------------------------------------------------- keys, as etcdctl's JSON
@@ -191,9 +194,9 @@ _WRAPPER: dict[type[Response], str] = {
 }
 
 
-def confirm(context: Context, client: Client, line: str) -> None:
-    """Print that a change was made: a sentence, or etcd's header in JSON."""
-    answer(context, {"header": header(client)}, line)
+def confirm(context: Context, client: Client, *lines: str, **fields: Any) -> None:
+    """Print lines for people or, in JSON, etcd's response header and the non-empty ``fields``."""
+    answer(context, {"header": header(client), **filled(**fields)}, *lines)
 
 
 # ---------------------------------------------------------------- everything else
@@ -226,6 +229,11 @@ def columns(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> list[str
         "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
         for row in table
     ]
+
+
+def decoded(value: bytes) -> str:
+    """Decode bytes for display; invalid UTF-8 is escaped."""
+    return value.decode("utf-8", "backslashreplace")
 
 
 def clean(text: str) -> str:

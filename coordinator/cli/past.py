@@ -7,7 +7,9 @@ import time
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, context_of, seconds
+from coordinator.cli.errors import CommandError, UsageError
+from coordinator.cli.global_flags import context_of
+from coordinator.cli.values import seconds
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -41,12 +43,11 @@ async def at(context: Context, parser: Parser) -> int | None:
     """Run a listing as of a revision or a time."""
     words = context.args
     if len(words) < 2:
-        raise CommandError(f"at needs a revision or a time, and a command: {USAGE}", BAD_ARGUMENTS)
+        raise UsageError(f"at needs a revision or a time, and a command: {USAGE}")
     parsed, _ = parser.parse_known_args(words[1:], _globals(context.flags))
     if not getattr(parsed, "reads_past", False):
-        raise CommandError(
-            "at: only get, and ls and show, such as lock ls or service show, can look back",
-            BAD_ARGUMENTS,
+        raise UsageError(
+            "at: only get, and ls and show, such as lock ls or service show, can look back"
         )
     inner = context_of(parsed)
     inner.signals, inner.credential = context.signals, context.credential
@@ -58,14 +59,14 @@ async def at(context: Context, parser: Parser) -> int | None:
 
 
 def _globals(flags: argparse.Namespace) -> argparse.Namespace:
-    own = {"args", "dashed", "run", "text_args"}
+    own = {"args", "dashed", "run", "text_args", "formats"}
     return argparse.Namespace(**{name: v for name, v in vars(flags).items() if name not in own})
 
 
 async def _revision(context: Context, text: str) -> int:
     if text.isascii() and text.isdigit():
         if not 0 < int(text) < 1 << 63:
-            raise CommandError(f"at: {text} is no revision; they count from 1", BAD_ARGUMENTS)
+            raise UsageError(f"at: {text} is no revision; they count from 1")
         return int(text)
     moment = moment_of(text, time.time())
     async with context.client() as client:
@@ -84,8 +85,7 @@ def moment_of(text: str, now: float, asked_by: str = "at") -> float:
     try:
         return datetime.fromisoformat(text).timestamp()
     except ValueError:
-        raise CommandError(
+        raise UsageError(
             f"{asked_by}: {text!r} is neither a revision, nor a length of time such as 10m, nor a "
-            "date with time such as 2030-01-31T12:00",
-            BAD_ARGUMENTS,
+            "date with time such as 2030-01-31T12:00"
         ) from None

@@ -63,9 +63,8 @@ def build_parser() -> HelpfulParser:
         "`coordinator serve` runs a member on http://127.0.0.1:2379, with its data in "
         "./default.coordinator; coordctl is the client.",
         epilog=SOURCES,
-        allow_abbrev=False,
+        examples=FIRST_STEPS,
     )
-    parser.examples = FIRST_STEPS
     parser.add_argument("--version", action="version", version=f"{PROGRAM} {__version__}")
     commands = parser.add_subparsers(
         dest="command", metavar="COMMAND", required=True, prog=parser.prog
@@ -76,21 +75,19 @@ def build_parser() -> HelpfulParser:
         usage=f"{PROGRAM} serve [flags]",
         description="Run a member until it is told to stop (Ctrl-C, SIGTERM).",
         epilog=SOURCES,
-        allow_abbrev=False,
+        examples=SERVE_EXAMPLES,
     )
-    serve.examples = SERVE_EXAMPLES
     add_settings(serve)
-    config = commands.add_parser("config", help="show the configuration", allow_abbrev=False)
-    config.examples = ("coordinator config show --origin",)
+    examples = ("coordinator config show --origin",)
+    config = commands.add_parser("config", help="show the configuration", examples=examples)
     actions = config.add_subparsers(dest="action", metavar="ACTION", required=True)
     show = actions.add_parser(
         "show",
         help="print every setting that would hold",
         usage=f"{PROGRAM} config show [flags]",
         description="Print every setting that would hold with these flags.",
-        allow_abbrev=False,
+        examples=examples,
     )
-    show.examples = config.examples
     show.add_argument("--origin", action="store_true", help="also tell where each came from")
     add_settings(show)
     migrate = commands.add_parser(
@@ -98,9 +95,8 @@ def build_parser() -> HelpfulParser:
         help="bring a data directory to the schema of this release",
         description="Bring the state database of a stopped member to the schema of this release. "
         "`coordinator serve` does the same at every start.",
-        allow_abbrev=False,
+        examples=("coordinator migrate --data-dir /var/lib/coordinator",),
     )
-    migrate.examples = ("coordinator migrate --data-dir /var/lib/coordinator",)
     migrate.add_argument(
         "--data-dir", default="default.coordinator", metavar="DIR", help="where its data lies"
     )
@@ -110,14 +106,14 @@ def build_parser() -> HelpfulParser:
         description="Read the keys, leases, users and roles of a live etcd, and write a backup of "
         "them, which `coordctl snapshot restore` makes a data directory of. It begins above the "
         "revision of etcd. Passwords are not copied.",
-        allow_abbrev=False,
+        examples=("coordinator import-etcd --from http://10.0.0.9:2379 etcd.db",),
     )
-    bring.examples = ("coordinator import-etcd --from http://10.0.0.9:2379 etcd.db",)
     import_etcd.add_arguments(bring)
     complete = commands.add_parser(
-        "completion", help="print what completes commands in a shell", allow_abbrev=False
+        "completion",
+        help="print what completes commands in a shell",
+        examples=("source <(coordinator completion bash)",),
     )
-    complete.examples = ("source <(coordinator completion bash)",)
     complete.add_argument("shell", choices=completion.SHELLS)
     return parser
 
@@ -183,14 +179,11 @@ def _migrate(data_dir: str) -> int:
         print(f"{PROGRAM}: --data-dir {data_dir}: no such directory", file=sys.stderr)
         return 2
     try:
-        directory = DataDirectory.open(data_dir)
-        try:
+        with contextlib.closing(DataDirectory.open(data_dir)) as directory:
             if directory.identity is None:
                 print(f"{data_dir} holds no member yet: there is nothing to migrate")
                 return 0
             upgrade(directory.state_path)
-        finally:
-            directory.close()
     except StorageError as error:
         print(f"{PROGRAM}: {error}", file=sys.stderr)
         return 1

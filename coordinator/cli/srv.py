@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError
+from coordinator.cli.errors import CommandError, UsageError
 from coordinator.node.membership.dns import DnsFailed, MalformedAnswer, Resolver
 from coordinator.node.membership.srv import srv_urls
 
@@ -41,7 +41,7 @@ async def endpoints_of(
                 return urls
             failures += failed
     except MalformedAnswer as error:
-        raise CommandError(f"--discovery-srv: {domain!r}: {error}", BAD_ARGUMENTS) from None
+        raise UsageError(f"--discovery-srv: {domain!r}: {error}") from None
     if failures:
         raise CommandError(f"--discovery-srv: {failures[0]}")
     records = " or ".join(f"_{service}-ssl{suffix}._tcp.{domain}" for service in SERVICES)

@@ -43,7 +43,7 @@ def show(
         value: What ``-w json`` prints, a struct or a list of them.
     """
     if context.is_json:
-        output.say_json(output.plain(value))
+        output.say_json(value)
     elif context.write_out == "table":
         output.say(*boxed(titles, rows))
     elif context.write_out == "fields":

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.cli.command import BAD_ARGUMENTS, BAD_INPUT, CommandError
 from coordinator.cli.domains.documents import check_model, read_document
+from coordinator.cli.errors import BAD_ARGUMENTS, BAD_INPUT, CommandError
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.cli.ctl import Ctl
 

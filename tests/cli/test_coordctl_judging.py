@@ -10,8 +10,9 @@ import pytest
 from coordinator.cli import srv, tables
 from coordinator.cli.cluster.doctor import LAG_ENTRIES, Finding, MemberReport, run_checks
 from coordinator.cli.cluster.endpoint import metrics_of
-from coordinator.cli.command import CommandError, context_of
 from coordinator.cli.coordctl import build_parser
+from coordinator.cli.errors import CommandError
+from coordinator.cli.global_flags import context_of
 from coordinator.cli.past import moment_of
 from coordinator.node.membership.dns import Srv
 from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo

@@ -13,12 +13,14 @@ from typing import Any
 import pytest
 
 import coordinator_sdk
-from coordinator.cli import credentials, fields, output
-from coordinator.cli.command import CommandError, context_of, hexadecimal, seconds
+from coordinator.cli import errors, fields, output
 from coordinator.cli.coordctl import build_parser, main
 from coordinator.cli.domains import lock
-from coordinator.cli.domains.service import facts, split_address
+from coordinator.cli.domains.service import split_address
+from coordinator.cli.errors import CommandError
+from coordinator.cli.global_flags import context_of
 from coordinator.cli.keys import kv, txn
+from coordinator.cli.values import hexadecimal, pairs, seconds
 from coordinator_sdk import KeyValue
 from coordinator_sdk.protocol.kv import (
     Compare,
@@ -321,17 +323,17 @@ def test_operations_are_read() -> None:
         assert refusal.value.status == 3
 
 
-def test_addresses_and_facts() -> None:
+def test_addresses_and_pairs() -> None:
     """Addresses with their port, and name=value pairs, are read."""
     assert split_address("10.0.0.5:80") == ("10.0.0.5", 80)
     assert split_address("[::1]:80") == ("::1", 80)
     assert split_address("db:0") == ("db", 0)
-    assert facts(["a=b=c", "d="]) == {"a": "b=c", "d": ""}
+    assert pairs(["a=b=c", "d="]) == {"a": "b=c", "d": ""}
     for bad in ("h:70000", "h:x", "h:", "db", "8080", ":8080", "::1", "[::1]", "http://db:80"):
         with pytest.raises(CommandError):
             split_address(bad)
     with pytest.raises(CommandError):
-        facts(["novalue"])
+        pairs(["novalue"])
 
 
 # ---------------------------------------------------------------- printing
@@ -413,7 +415,7 @@ def test_advice_of_the_sdk_is_known() -> None:
         for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
         if isinstance(node, ast.Constant) and isinstance(node.value, str)
     ]
-    for advice, _ in credentials.SDK_ADVICE:
+    for advice, _ in errors.SDK_ADVICE:
         assert any(advice in text for text in texts), advice
 
 

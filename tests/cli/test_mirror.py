@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.cli.cluster.mirror import Mirror
-from coordinator.cli.command import CommandError
+from coordinator.cli.errors import CommandError
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.kv import Put
 from tests.api.member import running

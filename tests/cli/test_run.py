@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from coordinator.cli import coordctl
-from coordinator.cli.command import CommandError
 from coordinator.cli.domains.service import probe_of
+from coordinator.cli.errors import CommandError
 from coordinator_sdk.probes import Grpc, Http, Tcp
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import (
-    BAD_ARGUMENTS,
-    CommandError,
-    Context,
-    Nouns,
-    hexadecimal,
-    seconds,
-)
+from coordinator.cli.errors import CommandError, UsageError
+from coordinator.cli.values import hexadecimal, seconds
+
+if TYPE_CHECKING:
+    from coordinator.cli.command import Context, Nouns
 
 KEY_TEXT = re.compile(r"ck_([0-9a-f]{16})_.*")
 
@@ -34,7 +32,7 @@ async def create(context: Context) -> None:
     [name] = context.arguments(1, 1, "api-key create command requires user name as its argument")
     flags = context.flags
     if flags.ttl is not None and flags.ttl <= 0:
-        raise CommandError("--ttl: must be positive", BAD_ARGUMENTS)
+        raise UsageError("--ttl: must be positive")
     async with context.client() as client:
         created = await client.auth.create_key(
             name, role=flags.role, ttl=flags.ttl, label=flags.label

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import secrets
+from typing import TYPE_CHECKING
 
-from coordinator.cli import output
+from coordinator.cli import fields, output
 from coordinator.cli.access import user
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns
+from coordinator.cli.errors import UsageError
 from coordinator_sdk import AlreadyExists, Conflict
 from coordinator_sdk.protocol.auth import ROOT, ROOT_ROLE_MISSING
+
+if TYPE_CHECKING:
+    from coordinator.cli.command import Context, Nouns
 
 GENERATED_BYTES = 18
 _NO_ARGUMENTS = "auth {} command does not accept any arguments"
@@ -43,13 +47,11 @@ async def init(context: Context) -> None:
     password = context.flags.new_password
     async with context.client() as client:
         await client.auth.init(password)
-    shown = password if context.flags.generate else ""
-    if context.is_json:
-        output.say_json({"user": ROOT, **output.filled(password=shown)})
-        return
-    output.say(f"User {ROOT} created", "Authentication Enabled")
-    if shown:
-        output.say(f"Password of {ROOT}, shown this once: {shown}")
+    value, lines = {"user": ROOT}, [f"User {ROOT} created", "Authentication Enabled"]
+    if context.flags.generate:
+        value["password"] = password
+        lines.append(f"Password of {ROOT}, shown this once: {password}")
+    output.answer(context, value, *lines)
 
 
 async def enable(context: Context) -> None:
@@ -81,20 +83,16 @@ async def status(context: Context) -> None:
     context.arguments(0, 0, _NO_ARGUMENTS.format("status"))
     async with context.client() as client:
         result = await client.auth.status()
-        fields = output.filled(enabled=result.enabled, authRevision=result.auth_revision)
-        output.answer(
-            context,
-            {"header": output.header(client), **fields},
-            f"Authentication Status: {str(result.enabled).lower()}",
-            f"AuthRevision: {result.auth_revision}",
-        )
+        enabled, revision = result.enabled, result.auth_revision
+        lines = (f"Authentication Status: {fields.boolean(enabled)}", f"AuthRevision: {revision}")
+        output.confirm(context, client, *lines, enabled=enabled, authRevision=revision)
 
 
 async def login(context: Context) -> None:
     """Log in and print the token; its user and expiry go to the terminal."""
     context.arguments(0, 0, _NO_ARGUMENTS.format("login"))
     if context.credential is None:
-        raise CommandError("auth login command needs --user", BAD_ARGUMENTS)
+        raise UsageError("auth login command needs --user")
     async with context.client() as client:
         token, identity = await client.auth.token(), await client.auth.whoami()
     if context.is_json:
@@ -111,14 +109,12 @@ async def whoami(context: Context) -> None:
     async with context.client() as client:
         identity = await client.auth.whoami()
     if context.is_json:
-        output.say_json(output.plain(identity))
+        output.say_json(identity)
         return
     if not identity.enabled:
         output.say("authentication is off: everybody may do everything")
     if identity.user:
-        output.say(
-            f"User: {identity.user}", "Roles:" + "".join(f" {role}" for role in identity.roles)
-        )
+        output.say(*user.lines(identity.user, identity.roles))
     if identity.scope:
         output.say(f"Limited to: {identity.scope}")
     if identity.expires_ms:

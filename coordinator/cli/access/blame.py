@@ -7,9 +7,10 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import CommandError, whole
 from coordinator.cli.domain_commands import NOUNS
+from coordinator.cli.errors import UsageError
 from coordinator.cli.keys import kv
+from coordinator.cli.values import whole
 from coordinator_sdk.errors import UnknownOperation
 from coordinator_sdk.protocol.audit import HELD
 from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
@@ -19,16 +20,13 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.audit import GrantHistoryResult
 
 KINDS = {**NOUNS, "consumer": "consumers", "auth": "auth"}
-WRONG_ARGUMENTS = 128
 
 
 def add(nouns: Nouns) -> None:
     """Add the command."""
     words = f"<key> | {'|'.join(KINDS)} <name>"
-    command = nouns.command(
-        "blame", blame, words, "tell who changed something, the newest first", 0
-    )
-    command.set_defaults(formats=tables.FORMATS)
+    summary = "show who changed something, newest first"
+    command = nouns.command("blame", blame, words, summary, 0, formats=tables.FORMATS)
     command.add_argument("--limit", type=whole, default=0, help="the newest so many changes")
     command.add_argument("--before", type=whole, default=0, help="only changes below this revision")
     command.add_argument(
@@ -43,10 +41,10 @@ async def blame(context: Context) -> None:
     facts = {"limit": flags.limit, "before": flags.before}
     if len(words) == 2:
         if words[0] not in KINDS:
-            raise CommandError(f"blame: a kind is one of {', '.join(KINDS)}", WRONG_ARGUMENTS)
+            raise UsageError(f"blame: a kind is one of {', '.join(KINDS)}")
         name = "" if words[1] == "*" and words[0] == "auth" else words[1]
         if not name.isprintable():
-            raise CommandError("blame: the name is not UTF-8", WRONG_ARGUMENTS)
+            raise UsageError("blame: the name is not UTF-8")
         facts |= {"domain": KINDS[words[0]], "name": name, "namespace": context.namespace}
         key = b""
     else:
@@ -84,8 +82,7 @@ async def blame(context: Context) -> None:
 def _tell_grants(result: GrantHistoryResult) -> None:
     """Print who held something as people would say it, the newest first."""
     for grant in result.grants:
-        process = f" ({grant.application or '?'}@{grant.host or '?'}/{grant.pid})"
-        who = grant.owner + (process if grant.pid else "")
+        who = f"{grant.owner} ({output.process(grant)})" if grant.pid else grant.owner
         if grant.ending == HELD:
             held = f"has held it for {output.since(grant.since_ms)}"
         else:

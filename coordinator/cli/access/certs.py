@@ -7,10 +7,12 @@ from shlex import quote
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, whole
+from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.help import EpilogFormatter
+from coordinator.cli.values import whole
 
 if TYPE_CHECKING:
+    from coordinator.cli.command import Context, Nouns
     from coordinator.tls.folder import CertificateFolder, CertificateRequest
 
 VERBS = ("create", "client", "renew", "new-ca", "drop-ca")
@@ -62,12 +64,12 @@ async def certs(context: Context) -> None:
     flags = context.flags
     verb, *names = context.args or ["create"]
     if verb not in VERBS:
-        raise CommandError(f"certs: {verb!r} is none of {', '.join(VERBS)}", BAD_ARGUMENTS)
+        raise UsageError(f"certs: {verb!r} is none of {', '.join(VERBS)}")
     if names and verb != "client":
-        raise CommandError(f"certs {verb} takes no arguments", BAD_ARGUMENTS)
+        raise UsageError(f"certs {verb} takes no arguments")
     clients = [*flags.client, *names]
     if verb == "client" and not clients:
-        raise CommandError("certs client needs the name of a client", BAD_ARGUMENTS)
+        raise UsageError("certs client needs the name of a client")
     folder = CertificateFolder(Path(flags.dir))
     request = CertificateRequest(flags.host, clients or ["client"], flags.days, flags.ca_days)
     try:

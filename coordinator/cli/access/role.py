@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.access.commands import why_useless
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, Parser
+from coordinator.cli.errors import UsageError
 from coordinator.cli.help import EpilogFormatter
 from coordinator.cli.keys import kv
 from coordinator_sdk.auth import ACCESS
@@ -21,6 +21,7 @@ from coordinator_sdk.protocol.auth import (
 from coordinator_sdk.protocol.kv import prefix_end
 
 if TYPE_CHECKING:
+    from coordinator.cli.command import Context, Nouns
     from coordinator_sdk import Client
 
 KINDS = frozenset(action.partition(":")[0] for action in ACTIONS)
@@ -41,14 +42,10 @@ def add(nouns: Nouns) -> None:
     grant = group.command("grant-permission", grant_permission, GRANT_USAGE, "let a role do more")
     revoke = group.command("revoke-permission", revoke_permission, REVOKE_USAGE, "let it do less")
     for parser in (grant, revoke):
-        _add_range_flags(parser)
-
-
-def _add_range_flags(parser: Parser) -> None:
-    parser.add_argument("--prefix", action="store_true", help="all keys that begin so")
-    parser.add_argument("--from-key", action="store_true", help="all keys from this one on")
-    parser.epilog = EPILOG
-    parser.formatter_class = EpilogFormatter
+        parser.add_argument("--prefix", action="store_true", help="all keys that begin so")
+        parser.add_argument("--from-key", action="store_true", help="all keys from this one on")
+        parser.epilog = EPILOG
+        parser.formatter_class = EpilogFormatter
 
 
 async def add_role(context: Context) -> None:
@@ -72,8 +69,7 @@ async def list_all(context: Context) -> None:
     context.arguments(0, 0, "role list command requires no arguments")
     async with context.client() as client:
         roles = await client.auth.roles()
-        fields = output.filled(roles=roles)
-        output.answer(context, {"header": output.header(client), **fields}, *roles)
+        output.confirm(context, client, *roles, roles=roles)
 
 
 # ---------------------------------------------------------------- what a role allows
@@ -100,9 +96,7 @@ async def show(context: Context, client: Client, name: str) -> None:
             )
             for right in role.keys
         ]
-        domains = [output.plain(right) for right in role.domains]
-        head = output.header(client)
-        output.say_json({"header": head, **output.filled(perm=perm, domains=domains)})
+        output.confirm(context, client, perm=perm, domains=role.domains)
         return
     lines = [f"Role {name}".encode()]
     for title, access in ((b"KV Read:", Access.READ), (b"KV Write:", Access.WRITE)):
@@ -145,7 +139,7 @@ async def grant_permission(context: Context) -> None:
     context.arguments(3, None, complaint)
     access = args[1].lower()
     if access not in ACCESS:
-        raise CommandError(f"invalid permission type: {args[1]}", BAD_ARGUMENTS)
+        raise UsageError(f"invalid permission type: {args[1]}")
     key, end = _range(context, args[2:])
     async with context.client() as client:
         await client.auth.allow_keys(args[0], access, key, range_end=end)
@@ -167,9 +161,12 @@ async def revoke_permission(context: Context) -> None:
             output.confirm(context, client, line)
         return
     key, end = _range(context, args[1:])
-    what = f"key {args[1]}" if not end else f"range [{args[1]}, {_shown(end)})"
-    if end == b"\0":
+    if not end:
+        what = f"key {args[1]}"
+    elif end == b"\0":
         what = f"range [{args[1]}, <open ended>"
+    else:
+        what = f"range [{args[1]}, {end.decode('utf-8', 'surrogateescape')})"
     async with context.client() as client:
         await client.auth.disallow_keys(args[0], key, range_end=end)
         output.confirm(context, client, f"Permission of {what} is revoked from role {args[0]}")
@@ -184,14 +181,13 @@ def _is_action(word: str) -> bool:
 def _place(context: Context, action: str, rest: list[str]) -> tuple[str, str]:
     kind = action.partition(":")[0]
     if context.flags.prefix or context.flags.from_key:
-        raise CommandError("--prefix and --from-key are for keys; end a name in *", BAD_ARGUMENTS)
+        raise UsageError("--prefix and --from-key are for keys; end a name in *")
     if len(rest) == 2:
         return rest[0], rest[1]
     if rest or kind in NAMED:
-        raise CommandError(
+        raise UsageError(
             f"{action} needs a namespace and a name; '*' stands for all, 'jobs/*' for those that "
-            "begin so",
-            BAD_ARGUMENTS,
+            "begin so"
         )
     return "*", "*"
 
@@ -200,7 +196,7 @@ def _range(context: Context, keys: list[str]) -> tuple[bytes, bytes]:
     """Parse the key range of a permission; an empty key means all keys."""
     prefix, from_key = context.flags.prefix, context.flags.from_key
     if prefix and from_key and (len(keys) == 1 or not keys[0]):
-        raise CommandError("--from-key and --prefix flags are mutually exclusive", BAD_ARGUMENTS)
+        raise UsageError("--from-key and --prefix flags are mutually exclusive")
     if not keys[0]:
         return b"\0", b"\0" if prefix or from_key else b""
     key = kv.encode(keys[0])
@@ -208,9 +204,5 @@ def _range(context: Context, keys: list[str]) -> tuple[bytes, bytes]:
         return key, prefix_end(key) if prefix else b"\0" if from_key else b""
     for flag, is_set in (("--prefix", prefix), ("--from-key", from_key)):
         if is_set:
-            raise CommandError(f"unexpected endkey argument with {flag} flag", BAD_ARGUMENTS)
+            raise UsageError(f"unexpected endkey argument with {flag} flag")
     return key, kv.encode(keys[1])
-
-
-def _shown(data: bytes) -> str:
-    return data.decode("utf-8", "surrogateescape")

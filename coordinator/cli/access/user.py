@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 import argparse
+from typing import TYPE_CHECKING
 
-from coordinator.cli import credentials, output
+from coordinator.cli import output, prompt
 from coordinator.cli.access import role
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, Parser
+from coordinator.cli.errors import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from coordinator.cli.command import Context, Nouns, Parser
 
 
 def add(nouns: Nouns) -> None:
@@ -54,19 +60,16 @@ def new_password(name: str, interactive: bool) -> str:
         name: The user.
         interactive: Whether to ask, and ask again.
     """
-    if not interactive:
-        password = credentials.read_line()
-    else:
-        password = credentials.ask(f"Password of {name}: ")
+    password = prompt.ask(f"Password of {name}: ") if interactive else prompt.read_line()
     if not password:
-        raise CommandError("empty password", BAD_ARGUMENTS)
+        raise UsageError("empty password")
     if interactive:
-        again = credentials.ask(f"Type password of {name} again for confirmation: ")
+        again = prompt.ask(f"Type password of {name} again for confirmation: ")
         if not again:
             advice = "type it twice, or give it as one line with --no-interactive"
-            raise CommandError(f"the second password is empty: {advice}", BAD_ARGUMENTS)
+            raise UsageError(f"the second password is empty: {advice}")
         if again != password:
-            raise CommandError("given passwords are different", BAD_ARGUMENTS)
+            raise UsageError("given passwords are different")
     return password
 
 
@@ -77,7 +80,7 @@ def _ask_for_new(context: Context) -> None:
     if not flags.no_password and not password:
         name, colon, password = name.partition(":")
         if colon and not name:
-            raise CommandError("empty user name is not allowed", BAD_ARGUMENTS)
+            raise UsageError("empty user name is not allowed")
         if not colon:
             password = new_password(name, flags.interactive)
     flags.name, flags.new_password = name, "" if flags.no_password else password
@@ -119,13 +122,13 @@ async def get(context: Context) -> None:
             for role_name in user.roles:
                 output.say("")
                 await role.show(context, client, role_name)
-        elif context.is_json:
-            roles = output.filled(roles=user.roles)
-            output.say_json({"header": output.header(client), **roles})
         else:
-            output.say(
-                f"User: {name}", "Roles:" + "".join(f" {role_name}" for role_name in user.roles)
-            )
+            output.confirm(context, client, *lines(name, user.roles), roles=user.roles)
+
+
+def lines(name: str, roles: Iterable[str]) -> tuple[str, str]:
+    """Format a user and its roles as etcdctl does."""
+    return f"User: {name}", " ".join(("Roles:", *roles))
 
 
 async def list_all(context: Context) -> None:
@@ -133,8 +136,7 @@ async def list_all(context: Context) -> None:
     context.arguments(0, 0, "user list command requires no arguments")
     async with context.client() as client:
         users = await client.auth.users()
-        fields = output.filled(users=users)
-        output.answer(context, {"header": output.header(client), **fields}, *users)
+        output.confirm(context, client, *users, users=users)
 
 
 async def passwd(context: Context) -> None:

@@ -7,18 +7,20 @@ import contextlib
 import math
 import os
 import time
+from collections import Counter
 from dataclasses import dataclass, field
+from itertools import repeat, takewhile
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output
 from coordinator.cli.cluster.endpoint import metrics_of
-from coordinator.cli.command import ERROR, CommandError
+from coordinator.cli.errors import ERROR, CommandError
 from coordinator.cli.keys import kv
 from coordinator.cli.progress import bar
 from coordinator_sdk import Client, CoordinatorError
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import AsyncIterator, Callable, Iterator
 
     from coordinator.cli.command import Context, Nouns
 
@@ -54,14 +56,11 @@ _NAMES = {"small": "s", "medium": "m", "large": "l", "xlarge": "xl"}
 def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("check", "checks: whether a cluster carries a load")
-    command = group.command("perf", perf, "", "write for a minute; tell rate and latency")
-    command.add_argument("--prefix", default="/etcdctl-check-perf/", help="of the keys written")
-    command.add_argument("--duration", type=int, default=DURATION_SECONDS, help="seconds it writes")
-    command = group.command("datascale", datascale, "", "write much data; tell the memory it takes")
-    command.add_argument(
-        "--prefix", default="/etcdctl-check-datascale/", help="of the keys written"
-    )
-    for parser in group.parsers:
+    timed = group.command("perf", perf, "", "write for a minute; report throughput and latency")
+    timed.add_argument("--duration", type=int, default=DURATION_SECONDS, help="seconds to write")
+    sized = group.command("datascale", datascale, "", "write many keys; report the memory used")
+    for parser, prefix in ((timed, "/etcdctl-check-perf/"), (sized, "/etcdctl-check-datascale/")):
+        parser.add_argument("--prefix", default=prefix, help="prefix of the keys to write")
         parser.add_argument("--load", default="s", help="s, m, l or xl")
         parser.add_argument("--auto-compact", action="store_true", help="compact at the end")
         parser.add_argument("--auto-defrag", action="store_true", help="defragment at the end")
@@ -80,7 +79,7 @@ class Measured:
     """The result of a measurement: the seconds that each write took, and the errors."""
 
     seconds: list[float] = field(default_factory=list)
-    errors: dict[str, int] = field(default_factory=dict)
+    errors: Counter[str] = field(default_factory=Counter)
 
     def deviation(self) -> float:
         """Give the standard deviation."""
@@ -101,21 +100,21 @@ async def _clients(context: Context, count: int) -> AsyncIterator[list[Client]]:
 
 
 async def _write(
-    clients: list[Client], prefix: bytes, take: Callable[[], float | None], measured: Measured
+    clients: list[Client], prefix: bytes, schedule: Iterator[float], measured: Measured
 ) -> None:
     """Write from all clients until all writes are done.
 
     Args:
         clients: The clients.
         prefix: Begins every key.
-        take: Gives the moment at which the next write is due; None if there is none.
+        schedule: The monotonic time at which each write is due.
         measured: Takes what was measured.
     """
     value = os.urandom(VALUE_BYTES)
     room = max(KEY_BYTES - len(prefix), 16)
 
     async def worker(client: Client) -> None:
-        while (due := take()) is not None:
+        for due in schedule:  # All workers share the one iterator.
             wait = due - time.monotonic()
             if wait > 0:
                 await asyncio.sleep(wait)
@@ -123,7 +122,7 @@ async def _write(
             try:
                 await client.kv.put(prefix + os.urandom(room), value)
             except CoordinatorError as error:
-                measured.errors[str(error)] = measured.errors.get(str(error), 0) + 1
+                measured.errors[str(error)] += 1
             else:
                 measured.seconds.append(time.monotonic() - begun)
 
@@ -146,7 +145,7 @@ async def _prepare(client: Client, prefix: bytes) -> None:
     result = await client.kv.range(prefix=prefix, limit=1)
     if result.kvs:
         raise CommandError(
-            f"prefix {prefix.decode('utf-8', 'backslashreplace')!r} has keys; choose another by "
+            f"prefix {output.decoded(prefix)!r} has keys; choose another by "
             "--prefix, or delete them first"
         )
 
@@ -183,20 +182,15 @@ async def perf(context: Context) -> int:
     measured = Measured()
     async with _clients(context, load.clients) as clients:
         await _prepare(clients[0], prefix)
-        begun, total, taken = time.monotonic(), load.amount * length, 0
-
-        def take() -> float | None:
-            nonlocal taken
-            taken += 1
-            late = time.monotonic() - begun >= length
-            return None if late or taken > total else begun + (taken - 1) / load.amount
-
+        begun = time.monotonic()
+        due_times = (begun + number / load.amount for number in range(load.amount * length))
+        schedule = takewhile(lambda _: time.monotonic() - begun < length, due_times)
         try:
             await _while_shown(
                 f"{load.amount} writes a second from {load.clients} clients",
                 length,
                 lambda: time.monotonic() - begun,
-                _write(clients, prefix, take, measured),
+                _write(clients, prefix, schedule, measured),
             )
             spent = max(time.monotonic() - begun, length)
         finally:
@@ -207,41 +201,29 @@ async def perf(context: Context) -> int:
 def _judge_perf(context: Context, load: Load, measured: Measured, spent: float) -> int:
     rate = len(measured.seconds) / spent
     slowest, deviation = max(measured.seconds, default=0.0), measured.deviation()
+    is_fast = rate >= load.amount * SHARE
     lines = [
-        (rate >= load.amount * SHARE, f"Throughput {_is_low(rate, load)} {rate:.0f} writes/s"),
+        (is_fast, f"Throughput {'is' if is_fast else 'too low:'} {rate:.0f} writes/s"),
         *((False, f"{count} errors: {what}") for what, count in measured.errors.items()),
-        (
-            slowest <= SLOWEST_SECONDS,
-            f"Slowest request took {_long(slowest, SLOWEST_SECONDS)}{slowest:f}s",
-        ),
-        (
-            deviation <= DEVIATION_SECONDS,
-            f"Stddev is {_long(deviation, DEVIATION_SECONDS)}{deviation:f}s",
-        ),
+        _at_most("Slowest request took", slowest, SLOWEST_SECONDS),
+        _at_most("Stddev is", deviation, DEVIATION_SECONDS),
     ]
     passed = all(good for good, _ in lines)
-    if context.is_json:
-        output.say_json(
-            {
-                "passed": passed,
-                "writesPerSecond": round(rate, 1),
-                "slowestSeconds": slowest,
-                "stddevSeconds": deviation,
-                "errors": measured.errors,
-            }
-        )
-    else:
-        output.say(*(f"{'PASS' if good else 'FAIL'}: {text}" for good, text in lines))
-        output.say("PASS" if passed else "FAIL")
+    value = {
+        "passed": passed,
+        "writesPerSecond": round(rate, 1),
+        "slowestSeconds": slowest,
+        "stddevSeconds": deviation,
+        "errors": measured.errors,
+    }
+    verdicts = [f"{'PASS' if good else 'FAIL'}: {text}" for good, text in lines]
+    output.answer(context, value, *verdicts, "PASS" if passed else "FAIL")
     return 0 if passed else ERROR
 
 
-def _is_low(rate: float, load: Load) -> str:
-    return "is" if rate >= load.amount * SHARE else "too low:"
-
-
-def _long(seconds: float, most: float) -> str:
-    return "too long: " if seconds > most else ""
+def _at_most(title: str, seconds: float, limit: float) -> tuple[bool, str]:
+    """Return whether a time is within its limit, and the line that reports it."""
+    return seconds <= limit, f"{title} {'too long: ' if seconds > limit else ''}{seconds:f}s"
 
 
 # ---------------------------------------------------------------- datascale
@@ -253,13 +235,7 @@ async def datascale(context: Context) -> int:
     load = load_of(context.flags.load, DATASCALE)
     prefix, endpoint = kv.encode(context.flags.prefix), context.endpoints[0]
     context.endpoints = [endpoint]
-    measured, taken = Measured(), 0
-
-    def take() -> float | None:
-        nonlocal taken
-        taken += 1
-        return None if taken > load.amount else 0.0
-
+    measured, schedule = Measured(), repeat(0.0, load.amount)
     async with _clients(context, load.clients) as clients:
         await _prepare(clients[0], prefix)
         before = await _resident(context, endpoint)
@@ -270,7 +246,7 @@ async def datascale(context: Context) -> int:
                 written,
                 load.amount,
                 lambda: len(measured.seconds),
-                _write(clients, prefix, take, measured),
+                _write(clients, prefix, schedule, measured),
             )
             after = await _resident(context, endpoint)
         finally:

@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 import math
 import time
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from dataclasses import astuple, dataclass, field
+from typing import TYPE_CHECKING
 
 from coordinator import __version__
 from coordinator.cli import output, tables
 from coordinator.cli.cluster import endpoint
 from coordinator.cli.cluster.monitoring import moment
-from coordinator.cli.command import ERROR
+from coordinator.cli.errors import ERROR
 from coordinator.config.engines import system_of
 from coordinator_sdk import CoordinatorError, Leaderless
 from coordinator_sdk.errors import UnknownOperation
@@ -126,8 +126,8 @@ class MemberReport:
 
 def add(nouns: Nouns) -> None:
     """Add the command."""
-    parser = nouns.command("doctor", doctor, "", "look at every member; tell what to do")
-    parser.set_defaults(formats=tables.FORMATS)
+    summary = "check every member, and say how to fix what is wrong"
+    nouns.command("doctor", doctor, "", summary, formats=tables.FORMATS)
 
 
 async def doctor(context: Context) -> int:
@@ -140,10 +140,7 @@ async def doctor(context: Context) -> int:
         output.say_json([vars(finding) for finding in findings])
     else:
         findings.sort(key=lambda finding: LEVELS.index(finding.level))
-        rows = [
-            (finding.level, finding.check, finding.found, finding.advice) for finding in findings
-        ]
-        tables.show(context, TITLES, rows, None)
+        tables.show(context, TITLES, [astuple(finding) for finding in findings], None)
     return ERROR if any(finding.level == "fail" for finding in findings) else 0
 
 
@@ -186,8 +183,8 @@ async def ask_member(context: Context, url: str) -> MemberReport:
                 raised = await client.cluster.alarms()
                 seen.corrupt = [alarm for alarm in raised if alarm.alarm == "CORRUPT"]
     except CoordinatorError as error:
-        seen.error = seen.error or str(error)
-    if not seen.error:
+        seen.error = str(error)
+    else:
         with contextlib.suppress(OSError):
             seen.metrics = await endpoint.metrics_of(context, url)
     return seen
@@ -303,7 +300,7 @@ def _of_process(report: MemberReport, now: float) -> Iterator[Finding]:
             )
 
 
-def _versions(there: list[Any]) -> Finding:
+def _versions(there: list[ClusterStatusResult]) -> Finding:
     versions = sorted({status.version for status in there})
     if len(versions) > 1:
         difference = f"members have {', '.join(versions)}"
@@ -316,7 +313,7 @@ def _versions(there: list[Any]) -> Finding:
     return Finding("ok", "versions", ", ".join(versions) or "unknown")
 
 
-def _leader(there: list[Any]) -> Finding:
+def _leader(there: list[ClusterStatusResult]) -> Finding:
     leaders = {status.leader for status in there}
     if len(leaders) == 1 and 0 not in leaders:
         return Finding("ok", "leader", f"{leaders.pop():x}, term {max(o.term for o in there)}")

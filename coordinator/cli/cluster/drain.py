@@ -9,7 +9,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, seconds
+from coordinator.cli.errors import CommandError, UsageError
+from coordinator.cli.values import seconds
 from coordinator_sdk.errors import NotFound, NotHeld, PermissionDenied
 from coordinator_sdk.protocol.jobs import RUNNING
 from coordinator_sdk.protocol.services import DRAINING, PASSING, WARNING
@@ -64,21 +65,21 @@ async def hand_over(context: Context) -> None:
     complaint = "hand-over takes `lock` or `election`, and a name"
     kind, name = context.arguments(2, 2, complaint)
     if kind not in ("lock", "election"):
-        raise CommandError(complaint, BAD_ARGUMENTS)
+        raise UsageError(complaint)
     flags = context.flags
     async with context.client() as client:
         domain: Locks | Elections = client.locks if kind == "lock" else client.elections
         result = await domain.hand_over(name, to=flags.to, within=flags.within, reason=flags.reason)
     line = f"{name}: {result.successor} on host {result.host} is to follow"
-    output.answer(context, output.plain(result), output.clean(line))
+    output.answer(context, result, output.clean(line))
 
 
 async def drain(context: Context) -> None:
     """Drain a host, or end that."""
-    host = context.arguments(1, 1, "drain takes the name of a host")[0]
+    [host] = context.arguments(1, 1, "drain takes the name of a host")
     shown = output.clean(host)
     if context.flags.within > WITHIN_MAX:
-        raise CommandError(f"--within: at most {WITHIN_MAX} s", BAD_ARGUMENTS)
+        raise UsageError(f"--within: at most {WITHIN_MAX} s")
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(context.client())
         drains: dict[str, _Drain] = {}

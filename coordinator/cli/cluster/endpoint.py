@@ -8,13 +8,14 @@ import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.cli import fields, output, tables
-from coordinator.cli.command import ERROR, Context, Nouns, whole
-from coordinator.cli.credentials import words_of
+from coordinator.cli.errors import ERROR, message_of
+from coordinator.cli.values import whole
 from coordinator_sdk import TLS, CoordinatorError, PermissionDenied
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from coordinator.cli.command import Context, Nouns
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.cluster import ClusterStatusResult
     from coordinator_sdk.protocol.maintenance import HashKeysResult
@@ -33,15 +34,15 @@ STATUS_TITLES = (
 def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("endpoint", "endpoints: how each member stands")
-    group.command("health", health, "", "ask each endpoint for a linearizable read")
-    group.command("status", status, "", "tell version, size, term and indexes of each endpoint")
-    hashes = group.command("hashkv", hashkv, "", "tell the hash of what each endpoint holds")
-    hashes.add_argument(
-        "--rev", type=whole, default=0, help="hash what was live at this revision; now unless given"
-    )
-    for parser in group.parsers:
-        parser.set_defaults(formats=tables.FORMATS)
-        cluster_flag(parser)
+    for name, run, summary in (
+        ("health", health, "check each endpoint with a linearizable read"),
+        ("status", status, "show version, size, term and indexes of each endpoint"),
+    ):
+        cluster_flag(group.command(name, run, "", summary, formats=tables.FORMATS))
+    summary = "print a hash of the keys of each endpoint"
+    hashes = group.command("hashkv", hashkv, "", summary, formats=tables.FORMATS)
+    hashes.add_argument("--rev", type=whole, default=0, help="hash the keys as of this revision")
+    cluster_flag(hashes)
     about = "ask each endpoint whether it serves; needs no login, for probes"
     cluster_flag(group.command("ready", ready, "", about))
 
@@ -115,17 +116,9 @@ async def ready(context: Context) -> int:
         *(asyncio.to_thread(_unreadiness, context, endpoint) for endpoint in endpoints)
     )
     results = list(zip(endpoints, reasons, strict=True))
-    output.answer(
-        context,
-        [
-            {"endpoint": endpoint, "ready": not reason, **({"error": reason} if reason else {})}
-            for endpoint, reason in results
-        ],
-        *(
-            f"{endpoint} is not ready: {reason}" if reason else f"{endpoint} is ready"
-            for endpoint, reason in results
-        ),
-    )
+    value = [{"endpoint": url, "ready": not why} | output.filled(error=why) for url, why in results]
+    lines = [f"{url} is not ready: {why}" if why else f"{url} is ready" for url, why in results]
+    output.answer(context, value, *lines)
     return ERROR if any(reasons) else 0
 
 
@@ -162,7 +155,7 @@ async def health(context: Context) -> int:
     answers = await of_each(context, await endpoints_of(context), _read)
     results = []
     for endpoint, took in answers:
-        reason = words_of(took) if isinstance(took, CoordinatorError) else ""
+        reason = message_of(took) if isinstance(took, CoordinatorError) else ""
         taken = time.monotonic() - begun if isinstance(took, CoordinatorError) else took
         results.append((endpoint, reason, f"{taken * 1000:.6g}ms"))
     if context.is_json:
@@ -179,7 +172,10 @@ async def health(context: Context) -> int:
             lines = fields.lines(Endpoint=endpoint, Health=not reason)
             output.say(*lines, f'"Took" : {spent}', f'"Error" : {reason}', "")
     else:
-        rows = [(endpoint, _go(not reason), spent, reason) for endpoint, reason, spent in results]
+        rows = [
+            (endpoint, fields.boolean(not reason), spent, reason)
+            for endpoint, reason, spent in results
+        ]
         tables.show(context, HEALTH_TITLES, rows, None)
     if any(reason for _, reason, _ in results):
         output.tell("Error: unhealthy cluster")
@@ -188,8 +184,7 @@ async def health(context: Context) -> int:
 
 
 def _health_json(endpoint: str, reason: str, took: str) -> dict[str, Any]:
-    result: dict[str, Any] = {"endpoint": endpoint, "health": not reason, "took": took}
-    return result | ({"error": reason} if reason else {})
+    return {"endpoint": endpoint, "health": not reason, "took": took} | output.filled(error=reason)
 
 
 # ---------------------------------------------------------------- status
@@ -230,8 +225,14 @@ def _answered(outcomes: list[tuple[str, T | CoordinatorError]], failed: str) -> 
 def _row(endpoint: str, status: ClusterStatusResult) -> tuple[str, ...]:
     leads, learns = status.leader == status.member, status.role == "learner"
     return (
-        *(endpoint, f"{status.member:x}", status.version, size(status.bytes_used), _go(leads)),
-        *(_go(learns), str(status.term), str(status.index), str(status.applied_index)),
+        *(
+            endpoint,
+            f"{status.member:x}",
+            status.version,
+            size(status.bytes_used),
+            fields.boolean(leads),
+        ),
+        *(fields.boolean(learns), str(status.term), str(status.index), str(status.applied_index)),
         " ".join(status.alarms),
     )
 
@@ -256,19 +257,12 @@ def _status_fields(endpoint: str, status: ClusterStatusResult) -> list[str]:
     return [
         *fields.head_lines(_head(status)),
         *fields.lines(Version=status.version, DBSize=status.bytes_used, Leader=status.leader),
-        *fields.lines(
-            IsLearner=status.role == "learner", RaftIndex=status.index, RaftTerm=status.term
-        ),
-        *fields.lines(RaftAppliedIndex=status.applied_index),
+        *fields.lines(IsLearner=status.role == "learner", RaftIndex=status.index),
+        *fields.lines(RaftTerm=status.term, RaftAppliedIndex=status.applied_index),
         f'"Errors" : [{" ".join(status.alarms)}]',
-        *fields.lines(Format=status.format),
-        *fields.lines(Endpoint=endpoint),
+        *fields.lines(Format=status.format, Endpoint=endpoint),
         "",
     ]
-
-
-def _go(flag: bool) -> str:
-    return "true" if flag else "false"
 
 
 def size(count: int) -> str:

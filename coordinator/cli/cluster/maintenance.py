@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output
 from coordinator.cli.cluster import endpoint
-from coordinator.cli.command import BAD_ARGUMENTS, ERROR, CommandError
+from coordinator.cli.errors import ERROR, CommandError, UsageError
 from coordinator_sdk import CoordinatorError
 
 if TYPE_CHECKING:
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.maintenance import Alarm
 
-FORMATS = ("simple", "fields", "json")
 _NUMBERS = {"NOSPACE": 1, "CORRUPT": 2}
 
 
@@ -27,10 +26,9 @@ def add(nouns: Nouns) -> None:
     )
     command.add_argument("--physical", action="store_true", help="wait until the space is free")
     group = nouns.group("alarm", "alarms: what members cannot go on with as they should")
-    group.command("list", list_alarms, "", "list the alarms")
-    group.command("disarm", disarm, "", "end all alarms; what lasts is raised again")
-    for parser in group.parsers:
-        parser.set_defaults(formats=FORMATS)
+    group.command("list", list_alarms, "", "list the alarms", formats=fields.FORMATS)
+    summary = "clear all alarms; an alarm whose cause persists is raised again"
+    group.command("disarm", disarm, "", summary, formats=fields.FORMATS)
     command = nouns.command("defrag", defragment, "", "ask each endpoint to give unused space back")
     endpoint.cluster_flag(command)
     command.add_argument("--data-dir", default="", metavar="DIR", help="not offered: needs no care")
@@ -38,7 +36,7 @@ def add(nouns: Nouns) -> None:
 
 async def compact(context: Context) -> None:
     """Compact the history below a revision."""
-    (text,) = context.arguments(1, 1, "compaction command needs 1 argument")
+    [text] = context.arguments(1, 1, "compaction command needs 1 argument")
     try:
         revision = int(text)
     except ValueError:
@@ -52,37 +50,34 @@ async def list_alarms(context: Context) -> None:
     """List the alarms."""
     context.arguments(0, 0, "alarm list command accepts no arguments")
     async with context.client() as client:
-        await _tell(context, client, await client.cluster.alarms())
+        _print_alarms(context, client, await client.cluster.alarms())
 
 
 async def disarm(context: Context) -> None:
     """Clear all alarms."""
     context.arguments(0, 0, "alarm disarm command accepts no arguments")
     async with context.client() as client:
-        await _tell(context, client, await client.cluster.disarm())
+        _print_alarms(context, client, await client.cluster.disarm())
 
 
-async def _tell(context: Context, client: Client, alarms: Sequence[Alarm]) -> None:
-    if context.write_out == "simple":
-        output.say(*(f"memberID:{alarm.member} alarm:{alarm.alarm} " for alarm in alarms))
-        return
-    head = output.header(client)
-    if context.is_json:
+def _print_alarms(context: Context, client: Client, alarms: Sequence[Alarm]) -> None:
+    if context.write_out == "fields":
+        output.say(*fields.head_lines(output.header(client)))
+        for alarm in alarms:
+            output.say(*fields.lines(MemberID=alarm.member), f'"AlarmType" : {alarm.alarm}', "")
+    elif context.is_json:
         listed = [{"memberID": alarm.member, "alarm": _NUMBERS[alarm.alarm]} for alarm in alarms]
-        output.say_json({"header": head, **output.filled(alarms=listed)})
-        return
-    output.say(*fields.head_lines(head))
-    for alarm in alarms:
-        output.say(*fields.lines(MemberID=alarm.member), f'"AlarmType" : {alarm.alarm}', "")
+        output.confirm(context, client, alarms=listed)
+    else:
+        output.say(*(f"memberID:{alarm.member} alarm:{alarm.alarm} " for alarm in alarms))
 
 
 async def defragment(context: Context) -> int:
     """Release the unused disk space of each endpoint."""
     context.arguments(0, 0, "defrag takes no argument")
     if context.flags.data_dir:
-        raise CommandError(
-            "--data-dir: a stopped member needs no defragmenting; it gives space back once it runs",
-            BAD_ARGUMENTS,
+        raise UsageError(
+            "--data-dir: a stopped member needs no defragmenting; it gives space back once it runs"
         )
     endpoints = await endpoint.endpoints_of(context)
     failed = 0

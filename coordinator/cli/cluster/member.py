@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import json
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from coordinator.cli import fields, output, tables
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, hexadecimal
+from coordinator.cli.errors import CommandError, UsageError
+from coordinator.cli.values import hexadecimal
+from coordinator.config import values
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -24,7 +25,7 @@ _PEER_URLS = "where the other members reach it: URLs, by commas"
 def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("member", "members of the cluster")
-    group.command("list", list_all, "", "list the members").set_defaults(formats=tables.FORMATS)
+    group.command("list", list_all, "", "list the members", formats=tables.FORMATS)
     parser = group.command("add", add_one, "NAME", "add a member, before it is started")
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
     parser.add_argument(
@@ -64,12 +65,12 @@ async def add_one(context: Context) -> None:
     """Add a member, and print how to start it."""
     if len(context.args) > 1:
         meant = "".join(f", did you mean --peer-urls={url}" for url in context.args if "/" in url)
-        raise CommandError(f"too many arguments{meant}", BAD_ARGUMENTS)
+        raise UsageError(f"too many arguments{meant}")
     [name] = context.arguments(1, 1, "member name not provided")
     urls = _peer_urls(context)
     flags = context.flags
     if flags.promote and not flags.learner:
-        raise CommandError("--promote: only a learner is promoted", BAD_ARGUMENTS)
+        raise UsageError("--promote: only a learner is promoted")
     async with context.client() as client:
         result = await client.cluster.add_member(
             urls, learner=flags.learner, promote_when_ready=flags.promote
@@ -90,9 +91,9 @@ async def add_one(context: Context) -> None:
     output.say(
         f"Member {new.member:16x} added to cluster {head['cluster_id']:16x}",
         "",
-        f"ETCD_NAME={_quoted(name)}",
-        f"ETCD_INITIAL_CLUSTER={_quoted(cluster)}",
-        f"ETCD_INITIAL_ADVERTISE_PEER_URLS={_quoted(','.join(new.peer_urls))}",
+        f"ETCD_NAME={output.json_text(name)}",
+        f"ETCD_INITIAL_CLUSTER={output.json_text(cluster)}",
+        f"ETCD_INITIAL_ADVERTISE_PEER_URLS={output.json_text(','.join(new.peer_urls))}",
         'ETCD_INITIAL_CLUSTER_STATE="existing"',
     )
 
@@ -101,18 +102,14 @@ async def remove(context: Context) -> None:
     """Remove a member."""
     member = _member(context)
     async with context.client() as client:
-        await _show_change(
-            context, client, await client.cluster.remove_member(member), "removed from"
-        )
+        _show_change(context, client, await client.cluster.remove_member(member), "removed from")
 
 
 async def promote(context: Context) -> None:
     """Promote a learner to a voter."""
     member = _member(context)
     async with context.client() as client:
-        await _show_change(
-            context, client, await client.cluster.promote_member(member), "promoted in"
-        )
+        _show_change(context, client, await client.cluster.promote_member(member), "promoted in")
 
 
 async def update(context: Context) -> None:
@@ -120,13 +117,12 @@ async def update(context: Context) -> None:
     member, urls = _member(context), _peer_urls(context)
     async with context.client() as client:
         result = await client.cluster.update_member(member, urls)
-        await _show_change(context, client, result, "updated in")
+        _show_change(context, client, result, "updated in")
 
 
 async def move_leader(context: Context) -> None:
     """Transfer leadership to another member."""
-    [text] = context.arguments(1, 1, "move-leader command needs 1 argument")
-    target = hexadecimal(text, "bad member ID arg", "ParseUint")
+    target = _member(context, "move-leader command needs 1 argument")
     async with context.client() as client:
         moved = await client.cluster.move_leader(target)
         output.answer(
@@ -136,9 +132,7 @@ async def move_leader(context: Context) -> None:
         )
 
 
-async def _show_change(
-    context: Context, client: Client, result: MemberChangeResult, what: str
-) -> None:
+def _show_change(context: Context, client: Client, result: MemberChangeResult, what: str) -> None:
     head = _header(client)
     output.answer(
         context,
@@ -155,7 +149,7 @@ def _header(client: Client) -> dict[str, int]:
 
 def _row(member: MemberInfo) -> tuple[str, ...]:
     started = "started" if member.is_started else "unstarted"
-    learner = "true" if member.is_learner else "false"
+    learner = fields.boolean(member.is_learner)
     urls = ",".join(member.peer_urls), ",".join(member.client_urls)
     return f"{member.member:x}", started, output.clean(member.name), *urls, learner
 
@@ -180,20 +174,16 @@ def _json(member: MemberInfo) -> dict[str, Any]:
     )
 
 
-def _member(context: Context) -> int:
-    [text] = context.arguments(1, 1, "member ID is not provided")
+def _member(context: Context, complaint: str = "member ID is not provided") -> int:
+    [text] = context.arguments(1, 1, complaint)
     return hexadecimal(text, "bad member ID arg", "ParseUint")
 
 
 def _peer_urls(context: Context) -> Sequence[str]:
-    urls = [url.strip() for url in context.flags.peer_urls.split(",") if url.strip()]
+    urls = list(values.names(context.flags.peer_urls))
     if not urls:
-        raise CommandError("member peer urls not provided", BAD_ARGUMENTS)
+        raise UsageError("member peer urls not provided")
     for url in urls:
         if urlsplit(url).scheme not in ("http", "https"):
             raise CommandError(f"URL scheme must be http, https, unix, or unixs: {url}")
     return urls
-
-
-def _quoted(text: str) -> str:
-    return json.dumps(text, ensure_ascii=False)

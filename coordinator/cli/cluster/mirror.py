@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, whole
+from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.keys import kv
+from coordinator.cli.values import whole
 from coordinator_sdk import Client, Event, Password
 from coordinator_sdk.credentials import TLS
 from coordinator_sdk.errors import ConnectFailed, OutcomeUnknown, RequestTooLarge, Unavailable
@@ -103,14 +104,13 @@ class Mirror:
 async def mirror(context: Context) -> None:
     """Copy all keys and then every change, until a signal."""
     flags = context.flags
-    (destination,) = context.arguments(1, 1, "make-mirror takes one destination argument")
+    [destination] = context.arguments(1, 1, "make-mirror takes one destination argument")
     if flags.dest_prefix and flags.no_dest_prefix:
-        raise CommandError(
-            "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
-            BAD_ARGUMENTS,
+        raise UsageError(
+            "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
         )
     if flags.max_txn_ops < 1:
-        raise CommandError("--max-txn-ops: must be positive", BAD_ARGUMENTS)
+        raise UsageError("--max-txn-ops: must be positive")
     prefix = kv.encode(flags.prefix)
     instead = b"" if flags.no_dest_prefix else kv.encode(flags.dest_prefix) or prefix
     is_tls = flags.dest_cacert or flags.dest_cert or flags.dest_insecure_transport == "false"
@@ -134,9 +134,10 @@ async def mirror(context: Context) -> None:
 
 
 async def _tell(mirror: Mirror) -> None:
-    begun = time.monotonic()
-    for number in range(1, 1 << 62):
-        await asyncio.sleep(max(begun + number * TELL_SECONDS - time.monotonic(), 0))
+    due = time.monotonic()
+    while True:
+        due += TELL_SECONDS
+        await asyncio.sleep(max(due - time.monotonic(), 0))
         output.say(str(mirror.copied))
 
 

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import seconds
+from coordinator.cli.values import seconds
 
 if TYPE_CHECKING:
     from coordinator.cli.command import Context, Nouns
@@ -19,14 +19,12 @@ METRIC_TITLES = ("METRIC", "NOW", "LEAST", "MOST", "SAMPLES")
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    command = nouns.command("events", events, "", "tell what happened in the last hour", 0)
+    summary = "show the events of the last hour"
+    command = nouns.command("events", events, "", summary, 0, formats=tables.FORMATS)
     command.add_argument("--follow", action="store_true", help="go on with what happens")
     command.add_argument("--interval", type=seconds, default=1.0, help="seconds between two looks")
-    command.set_defaults(formats=tables.FORMATS)
-    command = nouns.command(
-        "metrics", metrics, "[name...]", "tell how figures of a member went in the last hour", 0
-    )
-    command.set_defaults(formats=tables.FORMATS)
+    summary = "show the metrics of a member over the last hour"
+    nouns.command("metrics", metrics, "[name...]", summary, 0, formats=tables.FORMATS)
 
 
 async def events(context: Context) -> None:

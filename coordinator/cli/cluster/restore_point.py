@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import time
+from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import CommandError
+from coordinator.cli.errors import CommandError
 from coordinator.cli.past import moment_of
 from coordinator.storage.backup_history import BackupHistory, differences, read_history
 from coordinator.storage.errors import StorageError
@@ -91,17 +92,15 @@ def tell_plan(file: str, revision: int, is_json: bool) -> None:
     revision = revision or backup.revision
     changes = differences(Path(file), revision)
     moment_ms = backup.saved_ms if revision == backup.revision else backup.time_of(revision)
-    besides: dict[str, int] = {}
-    for key in changes.records:
-        domain = str(systemkey.unpack(key)[1])
-        besides[domain] = besides.get(domain, 0) + 1
-    groups = {"back": changes.back, "former": changes.former, "gone": changes.gone}
+    besides = Counter(str(systemkey.unpack(key)[1]) for key in changes.records)
     if is_json:
         facts = {
             "file": file,
             "revision": revision,
             "time": moment_ms,
-            **{name: [output.text64(key) for key in keys] for name, keys in groups.items()},
+            "back": changes.back,
+            "former": changes.former,
+            "gone": changes.gone,
             "records": besides,
         }
         output.say_json(facts)
@@ -111,20 +110,13 @@ def tell_plan(file: str, revision: int, is_json: bool) -> None:
         f"restored as of revision {revision}, {output.moment(moment_ms) if moment_ms else '?'}; "
         "beside the newest state that it has,",
     )
-    signs = {
-        "back": ("+", "come back"),
-        "former": ("~", "get an earlier value"),
-        "gone": ("-", "go"),
-    }
-    for name, keys in groups.items():
-        sign, verb = signs[name]
+    for sign, verb, keys in (
+        ("+", "come back", changes.back),
+        ("~", "get an earlier value", changes.former),
+        ("-", "go", changes.gone),
+    ):
         output.say(f"{len(keys)} keys {verb}")
-        output.say(
-            *(
-                f"  {sign} {output.clean(key.decode('utf-8', 'backslashreplace'))}"
-                for key in keys[:NAMES_SHOWN]
-            )
-        )
+        output.say(*(f"  {sign} {output.clean(output.decoded(key))}" for key in keys[:NAMES_SHOWN]))
         if len(keys) > NAMES_SHOWN:
             output.say(f"  … and {len(keys) - NAMES_SHOWN} more")
     for domain, count in sorted(besides.items()):

@@ -9,24 +9,28 @@ import random
 import shutil
 import sys
 import tempfile
+from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output, tables
 from coordinator.cli.cluster import endpoint
-from coordinator.cli.command import BAD_ARGUMENTS, ERROR, CommandError
+from coordinator.cli.errors import ERROR, CommandError, UsageError
 from coordinator.cli.server.settings import add_log_settings, log_config
+from coordinator.config import ConfigError, values
 from coordinator.config.engines import RAFT, system_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from coordinator.cli.command import Context, Nouns
+    from coordinator.node.membership.bootstrap import Origin
     from coordinator.sharedlog.ports import SharedLog
     from coordinator.storage.backup import BackupStatus
 
 STANDARD_INPUT, STANDARD_OUTPUT = "/dev/fd/0", "/dev/fd/1"
 PROGRESS_STEPS = 20
 """How often, at most, the progress of a backup is told."""
+_SESSIONS_ENDED = "sessions have ended, and with them all locks, leaderships and registrations"
 LAST_TITLES = ("MADE", "FILE", "REVISION", "SIZE", "KEPT", "BY", "LAST ATTEMPT")
 
 
@@ -34,10 +38,11 @@ def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("snapshot", "backups: take, check and restore them")
     group.command("save", save, "<file>", "back up everything a member has into a file")
-    newest = group.command("last", last, "", "tell of the backups that the cluster makes by itself")
-    newest.set_defaults(formats=tables.FORMATS)
-    check = group.command("status", status, "<file>", "check a backup and say what it holds")
-    check.set_defaults(connects=False, formats=tables.FORMATS)
+    summary = "show the newest scheduled backup"
+    group.command("last", last, "", summary, formats=tables.FORMATS)
+    summary = "verify a backup and show what it holds"
+    check = group.command("status", status, "<file>", summary, formats=tables.FORMATS)
+    check.set_defaults(connects=False)
     bring = group.command(
         "restore", restore, "<file or folder>", "make a data directory from a backup"
     )
@@ -84,7 +89,7 @@ def add(nouns: Nouns) -> None:
 
 async def save(context: Context) -> None:
     """Save a backup of the whole cluster state."""
-    (path,) = context.arguments(1, 1, "snapshot save needs one argument, the file")
+    [path] = context.arguments(1, 1, "snapshot save needs one argument, the file")
     target = STANDARD_OUTPUT if path == "-" else path
     # What is said must not come in between the bytes of the backup.
     say = output.tell if _is_standard_output(target) else output.say
@@ -128,19 +133,9 @@ async def last(context: Context) -> int:
         if standing.leader:
             reason = f"the leader, {standing.name}, makes no backups"
         raise CommandError(f"{reason}: start every member with --backup-dir")
-    if context.is_json:
-        output.say_json(output.plain(report))
-    else:
-        row = (
-            *(output.moment(report.saved_ms), report.file or "-", str(report.revision)),
-            *(
-                endpoint.size(report.size_bytes),
-                str(report.kept),
-                standing.name,
-                report.error or "ok",
-            ),
-        )
-        tables.show(context, LAST_TITLES, [row], None)
+    saved, size = output.moment(report.saved_ms), endpoint.size(report.size_bytes)
+    row = (saved, report.file or "-", str(report.revision), size, str(report.kept))
+    tables.show(context, LAST_TITLES, [(*row, standing.name, report.error or "ok")], report)
     return ERROR if report.error or not report.saved_ms else 0
 
 
@@ -183,7 +178,7 @@ async def status(context: Context) -> None:
     """Check a backup file and show its facts, without a member."""
     from coordinator.storage.backup import verify_backup
 
-    (path,) = context.arguments(1, 1, "snapshot status needs one argument, the file")
+    [path] = context.arguments(1, 1, "snapshot status needs one argument, the file")
     with _whole(path) as file:
         backup = await asyncio.to_thread(verify_backup, file)
     if context.is_json:
@@ -218,74 +213,81 @@ def _row(backup: BackupStatus) -> tuple[str, ...]:
 async def restore(context: Context) -> None:
     """Create a data directory from a backup file, without a member."""
     from coordinator.cli.cluster import restore_point
-    from coordinator.config import ConfigError
-    from coordinator.domains import DOMAINS
-    from coordinator.node.snapshots.restore import restore_directory, restored_origin
     from coordinator.storage.backup import verify_backup
 
-    (path,) = context.arguments(
+    [path] = context.arguments(
         1, 1, "snapshot restore needs one argument, a backup or a folder of them"
     )
     flags = context.flags
     if flags.skip_hash_check:
-        raise CommandError(
+        raise UsageError(
             "--skip-hash-check is not offered: a backup ends with its own digest, and one that "
-            "differs from it is damaged. Use a file made by coordctl snapshot save",
-            BAD_ARGUMENTS,
+            "differs from it is damaged. Use a file made by coordctl snapshot save"
         )
     if flags.wal_dir:
-        raise CommandError(
-            "--wal-dir is not offered: the log lies in the data directory", BAD_ARGUMENTS
-        )
-    if (log := _shared_log(context)) is not None:
-        await _restore_into(context, path, log)
-        return
-    folder = flags.data_dir or f"{flags.name}.coordinator"
-    urls = tuple(url.strip() for url in flags.initial_advertise_peer_urls.split(",") if url.strip())
-    try:
-        origin = restored_origin(
-            flags.name,
-            flags.initial_cluster,
-            flags.initial_cluster_token,
-            urls,
-            random.SystemRandom().getrandbits,
-        )
-    except ConfigError as error:
-        raise CommandError(str(error), BAD_ARGUMENTS) from None
+        raise UsageError("--wal-dir is not offered: the log lies in the data directory")
+    if (log := _shared_log(context)) is None:
+        restore_from = partial(_restore_directory, context, _origin(context))
+    else:
+        restore_from = partial(_restore_log, context, log)
     with _whole(path) as source:
         file, revision = await asyncio.to_thread(restore_point.choose, source, flags.to)
         if flags.dry_run:
             await asyncio.to_thread(verify_backup, file)
             await asyncio.to_thread(restore_point.tell_plan, file, revision, context.is_json)
             return
-        restored = await restore_directory(file, folder, DOMAINS, origin, revision)
-    path = path if file == source else file
+        await restore_from(file, revision, path if file == source else file)
+
+
+def _origin(context: Context) -> Origin:
+    """Build the identity and membership of the new cluster from the flags."""
+    from coordinator.node.snapshots.restore import restored_origin
+
+    flags = context.flags
+    try:
+        return restored_origin(
+            flags.name,
+            flags.initial_cluster,
+            flags.initial_cluster_token,
+            values.names(flags.initial_advertise_peer_urls),
+            random.SystemRandom().getrandbits,
+        )
+    except ConfigError as error:
+        raise UsageError(str(error)) from None
+
+
+async def _restore_directory(
+    context: Context, origin: Origin, file: str, revision: int, shown_path: str
+) -> None:
+    """Restore a backup into a new data directory."""
+    from coordinator.domains import DOMAINS
+    from coordinator.node.snapshots.restore import restore_directory
+
+    folder = context.flags.data_dir or f"{context.flags.name}.coordinator"
+    restored = await restore_directory(file, folder, DOMAINS, origin, revision)
+    member, cluster = f"{restored.identity.member_id:016x}", f"{restored.identity.cluster_id:016x}"
     state = f"the state of revision {revision}" if revision else "the newest state"
-    facts = {
-        "dataDir": folder,
-        "sha256": restored.backup.sha256,
-        "revision": restored.revision,
-        "member": f"{restored.identity.member_id:016x}",
-        "cluster": f"{restored.identity.cluster_id:016x}",
-        "sessionsEnded": restored.sessions_ended,
-    }
     output.answer(
         context,
-        facts,
-        f"Restored {path} into {folder}",
+        {
+            "dataDir": folder,
+            "sha256": restored.backup.sha256,
+            "revision": restored.revision,
+            "member": member,
+            "cluster": cluster,
+            "sessionsEnded": restored.sessions_ended,
+        },
+        f"Restored {shown_path} into {folder}",
         f"sha256 {restored.backup.sha256}, verified",
-        f"member {restored.identity.member_id:016x} of the new cluster "
-        f"{restored.identity.cluster_id:016x}",
+        f"member {member} of the new cluster {cluster}",
         f"it has {state} of a backup of revision {restored.backup.revision}; the new cluster goes "
         "on above all revisions that there ever were",
-        f"{restored.sessions_ended} sessions have ended, and with them all locks, leaderships and "
-        "registrations",
+        f"{restored.sessions_ended} {_SESSIONS_ENDED}",
     )
 
 
 def _shared_log(context: Context) -> SharedLog | None:
     """Give the log that is to be restored into; None for a data directory."""
-    from coordinator.config import ConfigError
     from coordinator.node.engines import shared_log_of
     from coordinator.node.group import LogUnusable
 
@@ -297,49 +299,40 @@ def _shared_log(context: Context) -> SharedLog | None:
         for name in ("data_dir", "initial_cluster", "initial_advertise_peer_urls"):
             if getattr(flags, name):
                 flag = name.replace("_", "-")
-                raise CommandError(
+                raise UsageError(
                     f"--{flag}: replicas on {system_of(config.engine)} need none; start them with "
-                    "the same --engine",
-                    BAD_ARGUMENTS,
+                    "the same --engine"
                 )
         return shared_log_of(config)
     except (ConfigError, LogUnusable) as error:
-        raise CommandError(str(error), BAD_ARGUMENTS) from None
+        raise UsageError(str(error)) from None
 
 
-async def _restore_into(context: Context, path: str, log: SharedLog) -> None:
-    """Begin a cluster with a backup in a log that another system keeps."""
-    from coordinator.cli.cluster import restore_point
+async def _restore_log(
+    context: Context, log: SharedLog, file: str, revision: int, shown_path: str
+) -> None:
+    """Restore a backup into a shared log."""
     from coordinator.domains import DOMAINS
     from coordinator.node.group import LogUnusable
     from coordinator.node.shared_log.restore import restore_log
     from coordinator.sharedlog.ports import LogError
-    from coordinator.storage.backup import verify_backup
 
-    flags = context.flags
-    with _whole(path) as source:
-        file, revision = await asyncio.to_thread(restore_point.choose, source, flags.to)
-        if flags.dry_run:
-            await asyncio.to_thread(verify_backup, file)
-            await asyncio.to_thread(restore_point.tell_plan, file, revision, context.is_json)
-            return
-        try:
-            restored = await restore_log(file, log, DOMAINS, revision)
-        except (LogError, LogUnusable) as error:
-            raise CommandError(str(error)) from None
+    try:
+        restored = await restore_log(file, log, DOMAINS, revision)
+    except (LogError, LogUnusable) as error:
+        raise CommandError(str(error)) from None
     output.answer(
         context,
         {
-            "engine": flags.engine,
+            "engine": context.flags.engine,
             "sha256": restored.backup.sha256,
             "revision": restored.revision,
             "cluster": f"{restored.cluster_id:016x}",
             "sessionsEnded": restored.sessions_ended,
         },
-        f"Restored {path if file == source else file} into the shared log",
+        f"Restored {shown_path} into the shared log",
         f"sha256 {restored.backup.sha256}, verified",
         f"start replicas of the new cluster {restored.cluster_id:016x} with the same --engine; it "
         "goes on above all revisions that there ever were",
-        f"{restored.sessions_ended} sessions have ended, and with them all locks, leaderships and "
-        "registrations",
+        f"{restored.sessions_ended} {_SESSIONS_ENDED}",
     )

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output, tables
 from coordinator.cli.cluster import endpoint
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, seconds, whole
+from coordinator.cli.errors import UsageError
+from coordinator.cli.values import seconds, whole
 from coordinator_sdk import CoordinatorError
 
 if TYPE_CHECKING:
@@ -42,12 +43,12 @@ async def top(context: Context) -> None:
     context.arguments(0, 0, "top takes no argument")
     flags = context.flags
     if flags.interval <= 0:
-        raise CommandError("--interval: must be positive", BAD_ARGUMENTS)
+        raise UsageError("--interval: must be positive")
     async with contextlib.AsyncExitStack() as stack:
         first = await stack.enter_async_context(context.client())
         members = await first.cluster.members()
         clients = {
-            member.name or f"{member.member:x}": context.unconnected(*member.client_urls)
+            member.name or f"{member.member:x}": context.client(*member.client_urls)
             for member in members
             if member.client_urls
         }

@@ -11,7 +11,8 @@ from urllib.parse import urlsplit
 
 from coordinator import __version__
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, seconds
+from coordinator.cli.errors import CommandError, UsageError
+from coordinator.cli.values import seconds
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
@@ -59,7 +60,7 @@ async def upgrade(context: Context) -> None:
     """Upgrade all members that do not run the release yet."""
     context.arguments(0, 0, "upgrade takes no argument")
     if context.flags.within <= 0:
-        raise CommandError("--within: must be positive", BAD_ARGUMENTS)
+        raise UsageError("--within: must be positive")
     async with context.client() as client:
         members = await client.cluster.members()
     rolling = _Upgrade(context, members)

@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, whole
 from coordinator.cli.domains import documents
+from coordinator.cli.errors import CommandError, UsageError
+from coordinator.cli.values import whole
 from coordinator_sdk.errors import NotFound
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns, Parser
+    from coordinator.cli.command import Context, Nouns
     from coordinator_sdk import Client, ConfigVersion
 
 HISTORY_MAX = 100
@@ -29,8 +30,8 @@ _PUT_EPILOG = (
 def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("config", "configuration: documents that programs follow")
-    listing = group.command("ls", ls, "[prefix]", "list the documents")
-    listing.set_defaults(formats=tables.FORMATS, reads_past=True)
+    listing = group.command("ls", ls, "[prefix]", "list the documents", formats=tables.FORMATS)
+    listing.set_defaults(reads_past=True)
     getting = group.command("get", get, "<name>", "print a document")
     getting.set_defaults(reads_past=True)
     getting.add_argument("--rev", type=whole, default=0, help="as it was at this revision")
@@ -49,21 +50,17 @@ def add(nouns: Nouns) -> None:
         "Without more: the document on trial beside that of all or, without a trial, what the last "
         "change did. With a revision or a file: how that differs from the document of now."
     )
-    telling = group.command("history", history, "<name>", "tell who changed a document, and why")
-    telling.set_defaults(formats=tables.FORMATS)
-    telling.add_argument("--limit", type=whole, default=20, help="the newest so many versions")
+    summary = "show who changed a document, and why"
+    versions = group.command("history", history, "<name>", summary, formats=tables.FORMATS)
+    versions.add_argument("--limit", type=whole, default=20, help="the newest so many versions")
     promoting = group.command("promote", promote, "<name>", "give all what is on trial")
     usage = "<name> [revision]"
     rolling = group.command("rollback", rollback, usage, "end a trial, or undo the last change")
     for parser in (putting, promoting, rolling):
-        _add_guards(parser)
+        parser.add_argument("--reason", default="", help="reason to record in the history")
+        summary = "only if the document is still at this revision; 0 if it must not exist"
+        parser.add_argument("--if-revision", type=whole, metavar="REV", help=summary)
     group.command("rm", remove, "<name>", "delete a document; rollback brings it back")
-
-
-def _add_guards(parser: Parser) -> None:
-    parser.add_argument("--reason", default="", help="why, for the history")
-    help_text = "only if it is still of this revision; 0 if there is none yet"
-    parser.add_argument("--if-revision", type=whole, metavar="REV", help=help_text)
 
 
 def _share(text: str) -> float:
@@ -144,7 +141,7 @@ async def diff(context: Context) -> None:
 async def _both(client: Client, name: str, others: list[str]) -> list[tuple[str, dict[str, Any]]]:
     """Find the two documents that are meant, each with a title."""
     if len(others) == 2 and not all(map(_is_revision, others)):
-        raise CommandError("config diff: two documents are named by revisions", BAD_ARGUMENTS)
+        raise UsageError("config diff: two documents are named by revisions")
     if others and not _is_revision(others[0]):
         now = await client.config.get(name)
         return [_titled(now), (others[0], documents.read_document(others[0]))]
@@ -212,7 +209,7 @@ async def rollback(context: Context) -> None:
     name, *revision = context.arguments(1, 2, "config rollback takes a name, and a revision")
     flags = context.flags
     if revision and not _is_revision(revision[0]):
-        raise CommandError(f"config rollback: {revision[0]!r} is no revision", BAD_ARGUMENTS)
+        raise UsageError(f"config rollback: {revision[0]!r} is no revision")
     async with context.client() as client:
         version = await client.config.rollback(
             name,

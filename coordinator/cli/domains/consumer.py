@@ -7,19 +7,10 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import (
-    BAD_ARGUMENTS,
-    CommandError,
-    Context,
-    Nouns,
-    reads,
-    seconds,
-    whole,
-)
-from coordinator.cli.domains import listing
+from coordinator.cli.command import Context, Nouns, reads
+from coordinator.cli.domains import listing, messages
 from coordinator.cli.domains.piped import find, headers_of, perform
-from coordinator.cli.domains.service import facts
-from coordinator.cli.domains.topic import moment, selects
+from coordinator.cli.values import pairs, seconds, whole
 from coordinator_sdk.errors import CoordinatorError, MessageLost
 
 if TYPE_CHECKING:
@@ -69,7 +60,7 @@ def _add_settings(parser: Parser) -> None:
     add_flag("--ordered-by", metavar="HEADER", help="equal values one after the other")
     summary = "retention leaves what is still to be handled"
     add_flag("--hold", action=argparse.BooleanOptionalAction, help=summary)
-    selects(add_flag)
+    messages.add_header_filter(parser)
 
 
 def _add_start(parser: Parser) -> None:
@@ -77,7 +68,9 @@ def _add_start(parser: Parser) -> None:
     add_flag = parser.add_argument
     summary = "with all messages, or those to come"
     add_flag("--start", choices=("earliest", "latest"), default="earliest", help=summary)
-    add_flag("--since", type=moment, help="with those since 1h ago, or since this time, instead")
+    add_flag(
+        "--since", type=messages.since, help="with those since 1h ago, or since this time, instead"
+    )
 
 
 def _settings(context: Context) -> dict[str, Any]:
@@ -89,7 +82,7 @@ def _settings(context: Context) -> dict[str, Any]:
         "start": flags.start,
         "ordered_by": flags.ordered_by,
         "since": flags.since,
-        "headers": facts(flags.header) or None,
+        "headers": pairs(flags.header) or None,
         "hold": flags.hold,
     }
 
@@ -99,13 +92,11 @@ def _settings(context: Context) -> dict[str, Any]:
 
 async def run(context: Context) -> None:
     """Run a command for each message."""
-    if context.dashed not in (None, 2) or len(context.args) < 3:
-        raise CommandError(
-            "consumer run takes a group and a pattern, then -- and the command: coordctl consumer "
-            "run billing 'orders.>' -- ./bill.sh",
-            BAD_ARGUMENTS,
-        )
-    name, pattern, *command = context.args
+    usage = (
+        "consumer run takes a group and a pattern, then -- and the command: coordctl consumer "
+        "run billing 'orders.>' -- ./bill.sh"
+    )
+    name, pattern, *command = context.arguments_and_command(2, usage)
     find(command[0])
     left = context.flags.count or -1
 
@@ -203,7 +194,7 @@ async def dead(context: Context) -> None:
         letters = await client.consumers.dead_letters(name)
 
     def row(letter: DeadLetter) -> tuple[object, ...]:
-        payload = letter.payload[:60].decode("utf-8", "backslashreplace")
+        payload = output.decoded(letter.payload[:60])
         since = output.since(letter.died_ms)
         return letter.id, letter.topic, letter.sequence, letter.tries, since, letter.reason, payload
 

@@ -6,7 +6,7 @@ import time
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import whole
+from coordinator.cli.values import whole
 from coordinator_sdk.discovery import split_url
 
 if TYPE_CHECKING:
@@ -32,14 +32,10 @@ async def make(context: Context) -> None:
 
 async def status(context: Context) -> None:
     """Show which members have registered under a token."""
-    url = context.arguments(1, 1, "discovery status takes the URL of a token")[0]
+    [url] = context.arguments(1, 1, "discovery status takes the URL of a token")
     endpoint = split_url(url)[0]
     async with context.client(*([endpoint] if endpoint else [])) as client:
         token = await client.discovery.get(url)
-    if context.is_json:
-        output.say_json(output.plain(token))
-        return
-    output.say(_summary(token))
     rows = [
         (
             member.name,
@@ -49,8 +45,8 @@ async def status(context: Context) -> None:
         )
         for member in token.members
     ]
-    if rows:
-        output.say(*output.columns(("MEMBER", "ID", "PEER URLS", "CAME"), rows))
+    table = output.columns(("MEMBER", "ID", "PEER URLS", "CAME"), rows) if rows else []
+    output.answer(context, token, _summary(token), *table)
 
 
 def _summary(info: DiscoveryInfo) -> str:

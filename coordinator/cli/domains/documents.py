@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, BAD_INPUT, CommandError
+from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
 from coordinator_sdk._document_type import DocumentType
 from coordinator_sdk.files import text_of
 
@@ -59,7 +59,7 @@ def check_model(document: dict[str, Any], model: str) -> None:
     try:
         kind: DocumentType[Any] = DocumentType(getattr(import_module(module), name), "--model")
     except Exception as error:
-        raise CommandError(f"--model {model}: {error}", BAD_ARGUMENTS) from None
+        raise UsageError(f"--model {model}: {error}") from None
     finally:
         sys.path.pop(0)
     try:

@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import loss_flags
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, reads, seconds
+from coordinator.cli.command import Context, Nouns, reads, split_at_dashes
 from coordinator.cli.domains import holding, listing, recipe, waits
+from coordinator.cli.errors import UsageError
 from coordinator.cli.keys import kv
+from coordinator.cli.values import seconds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -49,22 +51,21 @@ async def elect(context: Context) -> int | None:
     """Campaign with a value, or observe the leaders without one."""
     flags = context.flags
     complaint = "elect takes one election name argument and an optional proposal argument"
-    dashed = len(context.args) if context.dashed is None else context.dashed
-    given, command = context.args[:dashed], context.args[dashed:]
+    given, command = split_at_dashes(flags)
     if not 1 <= len(given) <= 2:
-        raise CommandError(complaint, BAD_ARGUMENTS)
+        raise UsageError(complaint)
     name, *rest = given
     if flags.listen:
         if rest:
-            raise CommandError("elect -l takes one election name argument", BAD_ARGUMENTS)
+            raise UsageError("elect -l takes one election name argument")
         async with context.client() as client:
-            if recipe.is_wanted():
-                return await recipe.listen(context, client, name)
-            return await listen(context, client, name)
+            await (recipe.listen if recipe.is_wanted() else listen)(context, client, name)
+        return None
     value = kv.encode(rest[0]) if rest else b""
     async with context.client() as client:
         if recipe.is_wanted() and not command:
-            return await recipe.elect(context, client, name, value)
+            await recipe.elect(context, client, name, value)
+            return None
         return await campaign(context, client, name, value, command)
 
 
@@ -100,30 +101,28 @@ def _announce(context: Context, term: Leadership) -> None:
         output.tell(f"leading {term.name!r} with fencing token {term.token}; Ctrl-C resigns")
 
 
-async def listen(context: Context, client: Client, name: str) -> int | None:
+async def listen(context: Context, client: Client, name: str) -> None:
     """Print every new leader, the present one first."""
     last: tuple[int, bytes] | None = None
     async for change in client.elections.observe(name):
         if context.is_json:
-            output.say_json(output.plain(change))
+            output.say_json(change)
             continue
         leader = change.leader
         if leader is not None and (leader.token, leader.value) != last:
             output.write(_lines(name, leader.session, leader.value, context.hex))
         last = (leader.token, leader.value) if leader is not None else None
-    return None
 
 
 def _lines(name: str, session: int, value: bytes, as_hex: bool) -> bytes:
-    key = output.shown(f"{name}/{session:x}".encode("utf-8", "surrogateescape"), as_hex)
-    return b"%b\n%b\n" % (key, output.shown(value, as_hex))
+    return output.pair_lines(kv.encode(f"{name}/{session:x}"), value, as_hex)
 
 
-async def observe(context: Context) -> int | None:
+async def observe(context: Context) -> None:
     """Print every new leader."""
-    name = context.arguments(1, 1, "election observe takes an election name")[0]
+    [name] = context.arguments(1, 1, "election observe takes an election name")
     async with context.client() as client:
-        return await listen(context, client, name)
+        await listen(context, client, name)
 
 
 def _row(election: ElectionInfo) -> tuple[object, ...]:
@@ -145,7 +144,7 @@ def lines(election: ElectionInfo) -> Iterator[str]:
 
 
 def _value(leader: ElectionLeader | None) -> str:
-    return leader.value.decode("utf-8", "backslashreplace") if leader else ""
+    return output.decoded(leader.value) if leader else ""
 
 
 ls = listing.ls("elections", ("ELECTION", "TOKEN", "LEADER", "SINCE", "WAITING", "VALUE"), _row)

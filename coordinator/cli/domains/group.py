@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, reads
+from coordinator.cli.command import reads
 from coordinator.cli.domains import listing
+from coordinator.cli.errors import UsageError
 from coordinator_sdk.protocol.groups import RESERVE
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ async def remove(context: Context) -> None:
     name, ticket = context.arguments(2, 2, usage)
     reason = context.flags.reason
     if not reason:
-        raise CommandError("group remove needs --reason, which the member is told", BAD_ARGUMENTS)
+        raise UsageError("group remove needs --reason, which the member is told")
     async with context.client() as client:
         changed = await client.groups.remove(name, ticket, reason)
         value = {"name": name, "ticket": ticket, "revision": changed.revision}

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import Child
-from coordinator.cli.command import CommandError
+from coordinator.cli.errors import CommandError
 from coordinator_sdk.errors import OutcomeUnknown
 
 if TYPE_CHECKING:

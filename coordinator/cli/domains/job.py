@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import Child, loss_flags
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, reads, seconds
+from coordinator.cli.command import Context, Nouns, reads
 from coordinator.cli.domains import listing
+from coordinator.cli.errors import CommandError
+from coordinator.cli.values import seconds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -42,15 +44,13 @@ def add(nouns: Nouns) -> None:
 # ---------------------------------------------------------------- running
 
 
-async def once(context: Context) -> int | None:
+async def once(context: Context) -> None:
     """Run a command, unless another process has or does."""
-    if context.dashed not in (None, 1) or len(context.args) < 2:
-        raise CommandError(
-            "once takes the name of a job, then -- and the command: coordctl once schema-7 -- "
-            "alembic upgrade head",
-            BAD_ARGUMENTS,
-        )
-    name, *command = context.args
+    usage = (
+        "once takes the name of a job, then -- and the command: coordctl once schema-7 -- "
+        "alembic upgrade head"
+    )
+    name, *command = context.arguments_and_command(1, usage)
     flags, has_run = context.flags, False
 
     async def work(run: Run) -> None:
@@ -69,7 +69,6 @@ async def once(context: Context) -> int | None:
                     f"{output.clean(name)} has run on {output.clean(output.process(job.last))} "
                     f"{output.since(job.last.ended_ms)} ago"
                 )
-    return None
 
 
 async def _perform(context: Context, command: list[str], run: Run) -> None:
@@ -126,7 +125,7 @@ def lines(job: JobInfo) -> Iterator[str]:
             f"token {last.token}, {output.since(last.ended_ms)} ago, after {seconds_taken:.1f} s: "
             f"{last.work}"
         )
-        yield f"  {last.error or last.outcome.decode('utf-8', 'backslashreplace')}"
+        yield f"  {last.error or output.decoded(last.outcome)}"
 
 
 ls = listing.ls("jobs", ("JOB", "STATE", "PROCESS", "SINCE", "TOOK", "WORK OR ERROR"), _row)
@@ -135,7 +134,7 @@ show = listing.show("jobs", lines)
 
 async def remove(context: Context) -> None:
     """Let a job run again."""
-    name = context.arguments(1, 1, "job rm takes the name of a job")[0]
+    [name] = context.arguments(1, 1, "job rm takes the name of a job")
     async with context.client() as client:
         forgotten = await client.jobs.forget(name)
         value = {"name": name, "revision": forgotten.revision}

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import reads, seconds
+from coordinator.cli.command import reads
 from coordinator.cli.domains import listing
+from coordinator.cli.values import seconds
 from coordinator_sdk._connection.process import process_facts
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ async def arrive(context: Context) -> None:
         latch = client.groups.latch(name, _parties(parties))
         result = await latch.arrive(party[0] if party else process_facts()[1])
     line = f"{output.clean(name)}: {result.arrived} of {result.count} have arrived"
-    output.answer(context, output.plain(result), line)
+    output.answer(context, result, line)
 
 
 async def wait(context: Context) -> None:
@@ -79,4 +80,4 @@ async def reset(context: Context) -> None:
     async with context.client() as client:
         result = await client.latches.reset(name)
     line = "closed again" if result.changed else "nobody had arrived"
-    output.answer(context, output.plain(result), f"{output.clean(name)}: {line}")
+    output.answer(context, result, f"{output.clean(name)}: {line}")

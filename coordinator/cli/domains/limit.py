@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentTypeError
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, reads, seconds, whole
+from coordinator.cli.command import reads
 from coordinator.cli.domains import listing
+from coordinator.cli.values import seconds, whole, whole_argument
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.cli.command import Context, Nouns, Parser
+    from coordinator.cli.command import Context, Nouns
     from coordinator_sdk import LimitInfo
 
 
@@ -29,12 +29,8 @@ def add(nouns: Nouns) -> None:
     taking.add_argument("--timeout", type=seconds, help="how long to wait; for ever unless given")
     setting = group.command("set", change, "<name> <rate>", "set how many units come back")
     for parser in (taking, setting):
-        _rate_flags(parser)
-
-
-def _rate_flags(parser: Parser) -> None:
-    parser.add_argument("--per", type=seconds, default=1.0, help="in how long")
-    parser.add_argument("--burst", type=whole, help="how many gather; the rate unless given")
+        parser.add_argument("--per", type=seconds, default=1.0, help="the period of the rate")
+        parser.add_argument("--burst", type=whole, help="units that can accumulate [the rate]")
 
 
 def _rate(info: LimitInfo) -> str:
@@ -83,12 +79,9 @@ async def change(context: Context) -> None:
         await client.limits.resize(name, rate, per=context.flags.per, burst=context.flags.burst)
         info = await client.limits.get(name)
     words = f"limit {output.clean(name)} is {_rate(info)}, burst {info.burst}"
-    output.answer(context, output.plain(info), words)
+    output.answer(context, info, words)
 
 
 def _named_number(context: Context, usage: str) -> tuple[str, int]:
     name, number = context.arguments(2, 2, usage)
-    try:
-        return name, whole(number)
-    except ArgumentTypeError as error:
-        raise CommandError(f"{usage}: {error}", BAD_ARGUMENTS) from None
+    return name, whole_argument(number, usage)

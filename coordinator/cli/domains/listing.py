@@ -49,6 +49,6 @@ def show(domain: str, lines: Callable[[Any], Iterable[str]]) -> Run:
         [name] = context.arguments(1, 1, f"show takes one name, out of the {domain}")
         async with context.client() as client:
             info = await getattr(client, domain).get(name, **context.reading)
-        output.answer(context, output.plain(info), *map(output.clean, lines(info)))
+        output.answer(context, info, *map(output.clean, lines(info)))
 
     return run

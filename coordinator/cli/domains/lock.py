@@ -12,16 +12,10 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import loss_flags
-from coordinator.cli.command import (
-    BAD_ARGUMENTS,
-    CommandError,
-    Context,
-    Nouns,
-    reads,
-    seconds,
-    whole,
-)
+from coordinator.cli.command import Context, Nouns, reads
 from coordinator.cli.domains import holding, listing, recipe, waits
+from coordinator.cli.errors import UsageError
+from coordinator.cli.values import seconds, whole
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -29,7 +23,6 @@ if TYPE_CHECKING:
     from coordinator_sdk import Lock, LockInfo, Semaphore
 
 WORDS = ("ls", "show", "why", "release", "force-release")
-TOKEN_VARIABLE = "COORD_LOCK_TOKEN"
 
 
 def add(nouns: Nouns) -> None:
@@ -88,34 +81,30 @@ async def hold(context: Context) -> int | None:
     name = flags.name
     if name is None:
         if not args or context.dashed == 0:
-            raise CommandError(
-                "lock takes a lock name argument and an optional command to execute",
-                BAD_ARGUMENTS,
-            )
+            raise UsageError("lock takes a lock name argument and an optional command to execute")
         name, *args = args
         if name in WORDS:
-            raise CommandError(
+            raise UsageError(
                 f"`{name}` is a command only directly after `lock`; "
-                f"a lock of that name is taken with `lock --name {name}`",
-                BAD_ARGUMENTS,
+                f"a lock of that name is taken with `lock --name {name}`"
             )
     if flags.shared and flags.permits is not None:
-        raise CommandError(
+        raise UsageError(
             "--shared and --permits: a lock can be shared by any number, a semaphore has a limit; "
-            "name one of them",
-            BAD_ARGUMENTS,
+            "name one of them"
         )
     if flags.also and flags.permits is not None:
-        raise CommandError("--also and --permits: only locks are taken at once", BAD_ARGUMENTS)
+        raise UsageError("--also and --permits: only locks are taken at once")
     async with context.client() as client:
         if recipe.is_wanted():
             if flags.shared:
-                raise CommandError("--shared: etcd's kind of lock has one holder", BAD_ARGUMENTS)
+                raise UsageError("--shared: etcd's kind of lock has one holder")
             if flags.permits is not None:
-                raise CommandError("--permits: etcd's kind of lock has one holder", BAD_ARGUMENTS)
+                raise UsageError("--permits: etcd's kind of lock has one holder")
             if flags.also:
-                raise CommandError("--also: etcd's kind of lock is taken alone", BAD_ARGUMENTS)
-            return await recipe.lock(context, client, name, args)
+                raise UsageError("--also: etcd's kind of lock is taken alone")
+            await recipe.lock(context, client, name, args)
+            return None
         facts = {"timeout": flags.timeout, "ttl": flags.ttl, "reason": flags.reason}
         lock: Lock | Semaphore
         if flags.also:
@@ -169,8 +158,8 @@ def _row(lock: LockInfo) -> tuple[object, ...]:
 def lines(lock: LockInfo) -> Iterator[str]:
     """Tell who holds a lock, and who waits for it."""
     if lock.holder is None:
-        first = lock.queue[0].also if lock.queue else []
-        yield f"{lock.name} is free{f', and kept until {_and(first)} is, too' if first else ''}"
+        also = " and ".join(lock.queue[0].also) if lock.queue else ""
+        yield f"{lock.name} is free" + (f", and kept until {also} is, too" if also else "")
     if lock.shared:
         yield f"{lock.name} is shared by {len(lock.holders)}"
     for holder in lock.holders:
@@ -178,22 +167,20 @@ def lines(lock: LockInfo) -> Iterator[str]:
             f"{'  by' if lock.shared else f'{lock.name} is held by'} {output.process(holder)}, "
             f"owner {holder.owner}, token {holder.token}, for {output.since(holder.since_ms)}"
             f"{f', ticket {holder.ticket}' if lock.shared else ''}"
-            f"{f', together with {_and(holder.also)}' if holder.also else ''}"
+            f"{_together(holder.also)}"
         )
     for place, waiter in enumerate(lock.queue, 1):
         since = output.since(waiter.since_ms)
         yield (
             f"  {place}. {output.process(waiter)}, owner {waiter.owner}, waiting for {since}"
-            f"{' to share it' if waiter.shared else ''}"
-            f"{f', together with {_and(waiter.also)}' if waiter.also else ''}"
+            f"{' to share it' if waiter.shared else ''}{_together(waiter.also)}"
         )
     if lock.waiting > len(lock.queue):
         yield f"  and {lock.waiting - len(lock.queue)} more"
 
 
-def _and(names: list[str]) -> str:
-    """Name several locks."""
-    return " and ".join(names)
+def _together(others: list[str]) -> str:
+    return f", together with {' and '.join(others)}" if others else ""
 
 
 ls = listing.ls("locks", ("LOCK", "TOKEN", "HOLDER", "SINCE", "WAITING", "REASON"), _row)
@@ -202,9 +189,9 @@ show = listing.show("locks", lines)
 
 async def release(context: Context) -> None:
     """Release a lock that other owners hold."""
-    name = context.arguments(1, 1, "lock release takes a lock name")[0]
+    [name] = context.arguments(1, 1, "lock release takes a lock name")
     if not context.flags.reason:
-        raise CommandError("lock release needs --reason, which the holder is told", BAD_ARGUMENTS)
+        raise UsageError("lock release needs --reason, which the holder is told")
     async with context.client() as client:
         reason, ticket = context.flags.reason, context.flags.ticket
         released = await client.locks.force_release(name, reason, ticket=ticket)

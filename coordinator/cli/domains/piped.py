@@ -9,8 +9,8 @@ import shutil
 import signal
 from typing import TYPE_CHECKING
 
-from coordinator.cli.child import NOT_EXECUTABLE, NOT_FOUND
-from coordinator.cli.command import CommandError
+from coordinator.cli.child import NOT_EXECUTABLE, NOT_FOUND, exit_status, spawn
+from coordinator.cli.errors import CommandError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -54,18 +54,8 @@ async def perform(
         CommandError: It cannot be started.
     """
     pipe = asyncio.subprocess.PIPE
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *command,
-            stdin=pipe,
-            stdout=pipe if wants_output else None,
-            env={**os.environ, **facts},
-            process_group=0,
-        )
-    except FileNotFoundError:
-        raise CommandError(f"{command[0]}: command not found", NOT_FOUND) from None
-    except OSError as error:
-        raise CommandError(f"{command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
+    stdout = pipe if wants_output else None
+    process = await spawn(command, facts, stdin=pipe, stdout=stdout, process_group=0)
     try:
         output, _ = await process.communicate(payload)
     except asyncio.CancelledError:
@@ -73,6 +63,4 @@ async def perform(
             os.killpg(process.pid, signal.SIGTERM)
             await process.wait()
         raise
-    assert process.returncode is not None
-    code = process.returncode if process.returncode >= 0 else 128 - process.returncode
-    return code, output or b""
+    return await exit_status(process), output or b""

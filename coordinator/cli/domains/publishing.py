@@ -7,31 +7,29 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, seconds, whole
-from coordinator.cli.domains import listing
-from coordinator.cli.domains.service import facts
-from coordinator.cli.keys import kv
+from coordinator.cli.domains import listing, messages
+from coordinator.cli.errors import UsageError
+from coordinator.cli.values import pairs, seconds, whole
 from coordinator_sdk import NewMessage
 
 if TYPE_CHECKING:
+    from coordinator.cli.command import Context, Nouns
     from coordinator_sdk.protocol.topics import TopicPublishResult
 
 
 def add(group: Nouns) -> None:
     """Add the commands to those of topics."""
-    publish_flag = group.command(
-        "publish", publish, "<topic> [payload]", "append a message; without payload, from stdin", 1
-    ).add_argument
-    publish_flag(
-        "--header", action="append", default=[], metavar="NAME=VALUE", help="may be repeated"
-    )
-    publish_flag("--id", default="", help="the topic has one message of this id: safe to repeat")
-    publish_flag("--delay", type=seconds, default=0.0, help="publish it later, after 10m or so")
-    publish_flag("--at", default="", metavar="TIME", help="publish it then: 2030-01-31T12:00")
-    publish_flag(
+    summary = "append a message; without a payload, read it from standard input"
+    parser = group.command("publish", publish, "<topic> [payload]", summary, 1)
+    messages.add_header_flag(parser)
+    add_flag = parser.add_argument
+    add_flag("--id", default="", help="the topic has one message of this id: safe to repeat")
+    add_flag("--delay", type=seconds, default=0.0, help="publish it later, after 10m or so")
+    add_flag("--at", default="", metavar="TIME", help="publish it then: 2030-01-31T12:00")
+    add_flag(
         "--expect", type=whole, metavar="SEQUENCE", help="only if this is the last one; 0 for none"
     )
-    publish_flag(
+    add_flag(
         "--lines", action="store_true", help="each line of stdin is a message; all of them or none"
     )
     summary = "list the messages that are still to be published"
@@ -43,31 +41,30 @@ async def publish(context: Context) -> None:
     """Publish a message, or one for each line."""
     args = context.arguments(1, 2, "topic publish takes a topic and a payload or standard input")
     flags = context.flags
-    options: dict[str, Any] = {"headers": facts(flags.header), "delay": flags.delay}
+    options: dict[str, Any] = {"headers": pairs(flags.header), "delay": flags.delay}
     if flags.at:
         options["at"] = moment_of(flags.at)
     if flags.lines:
         await _publish_lines(context, args, options)
         return
     options |= {"id": flags.id, "expected_sequence": flags.expect}
-    payload = kv.encode(args[1]) if len(args) > 1 else output.read_input("the payload")
+    payload = messages.payload_of(args)
     async with context.client() as client:
         result = await client.topics.publish(args[0], payload, **options)
-        output.answer(context, output.plain(result), _outcome(result))
+        output.answer(context, result, _outcome(result))
 
 
 async def _publish_lines(context: Context, args: list[str], options: dict[str, Any]) -> None:
     if len(args) > 1 or context.flags.id or context.flags.expect is not None:
-        raise CommandError(
-            "topic publish --lines takes a topic alone, without payload, --id and --expect",
-            BAD_ARGUMENTS,
+        raise UsageError(
+            "topic publish --lines takes a topic alone, without payload, --id and --expect"
         )
     lines = output.read_input("a message in each line").splitlines()
     async with context.client() as client:
         result = await client.topics.publish_many(
             NewMessage(args[0], line, **options) for line in lines
         )
-        output.answer(context, output.plain(result), *map(_outcome, result.messages))
+        output.answer(context, result, *map(_outcome, result.messages))
 
 
 def _outcome(result: TopicPublishResult) -> str:
@@ -86,27 +83,25 @@ def moment_of(text: str) -> datetime:
         return datetime.fromisoformat(text).astimezone(UTC)
     except (ValueError, OverflowError):
         example = datetime.fromtimestamp(time.time() + 3600).strftime("%Y-%m-%dT%H:%M")
-        raise CommandError(
-            f"--at: {text!r} is no date with time, such as {example}", BAD_ARGUMENTS
-        ) from None
+        raise UsageError(f"--at: {text!r} is no date with time, such as {example}") from None
 
 
 async def planned(context: Context) -> None:
     """List what is still to be published."""
     words = context.arguments(0, 1, "topic planned takes at most a topic or pattern")
     async with context.client() as client:
-        messages = await client.topics.planned(*words)
+        pending = await client.topics.planned(*words)
     rows = [
         (
             message.topic,
             message.id,
             output.moment(message.at_ms),
             message.size,
-            message.payload[:60].decode("utf-8", "backslashreplace"),
+            output.decoded(message.payload[:60]),
         )
-        for message in messages
+        for message in pending
     ]
-    tables.show(context, ("TOPIC", "ID", "COMES AT", "BYTES", "PAYLOAD"), rows, messages)
+    tables.show(context, ("TOPIC", "ID", "COMES AT", "BYTES", "PAYLOAD"), rows, pending)
 
 
 async def cancel(context: Context) -> None:
@@ -115,4 +110,4 @@ async def cancel(context: Context) -> None:
     async with context.client() as client:
         result = await client.topics.cancel(topic, id)
         text = f"message {output.clean(id)} of topic {output.clean(topic)} is cancelled"
-        output.answer(context, output.plain(result), text)
+        output.answer(context, result, text)

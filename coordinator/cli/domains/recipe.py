@@ -10,12 +10,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from coordinator.cli import output
 from coordinator.cli.child import Child
-from coordinator.cli.command import ERROR, CommandError
 from coordinator.cli.domains import holding
+from coordinator.cli.errors import CommandError
 from coordinator.cli.keys import kv
 from coordinator_sdk.protocol.kv import Compare, CompareResult, CompareTarget, Put
 
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from coordinator.cli.command import Context
-    from coordinator_sdk import Client, KeyValue
+    from coordinator_sdk import Client
     from coordinator_sdk.leases import Lease
 
 ELECTION_TTL = 60.0
@@ -89,12 +90,13 @@ async def _wait_for_turn(context: Context, client: Client, name: str, claim: Cla
         raise CommandError(f"{name!r} was not to be had within {timeout:g} s") from None
 
 
-async def lock(context: Context, client: Client, name: str, command: list[str]) -> int | None:
+async def lock(context: Context, client: Client, name: str, command: list[str]) -> None:
     """Acquire a lock, and hold it until a signal or while a command runs."""
     async with claimed(client, name, b"", context.flags.ttl) as claim:
         await _wait_for_turn(context, client, name, claim)
         if not command:
-            return await _hold(context, claim, b"", "session expired")
+            await _hold(context, claim, b"", "session expired")
+            return
         environment = {
             "ETCD_LOCK_KEY": claim.key.decode("utf-8", "surrogateescape"),
             "ETCD_LOCK_REV": str(claim.revision),
@@ -104,38 +106,32 @@ async def lock(context: Context, client: Client, name: str, command: list[str]) 
         if claim.lease.lost.is_set():
             raise CommandError("session expired")
         if code:
-            raise CommandError(f"exit status {code}", ERROR)
-    return None
+            raise CommandError(f"exit status {code}")
 
 
-async def elect(context: Context, client: Client, name: str, value: bytes) -> int | None:
+async def elect(context: Context, client: Client, name: str, value: bytes) -> None:
     """Become the leader, and resign after a signal."""
     ttl = ELECTION_TTL if context.flags.ttl is None else context.flags.ttl
     async with claimed(client, name, value, ttl) as claim:
         await _wait_for_turn(context, client, name, claim)
-        return await _hold(context, claim, value, "elect: session expired")
+        await _hold(context, claim, value, "elect: session expired")
 
 
-async def _hold(context: Context, claim: Claim, value: bytes, complaint: str) -> int | None:
+async def _hold(context: Context, claim: Claim, value: bytes, complaint: str) -> None:
     """Print the key and value, and wait for a signal while the lease lives."""
-
-    def announce() -> None:
-        shown = (output.shown(part, context.hex) for part in (claim.key, value))
-        output.write(b"%b\n%b\n" % tuple(shown))
-
+    announce = partial(output.write, output.pair_lines(claim.key, value, context.hex))
     await holding.wait_for_signal(context, claim.lease.lost, announce)
     if claim.lease.lost.is_set():
         raise CommandError(complaint)
-    return None
 
 
-async def listen(context: Context, client: Client, name: str) -> int | None:
+async def listen(context: Context, client: Client, name: str) -> None:
     """Print every new leader and what it proclaims, the present one first."""
     prefix = kv.encode(f"{name}/")
     while True:
         result = await client.kv.range(prefix=prefix, sort_by="create", limit=1)
         if result.kvs:
-            _tell(context, result.kvs[0])
+            output.write(output.record_lines(result.kvs[0], context.hex))
             key = result.kvs[0].key
             watching = client.kv.watch(key, start_revision=result.revision + 1)
         else:
@@ -144,8 +140,4 @@ async def listen(context: Context, client: Client, name: str) -> int | None:
             async for event in watch:
                 if not result.kvs or not event.is_put:
                     break
-                _tell(context, event.kv)
-
-
-def _tell(context: Context, record: KeyValue) -> None:
-    output.write(output.record_lines(record, context.hex))
+                output.write(output.record_lines(event.kv, context.hex))

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import Child
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, seconds, whole
-from coordinator.cli.domains.service import checking, facts, registration_flags
+from coordinator.cli.domains.service import registration_flags, registration_options
+from coordinator.cli.errors import UsageError
+from coordinator.cli.values import seconds, whole
 from coordinator_sdk.web import DRAIN_SECONDS, SERVICE_VARIABLE, ServedPort
 
 if TYPE_CHECKING:
@@ -36,25 +37,13 @@ async def run(context: Context) -> int:
     """Run a server as an instance of a service."""
     flags = context.flags
     if context.dashed != 1 or len(context.args) < 2:
-        raise CommandError("run takes a service, and a command after --", BAD_ARGUMENTS)
+        raise UsageError("run takes a service, and a command after --")
     service, *command = context.args
     if flags.port is None:
-        raise CommandError("run needs --port, at which the command will listen", BAD_ARGUMENTS)
-    client = context.unconnected(waits=flags.required)
-    served = ServedPort(
-        client,
-        service,
-        flags.port,
-        address=flags.address,
-        instance=flags.instance,
-        ttl=flags.ttl,
-        tags=flags.tag,
-        metadata=facts(flags.meta),
-        zone=flags.zone,
-        version=flags.service_version,
-        weight=flags.weight,
-        **checking(flags),
-    )
+        raise UsageError("run needs --port, at which the command will listen")
+    client = context.client(waits=flags.required)
+    options = registration_options(flags)
+    served = ServedPort(client, service, flags.port, address=flags.address, **options)
     async with client:
         child = await Child.start(command, {SERVICE_VARIABLE: service})
         async with served:

@@ -57,7 +57,7 @@ show = listing.show("schedules", lines)
 
 async def run(context: Context) -> None:
     """Run a schedule now."""
-    name = context.arguments(1, 1, "schedule run takes the name of a schedule")[0]
+    [name] = context.arguments(1, 1, "schedule run takes the name of a schedule")
     async with context.client() as client:
         moment = await client.schedules.run(name)
     value = {"name": name, "planned_ms": round(moment.timestamp() * 1000)}
@@ -89,7 +89,7 @@ async def _change(
     async with context.client() as client:
         result = await change(client.schedules, name)
     word = done if result.changed else unchanged
-    output.answer(context, output.plain(result), f"schedule {output.clean(name)} {word}")
+    output.answer(context, result, f"schedule {output.clean(name)} {word}")
 
 
 def planned(run: ScheduledRunInfo) -> str:

@@ -5,13 +5,14 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentTypeError
 from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, reads, whole
+from coordinator.cli.command import reads
 from coordinator.cli.domains import listing, waits
+from coordinator.cli.errors import UsageError
+from coordinator.cli.values import whole_argument
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -65,10 +66,7 @@ show = listing.show("semaphores", lines)
 async def resize(context: Context) -> None:
     """Change how many permits a semaphore has."""
     name, limit = context.arguments(2, 2, "semaphore resize takes a name and a number of permits")
-    try:
-        permits = whole(limit)
-    except ArgumentTypeError as error:
-        raise CommandError(f"semaphore resize: {error}", BAD_ARGUMENTS) from None
+    permits = whole_argument(limit, "semaphore resize")
     async with context.client() as client:
         changed = await client.semaphores.resize(name, permits)
         value = {"name": name, "limit": permits, "revision": changed.revision}
@@ -81,9 +79,7 @@ async def force_release(context: Context) -> None:
     name, ticket = context.arguments(2, 2, usage)
     reason = context.flags.reason
     if not reason:
-        raise CommandError(
-            "semaphore force-release needs --reason, which the holder is told", BAD_ARGUMENTS
-        )
+        raise UsageError("semaphore force-release needs --reason, which the holder is told")
     async with context.client() as client:
         changed = await client.semaphores.force_release(name, ticket, reason)
         value = {"name": name, "ticket": ticket, "revision": changed.revision}

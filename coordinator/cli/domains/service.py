@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
 from coordinator.cli.child import Child
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, seconds, whole
 from coordinator.cli.domains import listing
 from coordinator.cli.domains.check_command import run_check
+from coordinator.cli.errors import UsageError
+from coordinator.cli.values import pairs, seconds, whole
 from coordinator_sdk._instances.health import CHECK_EVERY, CHECK_FAILURES
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.probes import Grpc, Http, Tcp
@@ -21,7 +22,7 @@ from coordinator_sdk.web import SERVICE_VARIABLE
 if TYPE_CHECKING:
     from argparse import Namespace
 
-    from coordinator.cli.command import Parser
+    from coordinator.cli.command import Context, Nouns, Parser
     from coordinator_sdk import Instance, Registration
     from coordinator_sdk.protocol.services import ServiceSummary
 
@@ -85,14 +86,24 @@ def probe_of(flags: Namespace) -> Http | Tcp | Grpc | None:
         return Grpc(target, **often)
     if flags.probe != "tcp":
         rule = "it looks like http:/healthz, tcp or grpc:NAME"
-        raise CommandError(f"bad probe {flags.probe!r}; {rule}", BAD_ARGUMENTS)
+        raise UsageError(f"bad probe {flags.probe!r}; {rule}")
     return Tcp(**often)
 
 
-def checking(flags: Namespace) -> dict[str, Any]:
-    """Give the arguments of a registration that say how its health is checked."""
-    check = None if flags.check is None else partial(run_check, flags.check)
-    return {"check": check, "every": flags.every, "failures": flags.failures}
+def registration_options(flags: Namespace) -> dict[str, Any]:
+    """Convert the flags of `registration_flags` to the keyword arguments of a registration."""
+    return {
+        "ttl": flags.ttl,
+        "instance": flags.instance,
+        "tags": flags.tag,
+        "metadata": pairs(flags.meta),
+        "zone": flags.zone,
+        "version": flags.service_version,
+        "weight": flags.weight,
+        "check": None if flags.check is None else partial(run_check, flags.check),
+        "every": flags.every,
+        "failures": flags.failures,
+    }
 
 
 def _row(service: ServiceSummary) -> tuple[object, ...]:
@@ -102,7 +113,7 @@ def _row(service: ServiceSummary) -> tuple[object, ...]:
 
 async def show(context: Context) -> None:
     """List the instances of a service."""
-    name = context.arguments(1, 1, "service show takes a service name")[0]
+    [name] = context.arguments(1, 1, "service show takes a service name")
     async with context.client() as client:
         instances = await client.services.discover(name, statuses=["*"], **context.reading)
         rows = [
@@ -112,8 +123,10 @@ async def show(context: Context) -> None:
                 status(instance),
                 output.since(instance.registered_ms),
                 instance.zone,
+                instance.version,
+                instance.weight,
+                ",".join(instance.tags),
             )
-            + (instance.version, instance.weight, ",".join(instance.tags))
             for instance in instances
         ]
         tables.show(context, TITLES, rows, instances)
@@ -136,19 +149,8 @@ def split_address(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     is_port = port.isascii() and port.isdigit() and int(port) < 65_536
     if not host or not is_port or "/" in host or (":" in host and host[0] + host[-1] != "[]"):
-        raise CommandError(f"bad address {text!r}; it looks like 10.0.0.5:8080", BAD_ARGUMENTS)
+        raise UsageError(f"bad address {text!r}; it looks like 10.0.0.5:8080")
     return host.strip("[]"), int(port)
-
-
-def facts(pairs: list[str]) -> dict[str, str]:
-    """Parse ``name=value`` pairs."""
-    values = {}
-    for pair in pairs:
-        name, equals, value = pair.partition("=")
-        if not equals or not name:
-            raise CommandError(f"bad pair {pair!r}; it looks like NAME=VALUE", BAD_ARGUMENTS)
-        values[name] = value
-    return values
 
 
 async def register(context: Context) -> int | None:
@@ -157,22 +159,10 @@ async def register(context: Context) -> int | None:
     complaint = "service register takes a name and an address:port"
     args = context.arguments(2, None if context.dashed == 2 else 2, complaint)
     host, port = split_address(args[1])
-    metadata = facts(flags.meta)
+    options = registration_options(flags)
     async with context.client() as client:
         registration = await client.services.register(
-            args[0],
-            address=host,
-            port=port,
-            ttl=flags.ttl,
-            tags=flags.tag,
-            metadata=metadata,
-            zone=flags.zone,
-            version=flags.service_version,
-            weight=flags.weight,
-            instance=flags.instance,
-            status=flags.status,
-            probe=probe_of(flags),
-            **checking(flags),
+            args[0], address=host, port=port, status=flags.status, probe=probe_of(flags), **options
         )
         async with registration:
             output.answer(
@@ -207,7 +197,7 @@ async def drain(context: Context) -> None:
 async def maintain(context: Context) -> None:
     """Take an instance out of traffic for maintenance."""
     if not (context.flags.reason or context.flags.off):
-        raise CommandError("service maintenance needs --reason, which others see", BAD_ARGUMENTS)
+        raise UsageError("service maintenance needs --reason, which others see")
     await _set(context, "maintenance", MAINTENANCE)
 
 
@@ -217,7 +207,7 @@ async def _set(context: Context, command: str, wanted: str) -> None:
     wanted = PASSING if context.flags.off else wanted
     async with context.client() as client:
         result = await client.services.set_status(name, instance, wanted, context.flags.reason)
-    output.answer(context, output.plain(result), f"instance {output.clean(instance)} is {wanted}")
+    output.answer(context, result, f"instance {output.clean(instance)} is {wanted}")
 
 
 async def watch(context: Context) -> None:
@@ -239,8 +229,6 @@ def _print_change(context: Context, before: Instance | None, after: Instance | N
     instance = after or before
     assert instance is not None
     what = "DOWN" if after is None else "UP" if before is None else "CHANGE"
-    if context.is_json:
-        output.say_json({"event": what, "instance": output.plain(instance)})
-    else:
-        name = f"{instance.service}/{instance.instance}"
-        output.say(output.clean(f"{what:<6} {name} {address(instance)} {status(instance)}"))
+    name = f"{instance.service}/{instance.instance}"
+    line = f"{what:<6} {name} {address(instance)} {status(instance)}"
+    output.answer(context, {"event": what, "instance": instance}, output.clean(line))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import hexadecimal
+from coordinator.cli.values import hexadecimal
 
 if TYPE_CHECKING:
     from coordinator.cli.command import Context, Nouns
@@ -14,8 +14,7 @@ if TYPE_CHECKING:
 def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("session", "sessions: what locks, leaderships and instances hang on")
-    listing = group.command("ls", list_all, "", "list the sessions and what they hold")
-    listing.set_defaults(formats=tables.FORMATS)
+    group.command("ls", list_all, "", "list sessions and what they hold", formats=tables.FORMATS)
     group.command("end", end, "<session>", "end a session: what it holds goes to others at once")
 
 

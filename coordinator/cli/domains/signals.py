@@ -5,20 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, seconds, whole
+from coordinator.cli.domains import messages
 from coordinator.cli.domains.piped import find, headers_of, perform
-from coordinator.cli.domains.service import facts
-from coordinator.cli.keys import kv
+from coordinator.cli.values import pairs, seconds, whole
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Parser
-    from coordinator_sdk import Question, TopicSignal
+    from coordinator.cli.command import Context, Nouns
+    from coordinator_sdk import Question
 
 
 def add(group: Nouns) -> None:
     """Add the commands."""
     summary = "send a signal to those who listen now; nobody keeps it"
-    _headed(group.command("signal", send, "<topic> [payload]", summary, 1))
+    messages.add_header_flag(group.command("signal", send, "<topic> [payload]", summary, 1))
     listen_flag = group.command(
         "listen", listen, "<pattern>", "print signals as they come"
     ).add_argument
@@ -26,7 +25,7 @@ def add(group: Nouns) -> None:
     listen_flag("--payload-only", action="store_true", help="print nothing but payloads")
     summary = "print the answer of one who serves the topic"
     request_parser = group.command("request", request, "<topic> [payload]", summary, 1)
-    _headed(request_parser)
+    messages.add_header_flag(request_parser)
     request_parser.add_argument(
         "--timeout", type=seconds, default=5.0, help="how long to wait for the answer [5s]"
     )
@@ -40,18 +39,11 @@ def add(group: Nouns) -> None:
     serve_parser.add_argument("--workers", type=whole, default=1, help="commands at the same time")
 
 
-def _headed(parser: Parser) -> None:
-    parser.add_argument(
-        "--header", action="append", default=[], metavar="NAME=VALUE", help="may be repeated"
-    )
-
-
 def _message(context: Context, verb: str) -> tuple[str, bytes, dict[str, str]]:
     """Read topic, payload and headers; without a payload it comes from standard input."""
     usage = f"topic {verb} takes a topic and a payload or standard input"
     args = context.arguments(1, 2, usage)
-    payload = kv.encode(args[1]) if len(args) > 1 else output.read_input("the payload")
-    return args[0], payload, facts(context.flags.header)
+    return args[0], messages.payload_of(args), pairs(context.flags.header)
 
 
 async def send(context: Context) -> None:
@@ -71,19 +63,10 @@ async def listen(context: Context) -> None:
             if listener.lost > lost:
                 output.tell(f"{listener.lost - lost} signals were lost: they come too fast")
                 lost = listener.lost
-            _print(context, signal)
+            messages.print_message(context, signal, signal.topic)
             left -= 1
             if left == 0:
                 return
-
-
-def _print(context: Context, signal: TopicSignal) -> None:
-    if context.is_json:
-        output.say_json(output.plain(signal))
-        return
-    payload = output.shown(signal.payload, context.hex)
-    lead = b"" if context.flags.payload_only else f"{output.clean(signal.topic)} ".encode()
-    output.write(lead + payload + b"\n")
 
 
 async def request(context: Context) -> None:
@@ -93,20 +76,18 @@ async def request(context: Context) -> None:
     async with context.client() as client:
         answer = await client.topics.request(topic, payload, timeout=timeout, headers=headers)
         if context.is_json:
-            output.say_json(output.plain(answer))
+            output.say_json(answer)
         else:
             output.write(output.shown(answer.payload, context.hex) + b"\n")
 
 
 async def serve(context: Context) -> None:
     """Answer requests with what a command prints."""
-    if context.dashed not in (None, 1) or len(context.args) < 2:
-        raise CommandError(
-            "topic serve takes a topic or pattern, then -- and the command: coordctl topic serve "
-            "price -- ./price.sh",
-            BAD_ARGUMENTS,
-        )
-    pattern, *command = context.args
+    usage = (
+        "topic serve takes a topic or pattern, then -- and the command: coordctl topic serve "
+        "price -- ./price.sh"
+    )
+    pattern, *command = context.arguments_and_command(1, usage)
     find(command[0])
 
     async def answer(question: Question) -> bytes | None:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import argparse
-from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_ARGUMENTS, CommandError, Context, Nouns, seconds, whole
-from coordinator.cli.domains import listing, publishing, signals
-from coordinator.cli.domains.service import facts
+from coordinator.cli.domains import listing, messages, publishing, signals
+from coordinator.cli.errors import CommandError, UsageError
+from coordinator.cli.values import pairs, seconds, whole
 
 if TYPE_CHECKING:
+    from coordinator.cli.command import Context, Nouns
     from coordinator_sdk import TopicInfo, TopicMessage
 
 
@@ -26,53 +25,35 @@ def add(nouns: Nouns) -> None:
     create_flag("--max-bytes", type=whole, help="how much to keep; 0: no limit")
     publishing.add(group)
     summary = "print messages of the topics that match, as they come"
-    subscribe_flag = group.command("subscribe", subscribe, "<pattern>", summary).add_argument
-    subscribe_flag(
+    parser = group.command("subscribe", subscribe, "<pattern>", summary)
+    add_flag = parser.add_argument
+    add_flag(
         "--start",
         default="latest",
         help="latest, earliest, last (of each topic), or the first sequence wanted",
     )
-    subscribe_flag(
-        "--since", type=moment, help="begin so long ago, such as 1h, or at 2030-01-31T12:00 instead"
+    add_flag(
+        "--since",
+        type=messages.since,
+        help="begin so long ago, such as 1h, or at 2030-01-31T12:00 instead",
     )
-    subscribe_flag("--after-revision", type=whole, help="begin after this revision instead")
-    subscribe_flag("--count", type=whole, default=0, help="end after so many messages")
-    subscribe_flag("--payload-only", action="store_true", help="print nothing but payloads")
-    subscribe_flag("--name", default="", help="name of the subscription, for operators")
-    selects(subscribe_flag)
+    add_flag("--after-revision", type=whole, help="begin after this revision instead")
+    add_flag("--count", type=whole, default=0, help="end after so many messages")
+    add_flag("--payload-only", action="store_true", help="print nothing but payloads")
+    add_flag("--name", default="", help="name of the subscription, for operators")
+    messages.add_header_filter(parser)
     last_parser = group.command("last", last, "[pattern]", "print the last message of each topic")
     last_parser.add_argument("--payload-only", action="store_true", help="print only payloads")
-    selects(last_parser.add_argument)
+    messages.add_header_filter(last_parser)
     listing.tabular(group.command("ls", ls, "[pattern]", "list the topics that match"))
     group.command("rm", remove, "<topic>", "delete a topic with its messages")
     signals.add(group)
 
 
-def selects(add_flag: Any) -> None:
-    """Let a command select messages by their headers."""
-    summary = "only messages with this header; may be repeated"
-    add_flag("--header", action="append", default=[], metavar="NAME=VALUE", help=summary)
-
-
-def moment(text: str) -> datetime | timedelta:
-    """Read a length of time, such as ``1h`` ago, or a date with time."""
-    try:
-        return timedelta(seconds=seconds(text))
-    except argparse.ArgumentTypeError:
-        pass
-    try:
-        return datetime.fromisoformat(text)
-    except ValueError:
-        raise argparse.ArgumentTypeError(
-            f"{text!r} is neither a length of time such as 10m, nor a date with time such as "
-            "2030-01-31T12:00"
-        ) from None
-
-
 async def create(context: Context) -> None:
     """Create a topic."""
     flags = context.flags
-    topic = context.arguments(1, 1, "topic create takes a topic name")[0]
+    [topic] = context.arguments(1, 1, "topic create takes a topic name")
     async with context.client() as client:
         result = await client.topics.create(
             topic,
@@ -81,7 +62,7 @@ async def create(context: Context) -> None:
             max_bytes=flags.max_bytes,
         )
         word = "created" if result.changed else "is so already"
-        output.answer(context, output.plain(result), f"topic {output.clean(topic)} {word}")
+        output.answer(context, result, f"topic {output.clean(topic)} {word}")
 
 
 async def remove(context: Context) -> None:
@@ -91,7 +72,7 @@ async def remove(context: Context) -> None:
         result = await client.topics.delete(topic)
     if not result.changed:
         raise CommandError(f"there is no topic {topic!r}")
-    output.answer(context, output.plain(result), f"topic {output.clean(topic)} is deleted")
+    output.answer(context, result, f"topic {output.clean(topic)} is deleted")
 
 
 def start_of(text: str, after_revision: int | None) -> dict[str, Any]:
@@ -102,15 +83,13 @@ def start_of(text: str, after_revision: int | None) -> dict[str, Any]:
         return {"start": text}
     if text.isascii() and text.isdigit() and int(text) < 1 << 63:
         return {"start": "sequence", "position": int(text)}
-    raise CommandError(
-        f"bad --start {text!r}: it is latest, earliest, last or a sequence", BAD_ARGUMENTS
-    )
+    raise UsageError(f"bad --start {text!r}: it is latest, earliest, last or a sequence")
 
 
 async def subscribe(context: Context) -> None:
     """Print messages as they come."""
     flags = context.flags
-    pattern = context.arguments(1, 1, "topic subscribe takes a topic or pattern")[0]
+    [pattern] = context.arguments(1, 1, "topic subscribe takes a topic or pattern")
     start = start_of(flags.start, flags.after_revision)
     left = flags.count
     async with context.client() as client:
@@ -119,7 +98,7 @@ async def subscribe(context: Context) -> None:
             on_gap="continue",
             name=flags.name,
             since=flags.since,
-            headers=facts(flags.header),
+            headers=pairs(flags.header),
             **start,
         )
         async with subscription:
@@ -142,20 +121,12 @@ async def last(context: Context) -> None:
     """Print the last message of each topic."""
     words = context.arguments(0, 1, "topic last takes at most a topic or pattern")
     async with context.client() as client:
-        for message in await client.topics.last(*words, headers=facts(context.flags.header)):
+        for message in await client.topics.last(*words, headers=pairs(context.flags.header)):
             _print(context, message)
 
 
 def _print(context: Context, message: TopicMessage) -> None:
-    if context.is_json:
-        output.say_json(output.plain(message))
-        return
-    payload = output.shown(message.payload, context.hex)
-    if context.flags.payload_only:
-        output.write(payload + b"\n")
-    else:
-        lead = f"{output.clean(message.topic)} {message.sequence} ".encode()
-        output.write(lead + payload + b"\n")
+    messages.print_message(context, message, f"{message.topic} {message.sequence}")
 
 
 def _row(topic: TopicInfo) -> tuple[object, ...]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output
+from coordinator_sdk.protocol.kv import DeleteResult, PutResult, RangeResult
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 FORMATS = ("simple", "fields", "json", "protobuf")
 
 
-async def show(context: Context, client: Client, response: Response) -> None:
+def show(context: Context, client: Client, response: Response) -> None:
     """Print the result of a key operation in the chosen format."""
     if context.write_out == "simple":
         output.write(output.response_lines(response, context.hex))
@@ -34,7 +35,6 @@ def _encoded(response: Response, head: Mapping[str, int]) -> bytes:
     """Encode a result as etcd's protobuf message."""
     # Making the message classes takes a while, and few ask for them.
     from coordinator.etcd.messages import translate
-    from coordinator_sdk.protocol.kv import DeleteResult, PutResult, RangeResult
 
     if isinstance(response, PutResult):
         message = translate.put_response(response)

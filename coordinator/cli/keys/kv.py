@@ -5,18 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output
-from coordinator.cli.command import (
-    BAD_ARGUMENTS,
-    UNSUPPORTED,
-    CommandError,
-    Context,
-    Nouns,
-    Parser,
-    Run,
-    hexadecimal,
-    whole,
-)
+from coordinator.cli.command import Context, Nouns, Parser, Run, is_serializable
+from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.keys import answers
+from coordinator.cli.values import hexadecimal, whole
 from coordinator_sdk.protocol.kv import (
     FROM_KEY,
     Delete,
@@ -49,8 +41,8 @@ def add(nouns: Nouns) -> None:
         ("del", delete, "<key> [range_end]", "delete a key or a range of keys", del_flags),
     )
     for name, run, usage, summary, add_flags in kinds:
-        parser = nouns.command(name, run, usage, summary, 0)
-        parser.set_defaults(formats=answers.FORMATS, reads_past=name == "get")
+        parser = nouns.command(name, run, usage, summary, 0, formats=answers.FORMATS)
+        parser.set_defaults(reads_past=name == "get")
         add_flags(parser)
 
 
@@ -100,43 +92,29 @@ def del_flags(parser: Parser) -> None:
 def put_of(flags: argparse.Namespace, args: list[str]) -> Put:
     """Build a put from the arguments; without a value it is read from standard input."""
     if not args:
-        raise CommandError(
-            "put command needs 1 argument and input from stdin or 2 arguments", BAD_ARGUMENTS
-        )
+        raise UsageError("put command needs 1 argument and input from stdin or 2 arguments")
     if flags.ignore_value and len(args) > 1:
-        raise CommandError(
-            "put command needs only 1 argument when 'ignore-value' is set", BAD_ARGUMENTS
-        )
+        raise UsageError("put command needs only 1 argument when 'ignore-value' is set")
     tell_of_more(args, "a value")
     lease = hexadecimal(flags.lease, "bad lease ID")
     if flags.ignore_value:
         value = b""
     else:
         value = encode(args[1]) if len(args) > 1 else output.read_input("the value")
-    return Put(
-        encode(args[0]),
-        value,
-        lease,
-        bool(flags.prev_kv),
-        bool(flags.ignore_value),
-        bool(flags.ignore_lease),
-    )
+    return Put(encode(args[0]), value, lease, flags.prev_kv, flags.ignore_value, flags.ignore_lease)
 
 
 def get_of(flags: argparse.Namespace, args: list[str]) -> Range:
     """Build a range request from the arguments."""
     if not args:
-        raise CommandError(
-            "get command needs one argument as key and an optional argument as range_end",
-            BAD_ARGUMENTS,
+        raise UsageError(
+            "get command needs one argument as key and an optional argument as range_end"
         )
     if flags.keys_only and flags.count_only:
-        raise CommandError(
-            "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
-            BAD_ARGUMENTS,
+        raise UsageError(
+            "`--keys-only` and `--count-only` cannot be set at the same time, choose one"
         )
-    if flags.consistency not in ("l", "s"):
-        raise CommandError(f'unknown consistency flag "{flags.consistency}"', UNSUPPORTED)
+    serializable = is_serializable(flags)
     key, end = bounds(args, flags.prefix, flags.from_key)
     order, target = _order(flags.order, flags.sort_by)
     return Range(
@@ -146,21 +124,20 @@ def get_of(flags: argparse.Namespace, args: list[str]) -> Range:
         max(flags.rev, 0),
         order,
         target,
-        bool(flags.keys_only),
-        bool(flags.count_only),
-        serializable=flags.consistency == "s",
+        flags.keys_only,
+        flags.count_only,
+        serializable=serializable,
     )
 
 
 def del_of(flags: argparse.Namespace, args: list[str]) -> Delete:
     """Build a delete request from the arguments."""
     if not args:
-        raise CommandError(
-            "del command needs one argument as key and an optional argument as range_end",
-            BAD_ARGUMENTS,
+        raise UsageError(
+            "del command needs one argument as key and an optional argument as range_end"
         )
     key, end = bounds(args, flags.prefix, flags.from_key)
-    return Delete(key, end, bool(flags.prev_kv))
+    return Delete(key, end, flags.prev_kv)
 
 
 def tell_of_more(args: list[str], what: str) -> None:
@@ -178,14 +155,10 @@ def tell_of_more(args: list[str], what: str) -> None:
 def bounds(args: list[str], prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
     """Give the bounds of a range; an empty end means one key."""
     if prefix and from_key:
-        raise CommandError(
-            "`--prefix` and `--from-key` cannot be set at the same time, choose one",
-            BAD_ARGUMENTS,
-        )
+        raise UsageError("`--prefix` and `--from-key` cannot be set at the same time, choose one")
     if (prefix or from_key) and len(args) > 1:
-        raise CommandError(
-            "too many arguments, only accept one argument when `--prefix` or `--from-key` is set",
-            BAD_ARGUMENTS,
+        raise UsageError(
+            "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
         )
     tell_of_more(args, "a key")
     key = encode(args[0])
@@ -224,7 +197,7 @@ async def put(context: Context) -> None:
             ignore_value=op.ignore_value,
             ignore_lease=op.ignore_lease,
         )
-        await answers.show(context, client, result)
+        answers.show(context, client, result)
 
 
 async def get(context: Context) -> None:
@@ -232,7 +205,7 @@ async def get(context: Context) -> None:
     flags = context.flags
     op = get_of(flags, context.args)
     if flags.print_value_only and context.write_out != "simple":
-        raise CommandError("print-value-only is only for `--write-out=simple`", BAD_ARGUMENTS)
+        raise UsageError("print-value-only is only for `--write-out=simple`")
     sort_by: Any = SortTarget(op.sort_target).name.lower()
     async with context.client() as client:
         result = await client.kv.range(
@@ -251,7 +224,7 @@ async def get(context: Context) -> None:
         elif flags.print_value_only:
             output.write(b"".join(output.shown(kv.value, context.hex) + b"\n" for kv in result.kvs))
         else:
-            await answers.show(context, client, result)
+            answers.show(context, client, result)
 
 
 async def delete(context: Context) -> None:
@@ -259,4 +232,4 @@ async def delete(context: Context) -> None:
     op = del_of(context.flags, context.args)
     async with context.client() as client:
         result = await client.kv.delete(op.key, range_end=op.range_end or None, prev_kv=op.prev_kv)
-        await answers.show(context, client, result)
+        answers.show(context, client, result)

@@ -4,65 +4,65 @@ from __future__ import annotations
 
 import asyncio
 import re
+from functools import partial
+from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output
-from coordinator.cli.command import (
-    BAD_ARGUMENTS,
-    BAD_CONNECTION,
-    CommandError,
-    Context,
-    Nouns,
-    hexadecimal,
-)
+from coordinator.cli.errors import BAD_CONNECTION, CommandError, UsageError
+from coordinator.cli.values import hexadecimal
 from coordinator.grpc.texts import LEASE_NOT_FOUND
 from coordinator_sdk import Client, CoordinatorError, LeaseNotFound
 
+if TYPE_CHECKING:
+    from coordinator.cli.command import Context, Nouns
+
 SHORTEST_SECONDS = 2
 """What is shorter is raised, as etcd does."""
-FORMATS = ("simple", "fields", "json")
 
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("lease", "leases: keys that go when nobody renews them")
-    group.command("grant", grant, "<ttl>", "create a lease that lives for <ttl> seconds")
-    group.command("revoke", revoke, "<id>", "end a lease and delete its keys")
-    show = group.command("timetolive", timetolive, "<id>", "tell how long a lease lives on")
-    show.add_argument("--keys", action="store_true", help="also tell what hangs on it")
-    group.command("list", list_all, "", "list the leases")
-    keep = group.command("keep-alive", keep_alive, "<id>", "renew a lease until it ends")
+    command = partial(group.command, formats=fields.FORMATS)
+    command("grant", grant, "<ttl>", "create a lease that lives for <ttl> seconds")
+    command("revoke", revoke, "<id>", "end a lease and delete its keys")
+    show = command("timetolive", timetolive, "<id>", "show the remaining time of a lease")
+    show.add_argument("--keys", action="store_true", help="also list the keys attached to it")
+    command("list", list_all, "", "list the leases")
+    keep = command("keep-alive", keep_alive, "<id>", "renew a lease until it ends")
     keep.add_argument("--once", action="store_true", help="renew it once")
-    for parser in group.parsers:
-        parser.set_defaults(formats=FORMATS)
 
 
 def _id(context: Context, complaint: str) -> int:
-    text = context.arguments(1, 1, complaint)[0]
+    [text] = context.arguments(1, 1, complaint)
     return hexadecimal(text, "bad lease ID arg")
 
 
 async def grant(context: Context) -> None:
     """Create a lease."""
-    text = context.arguments(1, 1, "lease grant command needs TTL argument")[0]
+    [text] = context.arguments(1, 1, "lease grant command needs TTL argument")
     if not re.fullmatch(r"[+-]?\d+", text):
         parsing = f'strconv.ParseInt: parsing "{text}": invalid syntax'
-        raise CommandError(f"bad TTL ({parsing})", BAD_ARGUMENTS)
+        raise UsageError(f"bad TTL ({parsing})")
     async with context.client() as client:
         try:
             lease = await client.leases.grant(max(int(text), SHORTEST_SECONDS), keepalive=False)
         except CoordinatorError as error:
             raise CommandError(f"failed to grant lease ({error})") from error
         ttl = round(lease.ttl)
-        if context.write_out == "simple":
-            output.say(f"lease {lease.id:016x} granted with TTL({ttl}s)")
-            return
-        head = output.header(client)
-        output.answer(
-            context,
-            {**head, "ID": lease.id, "TTL": ttl, "Error": ""},
-            *fields.head_lines(head),
-            *fields.lines(ID=lease.id, TTL=ttl),
-        )
+        line = f"lease {lease.id:016x} granted with TTL({ttl}s)"
+        _print_ttl(context, client, lease.id, ttl, line, Error="")
+
+
+def _print_ttl(
+    context: Context, client: Client, lease: int, ttl: int, line: str, **json_fields: str
+) -> None:
+    """Print the id and the TTL of a lease; ``line`` is the simple format."""
+    head = output.header(client)
+    if context.write_out == "fields":
+        output.say(*fields.head_lines(head), *fields.lines(ID=lease, TTL=ttl))
+    else:
+        output.answer(context, {**head, "ID": lease, "TTL": ttl, **json_fields}, line)
 
 
 async def revoke(context: Context) -> None:
@@ -101,12 +101,8 @@ async def timetolive(context: Context) -> None:
         else:
             line = f"lease {lease:016x} granted with TTL({granted}s), remaining({left}s)"
             if context.flags.keys:
-                line += f", attached keys([{' '.join(_text(key) for key in info.keys)}])"
+                line += f", attached keys([{' '.join(map(output.decoded, info.keys))}])"
             output.say(line)
-
-
-def _text(key: bytes) -> str:
-    return key.decode("utf-8", "backslashreplace")
 
 
 async def list_all(context: Context) -> None:
@@ -129,32 +125,21 @@ async def keep_alive(context: Context) -> None:
     """Renew a lease, once or until it ends."""
     lease = _id(context, "lease keep-alive command needs lease ID as argument")
     async with context.client() as client:
-        if context.flags.once:
-            try:
-                await _renew(context, client, lease)
-            except LeaseNotFound:
-                raise CommandError(LEASE_NOT_FOUND, BAD_CONNECTION) from None
-            return
-        while True:
-            try:
+        try:
+            while True:
                 ttl = await _renew(context, client, lease)
-            except LeaseNotFound:
-                break
-            await asyncio.sleep(ttl / 3)
+                if context.flags.once:
+                    return
+                await asyncio.sleep(ttl / 3)
+        except LeaseNotFound:
+            if context.flags.once:
+                raise CommandError(LEASE_NOT_FOUND, BAD_CONNECTION) from None
         if context.write_out == "simple":
             output.say(f"lease {lease:016x} expired or revoked.")
 
 
 async def _renew(context: Context, client: Client, lease: int) -> float:
     ttl = await client.leases.keepalive(lease)
-    if context.write_out == "simple":
-        output.say(f"lease {lease:016x} keepalived with TTL({round(ttl)})")
-        return ttl
-    head = output.header(client)
-    output.answer(
-        context,
-        {**head, "ID": lease, "TTL": round(ttl)},
-        *fields.head_lines(head),
-        *fields.lines(ID=lease, TTL=round(ttl)),
-    )
+    line = f"lease {lease:016x} keepalived with TTL({round(ttl)})"
+    _print_ttl(context, client, lease, round(ttl), line)
     return ttl

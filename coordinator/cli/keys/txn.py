@@ -8,7 +8,8 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import BAD_INPUT, CommandError, Context, Nouns, Parser
+from coordinator.cli.command import Context, Nouns, Parser
+from coordinator.cli.errors import BAD_INPUT, CommandError
 from coordinator.cli.keys import answers, kv
 from coordinator_sdk.files import lines_of
 from coordinator_sdk.protocol.kv import Compare, CompareResult, CompareTarget, Delete, Put, Range
@@ -45,8 +46,8 @@ _SIMPLE = {"n": "\n", "t": "\t", "r": "\r", "a": "\a", "b": "\b", "f": "\f", "v"
 
 def add(nouns: Nouns) -> None:
     """Add the command."""
-    parser = nouns.command("txn", run, "", "read a transaction from standard input and run it")
-    parser.set_defaults(formats=answers.FORMATS)
+    summary = "read a transaction from standard input and run it"
+    parser = nouns.command("txn", run, "", summary, formats=answers.FORMATS)
     parser.add_argument("-i", "--interactive", action="store_true", help="show prompts")
 
 
@@ -124,7 +125,7 @@ def op_of(line: str) -> Op:
     if kind is None:
         raise CommandError(f"invalid txn request: {line}", BAD_INPUT)
     add_flags, make = kind
-    parser = Parser(prog=name, add_help=False, allow_abbrev=False)
+    parser = Parser(prog=name, add_help=False)
     add_flags(parser)
     try:
         flags, _ = parser.parse_known_args(rest)
@@ -163,4 +164,4 @@ async def run(context: Context) -> None:
     failure = [op_of(line) for line in takewhile(str.strip, typed)]
     async with context.client() as client:
         result = await client.kv.txn(compares, success, failure)
-        await answers.show(context, client, result)
+        answers.show(context, client, result)

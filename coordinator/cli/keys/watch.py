@@ -9,23 +9,21 @@ import sys
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output
 from coordinator.cli.child import Child
-from coordinator.cli.command import (
-    BAD_ARGUMENTS,
-    BAD_INPUT,
-    CommandError,
-    Context,
-    Nouns,
-    Parser,
-    whole,
-)
+from coordinator.cli.command import Context, Nouns, Parser, split_at_dashes
+from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
 from coordinator.cli.keys import kv
 from coordinator.cli.keys.txn import words
+from coordinator.cli.values import whole
 from coordinator_sdk import Client, Compacted, CoordinatorError
 from coordinator_sdk import Event as KeyEvent
 from coordinator_sdk.files import LineDecoder
+
+if TYPE_CHECKING:
+    from argparse import Namespace
 
 CANCELLED = 5
 PROGRESS = "progress"
@@ -47,9 +45,9 @@ class Wanted:
 def add(nouns: Nouns) -> None:
     """Add the command."""
     usage = "<key> [range_end] [-- command [arguments]]"
-    parser = nouns.command("watch", run, usage, "follow the changes of a key or range of keys", 0)
+    summary = "follow the changes of a key or range of keys"
+    parser = nouns.command("watch", run, usage, summary, 0, formats=fields.FORMATS)
     watch_flags(parser)
-    parser.set_defaults(formats=("simple", "fields", "json"))
     parser.add_argument(
         "-i", "--interactive", action="store_true", help="read watches from standard input"
     )
@@ -64,17 +62,15 @@ def watch_flags(parser: Parser) -> None:
     add_flag("--rev", type=whole, default=0, help="begin with this revision")
 
 
-def wanted_of(context: Context) -> Wanted:
+def wanted_of(flags: Namespace) -> Wanted:
     """Parse the arguments of a watch; key and range end may come from the environment."""
-    args, flags = context.args, context.flags
-    dashed = len(args) if context.dashed is None else context.dashed
-    keys, command = args[:dashed], args[dashed:]
-    if context.dashed is not None and not command:
-        raise CommandError("empty command argument given", BAD_ARGUMENTS)
+    keys, command = split_at_dashes(flags)
+    if flags.dashed is not None and not command:
+        raise UsageError("empty command argument given")
     if not keys:
         keys = _environment()
     if not 1 <= len(keys) <= 2:
-        raise CommandError("bad number of arguments", BAD_ARGUMENTS)
+        raise UsageError("bad number of arguments")
     key, end = kv.bounds(keys, flags.prefix, flags.from_key)
     return Wanted(key, end, max(flags.rev, 0), flags.prev_kv, command)
 
@@ -92,7 +88,7 @@ async def run(context: Context) -> int | None:
     """Watch until a signal comes."""
     if context.flags.interactive:
         return await interactive(context)
-    wanted = wanted_of(context)
+    wanted = wanted_of(context.flags)
     async with context.client() as client:
         await Following(context, client, wanted).follow()
     return None
@@ -269,7 +265,7 @@ async def interactive(context: Context) -> int | None:
                     continue
                 data = reading.result()
                 for line in decoder.feed(data, is_last=not data):
-                    parsed = _line(context, line.strip())
+                    parsed = _parse_line(line.strip())
                     if parsed == PROGRESS:
                         telling = [asyncio.create_task(each.tell_progress()) for each in followings]
                         watches.update(telling)
@@ -277,7 +273,8 @@ async def interactive(context: Context) -> int | None:
                         followings.append(Following(context, client, parsed))
                         watches.add(asyncio.create_task(followings[-1].follow()))
                 if not data:
-                    return BAD_INPUT if not followings else await _all(watches)
+                    await asyncio.gather(*watches)
+                    return None if followings else BAD_INPUT
                 reading = asyncio.ensure_future(reader.readline())
         finally:
             reading.cancel()
@@ -287,33 +284,19 @@ async def interactive(context: Context) -> int | None:
             transport.close()
 
 
-async def _all(watches: set[asyncio.Task[None]]) -> int | None:
-    """Wait for the open watches after the input has ended."""
-    await asyncio.gather(*watches)
-    return None
-
-
-def _line(context: Context, line: str) -> Wanted | str | None:
-    """Parse a typed line: a watch, or `PROGRESS`; prints an error for anything else."""
+def _parse_line(line: str) -> Wanted | str | None:
+    """Parse a typed line as a watch or `PROGRESS`; print an error for anything else."""
     try:
         arguments = words(line)
-    except CommandError as error:
-        output.tell(f"Invalid command {line!r} ({error})")
-        return None
-    if not arguments:
-        return None
-    if arguments == [PROGRESS]:
-        return PROGRESS
-    if arguments[0] != "watch":
-        output.tell(f"Invalid command {line!r} (only support watch)")
-        return None
-    parser = Parser(prog="watch", add_help=False, allow_abbrev=False)
-    watch_flags(parser)
-    try:
-        flags, _ = parser.parse_known_args(arguments[1:])
-        inner = Context(**{**vars(context), "flags": flags, "args": flags.args})
-        inner.dashed = flags.dashed
-        return wanted_of(inner)
+        if not arguments:
+            return None
+        if arguments == [PROGRESS]:
+            return PROGRESS
+        if arguments[0] != "watch":
+            raise CommandError("only support watch")
+        parser = Parser(prog="watch", add_help=False)
+        watch_flags(parser)
+        return wanted_of(parser.parse_known_args(arguments[1:])[0])
     except CommandError as error:
         output.tell(f"Invalid command {line!r} ({error})")
         return None

@@ -94,9 +94,9 @@ def _complain(text: str) -> int:
 
 
 def _ask_password(name: str) -> str:
-    from coordinator.cli import credentials
+    from coordinator.cli import prompt
 
-    return credentials.ask(f"Password of {name}: ", sys.stderr)
+    return prompt.ask(f"Password of {name}: ", sys.stderr)
 
 
 def _tell(contents: Contents, backup: BackupStatus, path: Path) -> None:

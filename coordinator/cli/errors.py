@@ -1,0 +1,86 @@
+"""The errors and exit codes of coordctl, and how errors of the SDK map to them."""
+
+from __future__ import annotations
+
+from coordinator_sdk import InvalidRequest, Unauthenticated
+from coordinator_sdk.protocol.auth import AUTH_FAILED, INVALID_TOKEN
+
+ERROR = 1
+BAD_CONNECTION = 2
+BAD_INPUT = 3
+UNSUPPORTED = 4
+BAD_ARGUMENTS = 128
+
+_FLAGS = {"tls.ca": "--cacert", "tls.cert": "--cert", "tls.key": "--key"}
+SDK_ADVICE = (
+    ("set COORDINATOR_ENDPOINTS, or the URL in the program", "give --endpoints"),
+    ("Reads with serializable=True", "Reads with --consistency=s"),
+    ("pass tls=TLS(cert=..., key=...)", "give --cert and --key"),
+    (", tls=TLS(cert=..., key=...)", ", --cert and --key"),
+    (", given as tls=TLS(cert=...)", ", given as --cert"),
+    (" as tls=TLS(ca=...)", " as --cacert"),
+    (", or pass tls=TLS(server_name=...)", ""),
+    (
+        "is encrypted: pass its password as tls=TLS(password=...)",
+        "is encrypted: write it without a password, with `openssl pkey -in FILE -out NEW_FILE`",
+    ),
+)
+"""What errors of the SDK advise, word for word, and how it is done with coordctl."""
+
+
+class CommandError(Exception):
+    """A command failed; the message is printed, and the exit code returned.
+
+    Attributes:
+        status: The exit code.
+    """
+
+    def __init__(self, message: str, status: int = ERROR) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class UsageError(CommandError):
+    """The arguments or flags of a command are wrong."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, BAD_ARGUMENTS)
+
+
+# ---------------------------------------------------------------- errors of the SDK
+
+
+def message_of(error: Exception) -> str:
+    """Give the error message to print; for a refused login it is etcd's."""
+    if isinstance(error, Unauthenticated) and error.details.get("reply"):
+        return str(error.details["reply"])
+    if isinstance(error, InvalidRequest) and (flag := _FLAGS.get(error.details.get("field", ""))):
+        return str(error).replace(error.details["field"], flag, 1)
+    text = str(error) or type(error).__name__
+    for advice, flags in SDK_ADVICE:
+        text = text.replace(advice, flags)
+    return text
+
+
+def status_of(error: Exception) -> int:
+    """Return the exit code for an error."""
+    if _is_refused_login(error):
+        return BAD_CONNECTION
+    is_bad_tls_file = isinstance(error, InvalidRequest) and error.details.get("field") in _FLAGS
+    return BAD_ARGUMENTS if is_bad_tls_file else ERROR
+
+
+def _is_refused_login(error: Exception) -> bool:
+    """Return whether a credential was wrong, and not just missing."""
+    refusals = (AUTH_FAILED, INVALID_TOKEN)
+    return isinstance(error, Unauthenticated) and error.details.get("reply") in refusals
+
+
+def hint(error: Exception) -> str:
+    """Suggest how to fix a refused request, for people at a terminal; empty for most errors."""
+    if isinstance(error, Unauthenticated) and not _is_refused_login(error):
+        return (
+            "authentication is on: say who you are with --user NAME, or with COORDCTL_USER, "
+            "COORDCTL_TOKEN or COORDCTL_API_KEY in the environment"
+        )
+    return ""

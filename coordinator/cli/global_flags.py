@@ -1,0 +1,182 @@
+"""Build the `Context` of a command from the global flags and the environment, as etcdctl does."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from typing import TYPE_CHECKING, Any
+
+from coordinator.cli.command import ALL_FORMATS, DEFAULT_ADDRESS, TRUE, Context
+from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
+from coordinator.cli.values import seconds
+from coordinator_sdk import TLS, ApiKey, InvalidRequest, Password, Token
+from coordinator_sdk.client import endpoints_of
+from coordinator_sdk.credentials import secret_of
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from coordinator_sdk.credentials import Credential
+
+PREFIXES = ("COORDCTL_", "COORDINATOR_", "ETCDCTL_")
+SECRETS = frozenset(("user", "password", "token", "api_key", "new_user_password"))
+"""Flags whose values are never repeated."""
+
+
+def context_of(parsed: argparse.Namespace) -> Context:
+    """Build the context from flags, environment and defaults."""
+    _check_text(parsed)
+    settings = Settings(parsed)
+    write_out = settings.own("write_out", "simple")
+    formats = parsed.formats
+    if write_out not in formats:
+        usable = " or ".join((", ".join(formats[:-1]), formats[-1]))
+        problem = f"{write_out!r} is an unsupported output format"
+        if write_out in ALL_FORMATS:
+            problem = f"{write_out} not supported as output format here"
+        raise CommandError(f"--write-out: {problem}; use {usable}", UNSUPPORTED)
+    addresses = settings.text("endpoints")
+    try:
+        tls = tls_of(settings)
+        credential, asks_password_of = credential_of(settings)
+        if tls is not None or not settings.switch("insecure_transport", True):
+            addresses = _with_https(addresses or DEFAULT_ADDRESS)
+        endpoints = [endpoint.url for endpoint in endpoints_of((addresses,) if addresses else ())]
+    except InvalidRequest as error:
+        raise UsageError(str(error)) from None
+    return Context(
+        parsed,
+        parsed.args,
+        parsed.dashed,
+        endpoints,
+        _duration(settings, "dial_timeout", "2s"),
+        _duration(settings, "command_timeout", "5s"),
+        write_out,
+        settings.own("hex").lower() in TRUE,
+        settings.own("namespace", "default"),
+        tls,
+        credential,
+        asks_password_of,
+        domain="" if addresses else settings.own("discovery_srv"),
+        domain_name=settings.own("discovery_srv_name"),
+        is_insecure_taken=settings.switch("insecure_discovery", True),
+    )
+
+
+def _check_text(parsed: argparse.Namespace) -> None:
+    """Refuse what is no text where only text can be meant: everywhere but in keys and payloads."""
+    args = parsed.args[: parsed.text_args]
+    for name, value in (*vars(parsed).items(), *(("argument", arg) for arg in args)):
+        for text in value if isinstance(value, list) and name != "args" else [value]:
+            if isinstance(text, str) and not text.isascii():
+                try:
+                    text.encode()
+                except UnicodeEncodeError:
+                    shown = repr(text.encode("utf-8", "surrogateescape"))
+                    if name in SECRETS or getattr(parsed, "hides_args", False):
+                        shown = "a secret"
+                    raise UsageError(f"{name}: {shown} is not UTF-8") from None
+
+
+def _duration(settings: Settings, name: str, default: str) -> float:
+    length = settings.flag(name)
+    try:
+        length = seconds(settings.own(name, default)) if length is None else length
+        if length <= 0:
+            raise argparse.ArgumentTypeError("must be positive")
+    except argparse.ArgumentTypeError as error:
+        raise UsageError(f"--{name.replace('_', '-')}: {error}") from None
+    return float(length)
+
+
+class Settings:
+    """Looks up a setting in the flags, and then in the environment."""
+
+    def __init__(self, parsed: argparse.Namespace) -> None:
+        self._parsed = parsed
+
+    def flag(self, name: str) -> Any:
+        """Give the value of a flag; None if it was not given."""
+        return getattr(self._parsed, name, None)
+
+    def own(self, name: str, default: str = "") -> str:
+        """Give a text setting of coordctl, which the SDK and servers do not share."""
+        return self.text(name, default, ("COORDCTL_", "ETCDCTL_"))
+
+    def text(self, name: str, default: str = "", prefixes: Sequence[str] = PREFIXES) -> str:
+        """Give a text setting; ``default`` if it is not set."""
+        if (value := self.flag(name)) is not None:
+            return str(value)
+        return next(filter(None, (self.variable(prefix, name) for prefix in prefixes)), default)
+
+    def switch(self, name: str, default: bool) -> bool:
+        """Give a boolean setting."""
+        if (value := self.flag(name)) is not None:
+            return bool(value)
+        text = self.text(name)
+        return text.lower() in TRUE if text else default
+
+    def variable(self, prefix: str, name: str) -> str:
+        """Read an environment variable; for a secret also the file named by ``NAME_FILE``.
+
+        Raises:
+            InvalidRequest: That file can't be read.
+        """
+        variable = f"{prefix}{name.upper()}"
+        if name in SECRETS:
+            return secret_of(os.environ, variable)
+        return os.environ.get(variable, "").strip()
+
+
+def tls_of(settings: Settings) -> TLS | None:
+    """Build the TLS options; None if none are set.
+
+    Raises:
+        InvalidRequest: There is a key without a certificate.
+    """
+    ca, cert, key = (settings.text(name) or None for name in ("cacert", "cert", "key"))
+    skips = settings.switch("insecure_skip_tls_verify", False)
+    if key and not cert:
+        raise InvalidRequest("--key: goes with --cert", field="tls.key")
+    return TLS(ca, cert, key, verify=not skips) if ca or cert or skips else None
+
+
+def credential_of(settings: Settings) -> tuple[Credential | None, str]:
+    """Build the credential with which coordctl logs in.
+
+    Returns:
+        The credential, or None; and the user whose password has to be asked for, or nothing.
+
+    Raises:
+        InvalidRequest: More than one is given.
+    """
+    kinds = ("api_key", "token", "user")
+    kinds_in_use = [kind for kind in kinds if settings.flag(kind)]
+    if len(kinds_in_use) > 1:
+        raise InvalidRequest("--user, --token and --api-key exclude each other", field="user")
+    if kinds_in_use:
+        return _credential(settings, kinds_in_use[0], settings.flag(kinds_in_use[0]))
+    for prefix in PREFIXES:
+        for kind in kinds:
+            if value := settings.variable(prefix, kind):
+                return _credential(settings, kind, value)
+    return None, ""
+
+
+def _credential(settings: Settings, kind: str, value: str) -> tuple[Credential | None, str]:
+    if kind == "api_key":
+        return ApiKey(value), ""
+    if kind == "token":
+        return Token(value), ""
+    if password := settings.flag("password"):
+        return Password(value, password), ""
+    user, colon, password = value.partition(":")
+    if not colon and not (password := settings.text("password")):
+        return None, user
+    return Password(user, password), ""
+
+
+def _with_https(endpoints: str) -> str:
+    """Add ``https://`` to endpoints without a scheme."""
+    urls = [url.strip() for url in endpoints.split(",")]
+    return ",".join(url if "://" in url or not url else f"https://{url}" for url in urls)

@@ -1,0 +1,68 @@
+"""Read a password from the terminal or from standard input."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import termios
+from typing import TYPE_CHECKING, TextIO
+
+from coordinator_sdk import InvalidRequest
+from coordinator_sdk.files import ends_line, text_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+
+def ask(prompt: str, out: TextIO | None = None) -> str:
+    """Read a secret from standard input, without echo on a terminal.
+
+    Args:
+        prompt: The question.
+        out: Where it is asked; standard output unless given.
+
+    Raises:
+        InvalidRequest: The answer is no text.
+    """
+    out = sys.stdout if out is None else out
+    with _unseen(0):  # before the question: whoever answers it at once is not to be shown
+        out.write(prompt)
+        out.flush()
+        try:
+            return read_line()
+        finally:
+            out.write("\n")
+            out.flush()
+
+
+def read_line() -> str:
+    """Read one line of standard input, unbuffered: the rest belongs to the command.
+
+    Raises:
+        InvalidRequest: It is no text.
+    """
+    line = bytearray()
+    while byte := os.read(0, 1):
+        line += byte
+        if ends_line(line):
+            break
+    try:
+        return text_of(line).rstrip("\r\n")
+    except ValueError:
+        raise InvalidRequest("password: is not UTF-8", field="password") from None
+
+
+@contextlib.contextmanager
+def _unseen(descriptor: int) -> Iterator[None]:
+    if not os.isatty(descriptor):
+        yield
+        return
+    before = termios.tcgetattr(descriptor)
+    silent = list(before)
+    silent[3] &= ~termios.ECHO
+    termios.tcsetattr(descriptor, termios.TCSAFLUSH, silent)
+    try:
+        yield
+    finally:
+        termios.tcsetattr(descriptor, termios.TCSAFLUSH, before)

@@ -1,0 +1,84 @@
+"""Parse the values of flags and arguments: durations, integers, ids and pairs."""
+
+from __future__ import annotations
+
+import argparse
+import re
+
+from coordinator.cli.errors import UsageError
+
+_DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h|d)")
+_UNIT_SECONDS = {
+    "ns": 1e-9,
+    "us": 1e-6,
+    "µs": 1e-6,
+    "ms": 1e-3,
+    "s": 1.0,
+    "m": 60.0,
+    "h": 3600.0,
+    "d": 86_400.0,
+}
+
+
+def seconds(text: str) -> float:
+    """Read a duration such as ``5s``, ``1m30s`` or ``7d``; a bare number is seconds."""
+    if re.fullmatch(r"\d+(\.\d*)?", text):
+        return float(text)
+    total, at = 0.0, 0
+    for match in _DURATION.finditer(text):
+        if match.start() != at:
+            break
+        total += float(match[1]) * _UNIT_SECONDS[match[2]]
+        at = match.end()
+    if not text or at != len(text):
+        raise argparse.ArgumentTypeError(f"{text!r} is no duration; it looks like 5s, 100ms or 7d")
+    return total
+
+
+def whole(text: str) -> int:
+    """Read a whole number."""
+    try:
+        number = int(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text!r} is no whole number") from None
+    if not -(1 << 63) <= number < 1 << 63:
+        raise argparse.ArgumentTypeError(f"{text!r} does not fit 64 bits")
+    return number
+
+
+def pairs(words: list[str]) -> dict[str, str]:
+    """Parse ``NAME=VALUE`` pairs."""
+    values = {}
+    for word in words:
+        name, equals, value = word.partition("=")
+        if not equals or not name:
+            raise UsageError(f"bad pair {word!r}; it looks like NAME=VALUE")
+        values[name] = value
+    return values
+
+
+def whole_argument(text: str, complaint: str) -> int:
+    """Parse a positional argument as an integer; ``complaint`` begins the error message."""
+    try:
+        return whole(text)
+    except argparse.ArgumentTypeError as error:
+        raise UsageError(f"{complaint}: {error}") from None
+
+
+def hexadecimal(text: str, complaint: str, parser: str = "ParseInt") -> int:
+    """Read an id.
+
+    Args:
+        text: Up to 16 hexadecimal digits.
+        complaint: What the error calls it, such as ``bad lease ID``.
+        parser: What etcdctl reads it with.
+    """
+    try:
+        number = int(text, 16)
+    except ValueError:
+        number = -1
+    if not re.fullmatch(r"[0-9a-fA-F]+", text) or not 0 <= number < 1 << 63:
+        reason = "value out of range" if number >= 0 else "invalid syntax"
+        parsing = f'strconv.{parser}: parsing "{text}": {reason}'
+        raise UsageError(f"{complaint} ({parsing}), expecting ID in Hex")
+    return number
