@@ -18,10 +18,10 @@ from msgspec import Raw, Struct
 
 from ..errors import CoordinatorError, InvalidRequest, UnknownOperation
 from .frames import SUBPROTOCOL_JSON, SUBPROTOCOL_MSGPACK, Header, Item
-from .shapes import INT64_MAX, Shape, shape_of
+from .shapes import INT64_MAX, shape_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Sequence
 
 __all__ = ["CODECS", "JSON", "MSGPACK", "Codec", "Request", "RequestDecoder"]
 
@@ -51,15 +51,7 @@ class _Frame(Struct, Generic[BodyT], array_like=True, gc=False):
     sent_ms: int = 0
 
 
-class _RawRequest(Struct, array_like=True, gc=False):
-    id: int
-    body: Raw
-
-
-class _RawFrame(Struct, array_like=True, gc=False):
-    floor: int
-    requests: list[_RawRequest]
-    sent_ms: int = 0
+DecodedFrame = tuple[int, list[Request[Any]], list[tuple[int, CoordinatorError]], int]
 
 
 class Codec(Protocol):
@@ -175,13 +167,6 @@ class _Json:
     def __init__(self) -> None:
         self._encode = msgspec.json.Encoder(enc_hook=str).encode
         self._frames = msgspec.json.Decoder(tuple[list[Any], list[_AnyItem]])
-        self._shapes: dict[Any, Shape] = {}
-
-    def _shape(self, kind: Any) -> Shape:
-        shape = self._shapes.get(kind)
-        if shape is None:
-            shape = self._shapes[kind] = shape_of(kind)
-        return shape
 
     def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
         if isinstance(result, Raw):
@@ -199,7 +184,7 @@ class _Json:
         return self._encode((1, id, error.code, error.message, error.details))
 
     def encode_value(self, value: Struct) -> bytes:
-        shape = self._shape(type(value))
+        shape = shape_of(type(value))
         if not shape.has_ids:
             return self._encode(value)
         return self._encode(shape.ids_to_json(msgspec.to_builtins(value)))
@@ -222,11 +207,11 @@ class _Json:
 
     def decode_frame(self, data: Buffer | str) -> tuple[Header, list[Item]]:
         header, items = self._frames.decode(data)
-        plain = self._shape(Header).ids_from_json(header)
+        plain = shape_of(Header).ids_from_json(header)
         return msgspec.convert(plain, Header), items
 
     def decode_value(self, data: Buffer, kind: type[T]) -> T:
-        shape = self._shape(kind)
+        shape = shape_of(kind)
         if not shape.has_ids:
             return msgspec.json.decode(data, type=kind)
         plain = msgspec.json.decode(data)
@@ -242,18 +227,6 @@ CODECS: dict[str, Codec] = {MSGPACK.name: MSGPACK, JSON.name: JSON}
 """The codecs by subprotocol, the preferred one first."""
 
 
-class _RequestShapes(dict[str, Shape]):
-    """The shapes of requests by tag; each is described when the first such request comes."""
-
-    def __init__(self, kinds: Mapping[str, type[Struct]]) -> None:
-        super().__init__()
-        self._kinds = kinds
-
-    def __missing__(self, tag: str) -> Shape:
-        shape = self[tag] = shape_of(self._kinds[tag])
-        return shape
-
-
 class RequestDecoder:
     """Decodes the frames of clients."""
 
@@ -266,40 +239,31 @@ class RequestDecoder:
         """
         self._bodies: Any = Union[tuple(requests)]  # noqa: UP007 - built at run time
         self._kinds = {str(kind.__struct_config__.tag): kind for kind in requests}
-        self._shapes = _RequestShapes(self._kinds)
         self._whole: Any = None
         if codec.binary:
             kind: Any = _Frame[self._bodies]  # type: ignore[name-defined]
             self._whole = msgspec.msgpack.Decoder(kind).decode
-            self._outer: Any = msgspec.msgpack.Decoder(_RawFrame).decode
+            self._outer: Any = msgspec.msgpack.Decoder(_Frame[Raw]).decode
             self._typed: Any = msgspec.msgpack.Decoder(self._bodies).decode
             self._plain: Any = msgspec.msgpack.Decoder().decode
         else:
-            self._outer = msgspec.json.Decoder(_RawFrame).decode
+            self._outer = msgspec.json.Decoder(_Frame[Raw]).decode
             self._typed = self._from_json
             self._plain = msgspec.json.Decoder().decode
 
-    def decode(
-        self, data: Buffer | str
-    ) -> tuple[int, list[Request[Any]], list[tuple[int, CoordinatorError]]]:
+    def decode_timed(self, data: Buffer | str) -> DecodedFrame:
         """Decode one frame.
 
         Args:
             data: The bytes or the text of one WebSocket message.
 
         Returns:
-            The floor, the requests that are well-formed, and for each of the others its id
-            with the error to answer.
+            The floor; the well-formed requests; the id and error of each malformed one; and when
+            the frame was sent, 0 if it does not say.
 
         Raises:
-            InvalidRequest: The frame itself is malformed; nothing of it can be answered.
+            InvalidRequest: The frame itself is malformed, so none of its requests can be answered.
         """
-        return self.decode_timed(data)[:3]
-
-    def decode_timed(
-        self, data: Buffer | str
-    ) -> tuple[int, list[Request[Any]], list[tuple[int, CoordinatorError]], int]:
-        """Do what `decode` does, and tell when the frame was sent; 0 if it does not say."""
         if self._whole is not None and not isinstance(data, str):
             try:
                 frame = self._whole(data)
@@ -317,12 +281,10 @@ class RequestDecoder:
         bodies = [request.body for request in requests]
         # Mostly it is an id with the array behind it: then no body looks like one.
         return not _BIG_UINT(_encode_bodies(bodies)) or not any(
-            self._shapes[body.__struct_config__.tag].oversized(body) is not None for body in bodies
+            shape_of(type(body)).oversized(body) is not None for body in bodies
         )
 
-    def _decode_each(
-        self, data: Buffer | str
-    ) -> tuple[int, list[Request[Any]], list[tuple[int, CoordinatorError]], int]:
+    def _decode_each(self, data: Buffer | str) -> DecodedFrame:
         requests: list[Request[Any]] = []
         failures: list[tuple[int, CoordinatorError]] = []
         sent_ms = 0
@@ -348,7 +310,7 @@ class RequestDecoder:
         data: Buffer | str,
         error: Exception,
         failures: list[tuple[int, CoordinatorError]],
-    ) -> tuple[int, list[_RawRequest]]:
+    ) -> tuple[int, list[Request[Raw]]]:
         """Find the good requests of a JSON frame that holds text or numbers that are none."""
         broken = InvalidRequest(
             f"a frame is [floor, [[id, [operation, ...]], ...]]: {error}", field="frame"
@@ -362,10 +324,10 @@ class RequestDecoder:
             raise broken from None
         if any(type(number) is not int for number in (floor, *(id for id, _ in pairs))):
             raise broken
-        raws: list[_RawRequest] = []
+        raws: list[Request[Raw]] = []
         for id, body in pairs:
             try:
-                raws.append(_RawRequest(id, Raw(msgspec.json.encode(body))))
+                raws.append(Request(id, Raw(msgspec.json.encode(body))))
             except _BAD_INPUT as reason:
                 malformed = f"the request is malformed: {reason}"
                 failures.append((id, InvalidRequest(malformed, field="request")))
@@ -374,8 +336,7 @@ class RequestDecoder:
     def _decode_body(self, raw: Raw) -> Any:
         try:
             body = self._typed(raw)
-            shape = self._shapes[body.__struct_config__.tag]
-            name = shape.oversized(body)
+            name = shape_of(type(body)).oversized(body)
         except msgspec.ValidationError as error:
             return self._explain(raw, str(error))
         except RecursionError:
@@ -391,7 +352,8 @@ class RequestDecoder:
         tag = plain[0] if isinstance(plain, list) and plain else None
         if not isinstance(tag, str) or tag not in self._kinds:
             raise msgspec.ValidationError("unknown operation")
-        return msgspec.convert(self._shapes[tag].ids_from_json(plain), self._kinds[tag])
+        kind = self._kinds[tag]
+        return msgspec.convert(shape_of(kind).ids_from_json(plain), kind)
 
     def _explain(self, raw: Raw, message: str) -> CoordinatorError:
         try:
@@ -405,5 +367,5 @@ class RequestDecoder:
             )
         if tag not in self._kinds:
             return UnknownOperation(f"unknown operation {tag[:80]!r}", operation=tag[:80])
-        name, reason = self._shapes[tag].locate(message, plain)
+        name, reason = shape_of(self._kinds[tag]).locate(message, plain)
         return InvalidRequest(f"{name or tag}: {reason}", field=name or "request")

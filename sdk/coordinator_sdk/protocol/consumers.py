@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from .kv import Delete, Id, Put
 from .requests import ChangeRequest, RepeatableRequest, StreamRequest
-from .tickets import ChangeResult, ListGrants, ReadGrant
+from .tickets import ChangeResult, ListGrants, Named, ReadGrant
 from .topics import EARLIEST, TopicGap, TopicMessage, TopicPublish
 
 TAKE_MAX = 100
@@ -19,7 +19,7 @@ EFFECTS_MAX = 100
 """Writes that one message can bring with it."""
 
 
-class ConsumerGroupSet(ChangeRequest["ConsumerGroupSetResult"], tag="consumers.set"):
+class ConsumerGroupSet(Named, ChangeRequest["ConsumerGroupSetResult"], tag="consumers.set"):
     """Make a consumer group, or change how it works.
 
     ``start`` is ``earliest``, ``latest`` or ``time`` (messages published from ``since_ms`` on, in
@@ -35,8 +35,6 @@ class ConsumerGroupSet(ChangeRequest["ConsumerGroupSetResult"], tag="consumers.s
     pattern; unless told otherwise it has 30 seconds, 5 tries and nothing else.
     """
 
-    namespace: str
-    name: str
     pattern: str = ""
     start: str = EARLIEST
     ack_within_ms: int | None = None
@@ -47,34 +45,27 @@ class ConsumerGroupSet(ChangeRequest["ConsumerGroupSetResult"], tag="consumers.s
     hold: bool | None = None
 
 
-class ConsumerGroupRemove(ChangeRequest["ConsumerGroupResult"], tag="consumers.remove"):
+class ConsumerGroupRemove(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.remove"):
     """Remove a consumer group with its positions and dead letters; the messages stay."""
 
-    namespace: str
-    name: str
 
-
-class ConsumerGroupRewind(ChangeRequest["ConsumerGroupResult"], tag="consumers.rewind"):
+class ConsumerGroupRewind(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.rewind"):
     """Have a consumer group begin anew, at an earlier or later place of its topics.
 
     ``start`` and ``since_ms`` are those of `ConsumerGroupSet`. What members have counts no more.
     """
 
-    namespace: str
-    name: str
     start: str = EARLIEST
     since_ms: int = 0
 
 
-class MessageTake(ChangeRequest["MessagesTaken"], tag="consumers.take"):
+class MessageTake(Named, ChangeRequest["MessagesTaken"], tag="consumers.take"):
     """Take the next messages of a group: those that come again, then new ones.
 
     ``topics`` tells where there are new ones, as `ConsumerGroupFollow` does. The member begins with
     the first ``begin`` of them at once.
     """
 
-    namespace: str
-    name: str
     session: Id
     limit: int = 1
     topics: list[str] = []
@@ -99,14 +90,12 @@ class GivenBack(Struct, array_like=True):
     is_unused: bool = False
 
 
-class MessageSettle(ChangeRequest["ConsumerGroupResult"], tag="consumers.settle"):
+class MessageSettle(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.settle"):
     """Tell what has become of messages of a batch, by their numbers in it.
 
     Each such request gives the rest of the batch its full time again.
     """
 
-    namespace: str
-    name: str
     session: Id
     token: int
     begun: list[int] = []
@@ -114,11 +103,9 @@ class MessageSettle(ChangeRequest["ConsumerGroupResult"], tag="consumers.settle"
     back: list[GivenBack] = []
 
 
-class MessageComplete(ChangeRequest["ConsumerGroupResult"], tag="consumers.complete"):
+class MessageComplete(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.complete"):
     """Acknowledge a message together with writes, in one revision; all of it counts, or nothing."""
 
-    namespace: str
-    name: str
     session: Id
     token: int
     number: int
@@ -138,50 +125,40 @@ class ConsumerGroupList(
 
 
 class ConsumerPositionList(
-    RepeatableRequest["ConsumerPositionListResult"], tag="consumers.positions"
+    Named, RepeatableRequest["ConsumerPositionListResult"], tag="consumers.positions"
 ):
     """List how far a group has come with each topic that it has messages of."""
 
-    namespace: str
-    name: str
     serializable: bool = False
     max_staleness_ms: int = 0
     limit: int = 0
     page: str = ""
 
 
-class ConsumerGroupFollow(StreamRequest["MessagesReady"], tag="consumers.follow"):
+class ConsumerGroupFollow(Named, StreamRequest["MessagesReady"], tag="consumers.follow"):
     """Tell when a group has messages to take, once for each ``credit``."""
 
-    namespace: str
-    name: str
     credit: int = 1
 
 
-class DeadLetterList(RepeatableRequest["DeadLetterListResult"], tag="consumers.dead"):
+class DeadLetterList(Named, RepeatableRequest["DeadLetterListResult"], tag="consumers.dead"):
     """List the dead letters of a group, the oldest first."""
 
-    namespace: str
-    name: str
     serializable: bool = False
     max_staleness_ms: int = 0
     limit: int = 0
     page: str = ""
 
 
-class DeadLetterReplay(ChangeRequest["DeadLetterResult"], tag="consumers.replay"):
+class DeadLetterReplay(Named, ChangeRequest["DeadLetterResult"], tag="consumers.replay"):
     """Have dead letters handled again; without ``ids`` the oldest hundred."""
 
-    namespace: str
-    name: str
     ids: list[str] = []
 
 
-class DeadLetterDrop(ChangeRequest["DeadLetterResult"], tag="consumers.drop"):
+class DeadLetterDrop(Named, ChangeRequest["DeadLetterResult"], tag="consumers.drop"):
     """Forget dead letters; without ``ids`` the oldest hundred."""
 
-    namespace: str
-    name: str
     ids: list[str] = []
 
 

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from msgspec import Struct
 
-from .kv import Guard, Id
+from .kv import Guard
 from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest, StreamRequest
 from .tickets import (
     Awaited,
@@ -15,14 +15,17 @@ from .tickets import (
     HandOverGrant,
     HandOverResult,
     ListGrants,
+    Named,
+    NamedOwner,
     NamedTicket,
     OwnGrant,
     ReadGrant,
+    ReadTicket,
     TicketState,
 )
 
 
-class ElectionCampaign(ChangeRequest[TicketState], tag="elections.campaign"):
+class ElectionCampaign(NamedOwner, ChangeRequest[TicketState], tag="elections.campaign"):
     """Become leader or join the candidates; answers with a `TicketState`.
 
     Fields as in `LockAcquire`; ``value`` is what the candidate proclaims once elected.
@@ -30,10 +33,6 @@ class ElectionCampaign(ChangeRequest[TicketState], tag="elections.campaign"):
 
     fields_since: ClassVar = {"holds": OVERLOOKED}
 
-    namespace: str
-    name: str
-    session: Id
-    owner: str
     value: bytes = b""
     ticket: str = ""
     timeout_ms: int | None = None
@@ -59,10 +58,8 @@ class ElectionHandOver(HandOverGrant, ChangeRequest[HandOverResult], tag="electi
     """Ask the leader to resign, and settle who leads next."""
 
 
-class ElectionTicket(NamedTicket, RepeatableRequest[TicketState], tag="elections.ticket"):
+class ElectionTicket(ReadTicket, RepeatableRequest[TicketState], tag="elections.ticket"):
     """Read the state of a candidacy; ``follow`` as in `LockTicket`."""
-
-    follow: bool = False
 
 
 class ElectionGet(ReadGrant, RepeatableRequest["ElectionInfo"], tag="elections.get"):
@@ -73,14 +70,12 @@ class ElectionList(ListGrants, RepeatableRequest["ElectionListResult"], tag="ele
     """List the elections that have a leader."""
 
 
-class ElectionObserve(StreamRequest["ElectionChange"], tag="elections.observe"):
+class ElectionObserve(Named, StreamRequest["ElectionChange"], tag="elections.observe"):
     """Stream every change of leadership as `ElectionChange` items, the current state first.
 
     ``start_revision`` resumes after that revision instead of starting with the current state.
     """
 
-    namespace: str
-    name: str
     start_revision: int = 0
     credit: int = 0
 

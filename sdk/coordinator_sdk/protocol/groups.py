@@ -7,7 +7,16 @@ from msgspec import Struct
 from ..errors import InvalidRequest
 from .kv import Id
 from .requests import ChangeRequest, RepeatableRequest, StreamRequest
-from .tickets import ChangeResult, ListGrants, NamedTicket, OwnGrant, ReadGrant, TicketState
+from .tickets import (
+    ChangeResult,
+    ListGrants,
+    NamedOwner,
+    NamedTicket,
+    OwnGrant,
+    ReadGrant,
+    ReadTicket,
+    TicketState,
+)
 
 SIZE_MAX = 100_000
 """The most members that a group can be made for."""
@@ -53,7 +62,7 @@ def part_owner(owner: str, serial: int | str = "") -> str:
     return f"{owner}/{serial}"
 
 
-class GroupJoin(ChangeRequest[TicketState], tag="groups.join"):
+class GroupJoin(NamedOwner, ChangeRequest[TicketState], tag="groups.join"):
     """Become a member; answers with a `TicketState`, which is granted at once.
 
     ``size`` is how many members the group is for, 0 for any number; ``parts`` into how many parts
@@ -62,10 +71,6 @@ class GroupJoin(ChangeRequest[TicketState], tag="groups.join"):
     `LockAcquire`.
     """
 
-    namespace: str
-    name: str
-    session: Id
-    owner: str
     size: int = 0
     ticket: str = ""
     reason: str = ""
@@ -86,7 +91,7 @@ class GroupRemove(NamedTicket, ChangeRequest["GroupResult"], tag="groups.remove"
     reason: str = ""
 
 
-class GroupArrive(ChangeRequest["GroupState"], tag="groups.arrive"):
+class GroupArrive(NamedOwner, ChangeRequest["GroupState"], tag="groups.arrive"):
     """Arrive at a barrier; answers at once, with how the group stands for the member.
 
     The barrier has passed as soon as `GroupState` says so. All members have to name the same one.
@@ -98,19 +103,13 @@ class GroupArrive(ChangeRequest["GroupState"], tag="groups.arrive"):
         barrier: Its name.
     """
 
-    namespace: str
-    name: str
-    session: Id
-    owner: str
     generation: int
     number: int
     barrier: str = ""
 
 
-class GroupTicket(NamedTicket, RepeatableRequest[TicketState], tag="groups.ticket"):
+class GroupTicket(ReadTicket, RepeatableRequest[TicketState], tag="groups.ticket"):
     """Tell whether a member still is one, and follow that as with `LockTicket`."""
-
-    follow: bool = False
 
 
 class GroupFollow(NamedTicket, StreamRequest["GroupState"], tag="groups.follow"):

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from .kv import Id
 from .requests import ChangeRequest, RepeatableRequest, StreamRequest
-from .tickets import ChangeResult, ListGrants, Named, OwnGrant, ReadGrant
+from .tickets import ChangeResult, ListGrants, Named, NamedOwner, OwnGrant, ReadGrant
 
 RUNNING = "running"
 DONE = "done"
@@ -18,17 +18,13 @@ OUTCOME_BYTES_MAX = 65_536
 """The longest outcome, as JSON."""
 
 
-class JobStart(ChangeRequest["JobStartResult"], tag="jobs.start"):
+class JobStart(NamedOwner, ChangeRequest["JobStartResult"], tag="jobs.start"):
     """Begin to run a job, unless it is done or runs elsewhere; the answer tells which.
 
     Asking again with the same session and owner while that run lives gives the same token.
     ``work`` tells people what runs, such as the name of a function.
     """
 
-    namespace: str
-    name: str
-    session: Id
-    owner: str
     work: str = ""
 
 
@@ -43,27 +39,21 @@ class JobFinish(OwnGrant, ChangeRequest["JobResult"], tag="jobs.finish"):
     error: str | None = None
 
 
-class JobAbandon(ChangeRequest["JobResult"], tag="jobs.abandon"):
+class JobAbandon(NamedOwner, ChangeRequest["JobResult"], tag="jobs.abandon"):
     """Give a run up without an outcome; whoever asks next runs the job.
 
     ``token`` 0 means whichever run this session and owner have now.
     """
 
-    namespace: str
-    name: str
-    session: Id
-    owner: str
     token: int = 0
 
 
-class JobForget(ChangeRequest["JobResult"], tag="jobs.forget"):
+class JobForget(Named, ChangeRequest["JobResult"], tag="jobs.forget"):
     """Forget how the last run of a job ended, so that the job can run again.
 
     ``token`` 0 means whichever run was the last.
     """
 
-    namespace: str
-    name: str
     token: int = 0
 
 

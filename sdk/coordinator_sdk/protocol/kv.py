@@ -7,7 +7,7 @@ keyspace executes. All are arrays on the wire; fields are only ever appended.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, Union
+from typing import Annotated
 
 import msgspec
 from msgspec import Struct
@@ -172,9 +172,6 @@ class Compare(Struct, array_like=True):
     number: int = 0
     value: bytes = b""
     range_end: bytes = b""
-
-
-Op = Union[Put, Range, Delete, "Txn"]
 
 
 class Txn(ChangeRequest["TxnResult"], tag="kv.txn"):

@@ -26,7 +26,7 @@ def check_latch(count: int, parties: list[str]) -> None:
         )
 
 
-class LatchArrive(ChangeRequest["LatchArriveResult"], tag="latches.arrive"):
+class LatchArrive(Named, ChangeRequest["LatchArriveResult"], tag="latches.arrive"):
     """Arrive at a latch, which opens with the last one.
 
     Whoever arrives first makes it. Arriving again under the same name changes nothing.
@@ -37,8 +37,6 @@ class LatchArrive(ChangeRequest["LatchArriveResult"], tag="latches.arrive"):
         parties: Who they are; empty for anybody.
     """
 
-    namespace: str
-    name: str
     party: str
     count: int
     parties: list[str] = []

@@ -7,16 +7,18 @@ from typing import Any
 from msgspec import Struct
 
 from ..errors import InvalidRequest
-from .kv import Id
 from .requests import ChangeRequest, RepeatableRequest
 from .tickets import (
     ChangeResult,
     GrantHolder,
     GrantWaiter,
     ListGrants,
+    Named,
+    NamedOwner,
     NamedTicket,
     OwnGrant,
     ReadGrant,
+    ReadTicket,
     TicketState,
 )
 
@@ -64,7 +66,7 @@ class EndedBatch(Struct, array_like=True):
     used: int
 
 
-class LimitTake(ChangeRequest[TicketState], tag="limits.take"):
+class LimitTake(NamedOwner, ChangeRequest[TicketState], tag="limits.take"):
     """Take a batch of units or join the queue; answers with a `TicketState`.
 
     ``rate`` units come back every ``per_ms``, and no more than ``burst`` gather. Whoever asks first
@@ -73,10 +75,6 @@ class LimitTake(ChangeRequest[TicketState], tag="limits.take"):
     request, as with `LimitSettle`. The other fields are those of `LockAcquire`.
     """
 
-    namespace: str
-    name: str
-    session: Id
-    owner: str
     rate: int
     per_ms: int
     burst: int
@@ -102,20 +100,16 @@ class LimitCancel(NamedTicket, ChangeRequest["LimitResult"], tag="limits.cancel"
     """Withdraw a ticket: leave the queue, or give back a batch of which nothing was used."""
 
 
-class LimitResize(ChangeRequest["LimitResult"], tag="limits.resize"):
+class LimitResize(Named, ChangeRequest["LimitResult"], tag="limits.resize"):
     """Set how many units come back in which time, and how many of them gather at most."""
 
-    namespace: str
-    name: str
     rate: int
     per_ms: int
     burst: int
 
 
-class LimitTicket(NamedTicket, RepeatableRequest[TicketState], tag="limits.ticket"):
+class LimitTicket(ReadTicket, RepeatableRequest[TicketState], tag="limits.ticket"):
     """Read the state of a ticket, and follow it as with `LockTicket`."""
-
-    follow: bool = False
 
 
 class LimitGet(ReadGrant, RepeatableRequest["LimitInfo"], tag="limits.get"):

@@ -16,9 +16,11 @@ from .tickets import (
     HandOverGrant,
     HandOverResult,
     ListGrants,
+    Named,
     NamedTicket,
     OwnGrant,
     ReadGrant,
+    ReadTicket,
     TicketState,
 )
 
@@ -100,15 +102,13 @@ def is_of_single_keys(txn: Txn) -> bool:
     )
 
 
-class LockTxn(ChangeRequest[TxnResult], tag="locks.txn"):
+class LockTxn(Named, ChangeRequest[TxnResult], tag="locks.txn"):
     """Take the lock, run a transaction and give the lock back, all in one revision.
 
     Refused with `Conflict` if somebody has the lock or waits for it: then take it, and guard the
     transaction by it. ``txn`` reads and writes single keys. ``also`` are other locks to take.
     """
 
-    namespace: str
-    name: str
     txn: Txn
     also: list[str] = []
 
@@ -117,7 +117,7 @@ class LockCancel(NamedTicket, ChangeRequest["LockReleaseResult"], tag="locks.can
     """Withdraw a ticket: leave the queue, or give the lock back if it is granted already."""
 
 
-class LockForceRelease(ChangeRequest["LockReleaseResult"], tag="locks.force_release"):
+class LockForceRelease(Named, ChangeRequest["LockReleaseResult"], tag="locks.force_release"):
     """Take the lock from its holder, or from all who share it.
 
     ``token`` 0 means whichever holds it now; ``ticket`` names one of those who share it.
@@ -125,8 +125,6 @@ class LockForceRelease(ChangeRequest["LockReleaseResult"], tag="locks.force_rele
 
     fields_since: ClassVar = {"ticket": 3}
 
-    namespace: str
-    name: str
     reason: str
     token: int = 0
     ticket: str = ""
@@ -136,14 +134,12 @@ class LockHandOver(HandOverGrant, ChangeRequest[HandOverResult], tag="locks.hand
     """Ask the holder to give the lock back, and settle who has it next."""
 
 
-class LockTicket(NamedTicket, RepeatableRequest[TicketState], tag="locks.ticket"):
+class LockTicket(ReadTicket, RepeatableRequest[TicketState], tag="locks.ticket"):
     """Read the state of a ticket.
 
     With ``follow``, later states of the ticket arrive as stream items of this request, the
     last of them neither ``queued`` nor ``granted``.
     """
-
-    follow: bool = False
 
 
 class LockGet(ReadGrant, RepeatableRequest["LockInfo"], tag="locks.get"):

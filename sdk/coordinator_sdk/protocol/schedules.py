@@ -6,7 +6,17 @@ from msgspec import Struct
 
 from .kv import Id
 from .requests import ChangeRequest, RepeatableRequest
-from .tickets import ChangeResult, ListGrants, Named, NamedTicket, OwnGrant, ReadGrant, TicketState
+from .tickets import (
+    ChangeResult,
+    ListGrants,
+    Named,
+    NamedOwner,
+    NamedTicket,
+    OwnGrant,
+    ReadGrant,
+    ReadTicket,
+    TicketState,
+)
 
 SKIP = "skip"
 WAIT = "wait"
@@ -30,7 +40,7 @@ OUTCOMES = (DONE, FAILED, STOPPED)
 """How a worker may end a run."""
 
 
-class ScheduleSet(ChangeRequest["ScheduleResult"], tag="schedules.set"):
+class ScheduleSet(Named, ChangeRequest["ScheduleResult"], tag="schedules.set"):
     """Define a schedule, or change it; what is running goes on.
 
     ``every`` is a cron expression of five fields, read in ``zone``, or an interval such as ``30s``,
@@ -39,8 +49,6 @@ class ScheduleSet(ChangeRequest["ScheduleResult"], tag="schedules.set"):
     number of past runs that can be read.
     """
 
-    namespace: str
-    name: str
     every: str
     zone: str = "UTC"
     overlap: str = SKIP
@@ -49,16 +57,12 @@ class ScheduleSet(ChangeRequest["ScheduleResult"], tag="schedules.set"):
     keep: int = 20
 
 
-class ScheduleJoin(ChangeRequest[TicketState], tag="schedules.join"):
+class ScheduleJoin(NamedOwner, ChangeRequest[TicketState], tag="schedules.join"):
     """Stand ready for the next run; it is granted to whoever has waited for the longest time.
 
     Ticket, ``timeout_ms`` and ``follow`` are those of `LockAcquire`.
     """
 
-    namespace: str
-    name: str
-    session: Id
-    owner: str
     ticket: str = ""
     timeout_ms: int | None = None
     follow: bool = False
@@ -75,10 +79,8 @@ class ScheduleCancel(NamedTicket, ChangeRequest["ScheduleResult"], tag="schedule
     """Stand ready no more; a run that was granted, but not begun, goes to the next worker."""
 
 
-class ScheduleTicket(NamedTicket, RepeatableRequest[TicketState], tag="schedules.ticket"):
+class ScheduleTicket(ReadTicket, RepeatableRequest[TicketState], tag="schedules.ticket"):
     """Read the state of a ticket; ``follow`` is that of `LockTicket`."""
-
-    follow: bool = False
 
 
 class ScheduleRun(Named, ChangeRequest["ScheduleRunResult"], tag="schedules.run"):

@@ -7,7 +7,7 @@ from typing import ClassVar
 from msgspec import Struct
 
 from ..errors import InvalidRequest
-from .kv import Guard, Id
+from .kv import Guard
 from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest
 from .tickets import (
     Awaited,
@@ -15,9 +15,12 @@ from .tickets import (
     GrantHolder,
     GrantWaiter,
     ListGrants,
+    Named,
+    NamedOwner,
     NamedTicket,
     OwnGrant,
     ReadGrant,
+    ReadTicket,
     TicketState,
 )
 
@@ -40,7 +43,7 @@ def check_permits(limit: int, permits: int = 1) -> None:
         )
 
 
-class SemaphoreAcquire(ChangeRequest[TicketState], tag="semaphores.acquire"):
+class SemaphoreAcquire(NamedOwner, ChangeRequest[TicketState], tag="semaphores.acquire"):
     """Take permits or join the queue; answers with a `TicketState`.
 
     ``limit`` is how many permits the semaphore has. Whoever asks first decides it; later requests
@@ -50,10 +53,6 @@ class SemaphoreAcquire(ChangeRequest[TicketState], tag="semaphores.acquire"):
 
     fields_since: ClassVar = {"holds": OVERLOOKED}
 
-    namespace: str
-    name: str
-    session: Id
-    owner: str
     limit: int
     permits: int = 1
     ticket: str = ""
@@ -76,21 +75,17 @@ class SemaphoreCancel(NamedTicket, ChangeRequest["SemaphoreResult"], tag="semaph
     reason: str = ""
 
 
-class SemaphoreResize(ChangeRequest["SemaphoreResult"], tag="semaphores.resize"):
+class SemaphoreResize(Named, ChangeRequest["SemaphoreResult"], tag="semaphores.resize"):
     """Change how many permits there are.
 
     Nobody loses any: with fewer than are taken, nobody is granted until enough have come back.
     """
 
-    namespace: str
-    name: str
     limit: int
 
 
-class SemaphoreTicket(NamedTicket, RepeatableRequest[TicketState], tag="semaphores.ticket"):
+class SemaphoreTicket(ReadTicket, RepeatableRequest[TicketState], tag="semaphores.ticket"):
     """Read the state of a ticket, and follow it as with `LockTicket`."""
-
-    follow: bool = False
 
 
 class SemaphoreGet(ReadGrant, RepeatableRequest["SemaphoreInfo"], tag="semaphores.get"):

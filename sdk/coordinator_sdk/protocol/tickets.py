@@ -72,11 +72,22 @@ class NamedTicket(Named):
     ticket: str
 
 
-class OwnGrant(Named):
-    """Fields of requests that only the holder may make, which the fencing token proves."""
+class ReadTicket(NamedTicket):
+    """Fields of requests that read a ticket; with ``follow`` its later states are streamed."""
+
+    follow: bool = False
+
+
+class NamedOwner(Named):
+    """Fields of requests made on behalf of an owner within a session."""
 
     session: Id
     owner: str
+
+
+class OwnGrant(NamedOwner):
+    """Fields of requests that only the holder may make, which the fencing token proves."""
+
     token: int
 
 
