@@ -6,9 +6,10 @@ Made by `Services.transport`. What is no service goes where httpx would take it 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
 from urllib.parse import urlsplit
 
 import httpx
@@ -20,16 +21,15 @@ from .errors import ClientClosed, CoordinatorError, Exhausted, NoInstance
 if TYPE_CHECKING:
     import os
     from collections.abc import AsyncIterator, Iterator
-    from typing import TypeVar
 
     from . import sync
     from .cache import Cache
     from .client import Client
     from .picker import Pick, Picker
 
-    Copy = TypeVar("Copy", Cache, sync.Cache)
-
 __all__ = ["ServiceTransport", "SyncServiceTransport"]
+
+Copy = TypeVar("Copy", bound="Cache | sync.Cache")
 
 TRIES_MAX: Final = 5
 """At how many instances a request is tried."""
@@ -132,6 +132,8 @@ class _Attempts:
 
     def failed(self, error: httpx.TransportError) -> None:
         """Take note that an instance has failed; raises the error if no other may be tried."""
+        if isinstance(error, NoInstance):  # from an inner transport that calls services, too
+            raise error
         assert self._pick is not None
         instance = self._pick.instance.instance
         is_own = isinstance(error, httpx.PoolTimeout | httpx.LocalProtocolError)
@@ -160,32 +162,12 @@ class _Attempts:
             response.stream = _AnswerBody(response.stream, self._pick, is_error)
         return response
 
-    def given_up(self) -> None:
-        """The caller wants no answer any more."""
-        if self._pick is not None:
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if error is not None and self._pick is not None:
             self._pick.end(is_error=None)
-
-
-class _Failures:
-    """Why services could not be looked up: all that have waited for an answer share it."""
-
-    def __init__(self) -> None:
-        self._last: dict[str, tuple[float, str]] = {}
-
-    def add(self, service: str, error: CoordinatorError) -> NowhereToConnect:
-        """Take note of one; gives the error for its caller."""
-        self._last[service] = now(), str(error)
-        return _unknown(service, str(error))
-
-    def check(self, service: str, since: float) -> None:
-        """See that nobody has failed to look a service up since then.
-
-        Raises:
-            NowhereToConnect: Somebody has.
-        """
-        failed_at, reason = self._last.get(service, (float("-inf"), ""))
-        if failed_at >= since:
-            raise _unknown(service, reason)
 
 
 def _unknown(service: str, reason: str) -> NowhereToConnect:
@@ -208,8 +190,43 @@ def _forget_one(caches: dict[str, Copy], pickers: dict[str, Picker]) -> Copy:
     raise Exhausted(f"a transport follows {SERVICES_MAX} services at most", limit="services")
 
 
-class ServiceTransport(httpx.AsyncBaseTransport):
-    """Takes requests to living instances of services; see `Services.transport`."""
+class _FollowedServices(Generic[Copy]):
+    """The caches and pickers of the services that a transport has called."""
+
+    def __init__(
+        self, client: Client | sync.Client, zone: str, disk: str | os.PathLike[str] | None
+    ) -> None:
+        self._client, self._zone, self._disk = client, zone, disk
+        self._caches: dict[str, Copy] = {}
+        self._pickers: dict[str, Picker] = {}
+        self._failures: dict[str, tuple[float, str]] = {}
+        """When and why the last lookup of each service failed."""
+
+    @contextlib.contextmanager
+    def _adding(self, service: str, asked_at: float) -> Iterator[Copy]:
+        """Yield a new cache of a service for the caller to open, then keep it.
+
+        Raises:
+            NowhereToConnect: Opening failed; or another lookup has failed since ``asked_at``, so
+                that all requests that waited for it share its error.
+        """
+        failed_at, reason = self._failures.get(service, (float("-inf"), ""))
+        if failed_at >= asked_at:
+            raise _unknown(service, reason)
+        cache = cast("Copy", self._client.cache(services=[service], disk=self._disk))
+        try:
+            yield cache
+        except ClientClosed:
+            raise
+        except CoordinatorError as error:
+            self._failures[service] = now(), str(error)
+            raise _unknown(service, str(error)) from error
+        self._caches[service] = cache
+        self._pickers[service] = cache.picker(service, zone=self._zone)
+
+
+class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
+    """Sends requests to healthy instances of services; see `Services.transport`."""
 
     def __init__(
         self,
@@ -218,61 +235,44 @@ class ServiceTransport(httpx.AsyncBaseTransport):
         disk: str | os.PathLike[str] | None,
         inner: httpx.AsyncBaseTransport | None,
     ) -> None:
-        self._client, self._zone, self._disk = client, zone, disk
+        super().__init__(client, zone, disk)
         self._inner = inner or httpx.AsyncHTTPTransport()
-        self._caches: dict[str, Cache] = {}
-        self._pickers: dict[str, Picker] = {}
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._failures = _Failures()
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Make a request, at one instance or several."""
+        """Send a request, and retry it at other instances where that is safe."""
         service = request.url.host
         if not is_service(request.url):
             return await self._inner.handle_async_request(request)
-        attempts = _Attempts(self._pickers.get(service) or await self._follow(service), request)
-        try:
+        picker = self._pickers.get(service) or await self._follow(service)
+        with _Attempts(picker, request) as attempts:
             while True:
+                target = attempts.next()
                 try:
-                    target = attempts.next()
                     return attempts.answered(await self._inner.handle_async_request(target))
                 except httpx.TransportError as error:
-                    if isinstance(error, NoInstance):
-                        raise
                     attempts.failed(error)
-        except BaseException:
-            attempts.given_up()
-            raise
 
     async def _follow(self, service: str) -> Picker:
-        """Begin to follow a service."""
         asked_at = now()
         async with self._locks[service]:
             if service not in self._pickers:
                 if len(self._caches) >= SERVICES_MAX:
                     await _forget_one(self._caches, self._pickers).close()
-                self._failures.check(service, asked_at)
-                cache = self._client.cache(services=[service], disk=self._disk)
-                try:
+                with self._adding(service, asked_at) as cache:
                     await cache.open()
-                except ClientClosed:
-                    raise
-                except CoordinatorError as error:
-                    raise self._failures.add(service, error) from error
-                self._caches[service] = cache
-                self._pickers[service] = cache.picker(service, zone=self._zone)
             return self._pickers[service]
 
     async def aclose(self) -> None:
-        """End the connections, and follow no service any more."""
+        """Close the connections, and stop following services."""
         await self._inner.aclose()
         self._pickers.clear()
         while self._caches:
             await self._caches.popitem()[1].close()
 
 
-class SyncServiceTransport(httpx.BaseTransport):
-    """The same for ordinary threads."""
+class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport):
+    """The synchronous counterpart of `ServiceTransport`."""
 
     def __init__(
         self,
@@ -281,59 +281,45 @@ class SyncServiceTransport(httpx.BaseTransport):
         disk: str | os.PathLike[str] | None,
         inner: httpx.BaseTransport | None,
     ) -> None:
-        self._client, self._zone, self._disk, self._given = client, zone, disk, inner
-        self._begin()
+        super().__init__(client, zone, disk)
+        self._given_inner = inner
+        self._reset()
 
-    def _begin(self) -> None:
-        """Begin, in this process: connections and copies of a parent are the parent's."""
+    def _reset(self) -> None:
+        """Start afresh in this process: a forked child must not use its parent's connections."""
         self._generation = PROCESS.generation
-        self._inner = self._given or httpx.HTTPTransport()
-        self._caches: dict[str, sync.Cache] = {}
-        self._pickers: dict[str, Picker] = {}
+        self._inner = self._given_inner or httpx.HTTPTransport()
         self._locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
-        self._failures = _Failures()
+        self._caches, self._pickers, self._failures = {}, {}, {}
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
-        """Make a request, at one instance or several."""
+        """Send a request, and retry it at other instances where that is safe."""
         if self._generation != PROCESS.generation:
-            self._begin()
+            self._reset()
         service = request.url.host
         if not is_service(request.url):
             return self._inner.handle_request(request)
-        attempts = _Attempts(self._pickers.get(service) or self._follow(service), request)
-        try:
+        picker = self._pickers.get(service) or self._follow(service)
+        with _Attempts(picker, request) as attempts:
             while True:
+                target = attempts.next()
                 try:
-                    return attempts.answered(self._inner.handle_request(attempts.next()))
+                    return attempts.answered(self._inner.handle_request(target))
                 except httpx.TransportError as error:
-                    if isinstance(error, NoInstance):
-                        raise
                     attempts.failed(error)
-        except BaseException:
-            attempts.given_up()
-            raise
 
     def _follow(self, service: str) -> Picker:
-        """Begin to follow a service."""
         asked_at = now()
         with self._locks[service]:
             if service not in self._pickers:
                 if len(self._caches) >= SERVICES_MAX:
                     _forget_one(self._caches, self._pickers).close()
-                self._failures.check(service, asked_at)
-                cache = self._client.cache(services=[service], disk=self._disk)
-                try:
+                with self._adding(service, asked_at) as cache:
                     cache.open()
-                except ClientClosed:
-                    raise
-                except CoordinatorError as error:
-                    raise self._failures.add(service, error) from error
-                self._caches[service] = cache
-                self._pickers[service] = cache.picker(service, zone=self._zone)
             return self._pickers[service]
 
     def close(self) -> None:
-        """End the connections, and follow no service any more."""
+        """Close the connections, and stop following services."""
         self._inner.close()
         self._pickers.clear()
         while self._caches:

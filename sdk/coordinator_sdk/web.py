@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._arguments import check_ttl, facts, texts, to_milliseconds
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
+from ._instances.registration import check_service
 from ._instances.served_port import ServedPort, check_port
 from ._instances.stop_signal import HeldSignal
 from ._work import Work
@@ -136,8 +137,7 @@ class coordinated:
         Raises:
             InvalidRequest: One of the arguments is not acceptable.
         """
-        if not service or not isinstance(service, str):
-            raise InvalidRequest(f"service: expected a name, got {service!r}", field="service")
+        check_service(service)
         if client is not None and not callable(client):
             raise InvalidRequest(
                 "client: expected a function that makes a client, such as "

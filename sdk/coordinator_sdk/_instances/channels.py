@@ -11,14 +11,16 @@ import asyncio
 import contextlib
 import threading
 import time
-from typing import TYPE_CHECKING, Any, Final, Self
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar
 
 import grpc
 import grpc.aio
 
 from .._connection.clock import now
-from ..errors import ClientClosed, CoordinatorError, InvalidRequest, NoInstance
+from ..errors import ClientClosed, CoordinatorError, NoInstance
 from ..picker import host_of
+from .registration import check_service
 
 if TYPE_CHECKING:
     import os
@@ -28,6 +30,8 @@ if TYPE_CHECKING:
     from ..cache import Cache
     from ..client import Client
     from ..picker import Pick, Picker
+
+Copy = TypeVar("Copy", bound="Cache | sync.Cache")
 
 CONNECT_SECONDS: Final = 5.0
 """How long an instance may take to accept a connection, until another one is tried."""
@@ -55,34 +59,28 @@ READY: Final = grpc.ChannelConnectivity.READY
 PENDING: Final = (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING)
 
 
-def _check(service: str) -> str:
-    """See that a service is named at once, not by its first call."""
-    if not service or not isinstance(service, str):
-        raise InvalidRequest(f"service: expected a name, got {service!r}", field="service")
-    return service
-
-
 def _end(pick: Pick, code: grpc.StatusCode) -> None:
     """End a pick with what became of its call."""
     pick.end(is_error=None if code is grpc.StatusCode.CANCELLED else code in SICK)
 
 
 class _Route:
-    """The way of one call to an instance that can be reached."""
+    """The instances tried for one call; ``unreachable`` builds the error when none is left."""
 
-    def __init__(self, picker: Picker) -> None:
-        self._picker = picker
+    def __init__(self, picker: Picker, unreachable: Callable[[str], Exception]) -> None:
+        self._picker, self._unreachable = picker, unreachable
         self._tried: dict[str, str] = {}
 
     def next(self) -> Pick:
-        """Choose an instance that was not tried.
-
-        Raises:
-            NoInstance: There is none, or enough were tried.
-        """
+        """Pick an instance that has not been tried yet."""
         if len(self._tried) >= TRIES_MAX:
-            raise NoInstance(f"{TRIES_MAX} instances were tried, and none accepts a connection")
-        return self._picker._pick_again(self._tried)
+            raise self._unreachable(
+                f"{TRIES_MAX} instances were tried, and none accepts a connection"
+            )
+        try:
+            return self._picker._pick_again(self._tried)
+        except NoInstance as error:
+            raise self._unreachable(error.message) from None
 
     def failed(self, pick: Pick) -> None:
         """Take note that an instance can't be reached."""
@@ -92,7 +90,7 @@ class _Route:
 
 def _maker(kind: str) -> Callable[..., Any]:
     def make(
-        self: _Callables,
+        self: _BaseChannel[Any],
         method: str,
         request_serializer: Any = None,
         response_deserializer: Any = None,
@@ -104,23 +102,36 @@ def _maker(kind: str) -> Callable[..., Any]:
     return make
 
 
-class _Callables:
-    """What generated stubs ask a channel for, by what goes to the service and what comes back."""
+class _BaseChannel(Generic[Copy]):
+    """What both channels share: the service's cache, and the factories that stubs call."""
 
     unary_unary: Callable[..., Any] = _maker("unary_unary")
     unary_stream: Callable[..., Any] = _maker("unary_stream")
     stream_unary: Callable[..., Any] = _maker("stream_unary")
     stream_stream: Callable[..., Any] = _maker("stream_stream")
-    _is_closed = False
+
+    def __init__(
+        self,
+        client: Client | sync.Client,
+        service: str,
+        zone: str,
+        disk: str | os.PathLike[str] | None,
+    ) -> None:
+        check_service(service)
+        self._new_cache: Callable[[], Any] = partial(client.cache, services=[service], disk=disk)
+        self._service, self._zone = service, zone
+        self._cache: Copy | None = None
+        self._picker: Picker | None = None
+        self._is_closed = False
 
     def _check_open(self) -> None:
-        """See that calls may be made.
-
-        Raises:
-            ClientClosed: The channel has been closed.
-        """
         if self._is_closed:
             raise ClientClosed("the channel has been closed")
+
+    def _registered_hosts(self) -> set[str]:
+        if self._cache is None:  # The channel was closed meanwhile.
+            return set()
+        return set(map(host_of, self._cache.instances(self._service, statuses=["*"])))
 
     def _callable(self, kind: str, method: str, codecs: tuple[Any, Any]) -> Any:
         raise NotImplementedError
@@ -129,7 +140,7 @@ class _Callables:
 # ---------------------------------------------------------------- asyncio
 
 
-class ServiceChannel(_Callables, grpc.aio.Channel):
+class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
     """A channel to the living instances of a service; see `Services.channel`."""
 
     def __init__(
@@ -140,11 +151,8 @@ class ServiceChannel(_Callables, grpc.aio.Channel):
         disk: str | os.PathLike[str] | None,
         connect: Callable[[str], grpc.aio.Channel] | None,
     ) -> None:
-        self._client, self._service = client, _check(service)
-        self._zone, self._disk = zone, disk
+        super().__init__(client, service, zone, disk)
         self._connect = connect or grpc.aio.insecure_channel
-        self._cache: Cache | None = None
-        self._picker: Picker | None = None
         self._opening = asyncio.Lock()
         self._lines: dict[str, grpc.aio.Channel] = {}
         """The connections to instances, by host and port."""
@@ -160,7 +168,7 @@ class ServiceChannel(_Callables, grpc.aio.Channel):
         async with self._opening:
             self._check_open()
             if self._picker is None:
-                cache = self._client.cache(services=[self._service], disk=self._disk)
+                cache = self._new_cache()
                 await cache.open()
                 try:
                     self._check_open()
@@ -177,7 +185,7 @@ class ServiceChannel(_Callables, grpc.aio.Channel):
             AioRpcError: Nobody knows the instances.
         """
         try:
-            return _Route(self._picker or await self._follow())
+            return _Route(self._picker or await self._follow(), _not_reached)
         except ClientClosed:
             raise
         except CoordinatorError as error:
@@ -190,26 +198,15 @@ class ServiceChannel(_Callables, grpc.aio.Channel):
             AioRpcError: None can be reached.
         """
         while True:
-            try:
-                pick = route.next()
-            except NoInstance as error:
-                raise _not_reached(error.message) from None
+            pick = route.next()
             if pick.host not in self._lines:
-                self._forget_the_gone()
+                for host in self._lines.keys() - self._registered_hosts():
+                    self._spawn(self._lines.pop(host).close(CLOSE_SECONDS))
                 self._lines[pick.host] = self._connect(pick.host)
             line = self._lines[pick.host]
             if await _is_ready(line):
                 return pick, line
             route.failed(pick)
-
-    def _forget_the_gone(self) -> None:
-        """Close the connections to instances that are not registered any more."""
-        assert self._cache is not None
-        registered = {
-            host_of(instance) for instance in self._cache.instances(self._service, statuses=["*"])
-        }
-        for host in self._lines.keys() - registered:
-            self._spawn(self._lines.pop(host).close(CLOSE_SECONDS))
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -413,7 +410,7 @@ def _close(lines: Sequence[_Line]) -> None:
         line.channel.close()
 
 
-class SyncServiceChannel(_Callables, grpc.Channel):
+class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
     """The same for ordinary threads."""
 
     def __init__(
@@ -424,11 +421,8 @@ class SyncServiceChannel(_Callables, grpc.Channel):
         disk: str | os.PathLike[str] | None,
         connect: Callable[[str], grpc.Channel] | None,
     ) -> None:
-        self._client, self._service = client, _check(service)
-        self._zone, self._disk = zone, disk
+        super().__init__(client, service, zone, disk)
         self._connect = connect or grpc.insecure_channel
-        self._cache: sync.Cache | None = None
-        self._picker: Picker | None = None
         self._lock = threading.Lock()
         self._lines: dict[str, _Line] = {}
         """The connections to instances, by host and port."""
@@ -438,7 +432,7 @@ class SyncServiceChannel(_Callables, grpc.Channel):
         with self._lock:
             self._check_open()
             if self._picker is None:
-                cache = self._client.cache(services=[self._service], disk=self._disk)
+                cache = self._new_cache()
                 cache.open()
                 self._cache, self._picker = cache, cache.picker(self._service, zone=self._zone)
             return self._picker
@@ -450,7 +444,7 @@ class SyncServiceChannel(_Callables, grpc.Channel):
             NotReached: Nobody knows the instances.
         """
         try:
-            return _Route(self._picker or self._follow())
+            return _Route(self._picker or self._follow(), NotReached)
         except ClientClosed:
             raise
         except CoordinatorError as error:
@@ -463,13 +457,11 @@ class SyncServiceChannel(_Callables, grpc.Channel):
             NotReached: None can be reached, or not in time.
         """
         while True:
-            try:
-                pick = route.next()
-            except NoInstance as error:
-                raise NotReached(error.message) from None
+            pick = route.next()
             with self._lock:
                 if pick.host not in self._lines:
-                    self._forget_the_gone()
+                    for host in self._lines.keys() - self._registered_hosts():
+                        self._lines.pop(host).drop()
                     self._lines[pick.host] = _Line(self._connect(pick.host))
                 line = self._lines[pick.host]
             if line.is_ready(min(CONNECT_SECONDS, deadline - now())):
@@ -477,16 +469,6 @@ class SyncServiceChannel(_Callables, grpc.Channel):
             if now() >= deadline:
                 raise NotReached(LATE, grpc.StatusCode.DEADLINE_EXCEEDED)
             route.failed(pick)
-
-    def _forget_the_gone(self) -> None:
-        """Let go of the connections to instances that are not registered any more."""
-        if self._cache is not None:
-            registered = {
-                host_of(instance)
-                for instance in self._cache.instances(self._service, statuses=["*"])
-            }
-            for host in self._lines.keys() - registered:
-                self._lines.pop(host).drop()  # It closes once its last call has ended.
 
     def _callable(self, kind: str, method: str, codecs: tuple[Any, Any]) -> Any:
         return _Method(self, kind, method, codecs)

@@ -13,6 +13,7 @@ from .._unused import Unused
 from ..errors import (
     ClientClosed,
     CoordinatorError,
+    InvalidRequest,
     NotApplied,
     NotFound,
     NotHeld,
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from msgspec import Raw
 
     from .._connection.connection import ClusterConnection
+    from .._connection.events import EventKind
     from ..protocol.requests import BaseRequest
     from ..sessions import Session, Sessions
     from .health import HealthCheck
@@ -58,6 +60,12 @@ FOLLOWED_MAX = 1000
 replaced."""
 
 _HEALTHY = (PASSING, WARNING)
+
+
+def check_service(service: Any) -> None:
+    """Raise `InvalidRequest` unless ``service`` is a name."""
+    if not service or not isinstance(service, str):
+        raise InvalidRequest(f"service: expected a name, got {service!r}", field="service")
 
 
 class Registration(Unused):
@@ -135,7 +143,16 @@ class Registration(Unused):
     @property
     def _title(self) -> str:
         """What people call it."""
-        return f"registration {self.service}/{self.instance}"
+        return f"registration {self._label}"
+
+    @property
+    def _label(self) -> str:
+        return f"{self.service}/{self.instance}"
+
+    def _report(self, kind: EventKind, message: str, **facts: str) -> None:
+        self._link.journal.tell(
+            kind, message, service=self.service, instance=self.instance, **facts
+        )
 
     # ------------------------------------------------------------- its status
 
@@ -211,7 +228,7 @@ class Registration(Unused):
         if reason and takes_traffic:
             self._healthy_status = self._listed_status
             if not self._trouble:
-                self._tell_health(reason)
+                self._report_failing(reason)
             self._trouble = reason
             with contextlib.suppress(CoordinatorError):  # The next check tries again.
                 await self.set_status(CRITICAL, reason)
@@ -222,17 +239,11 @@ class Registration(Unused):
                 except CoordinatorError:
                     return
             self._trouble = ""
-            self._tell_health("")
+            self._report("check_passed", f"the health check of {self._label} passes again")
 
-    def _tell_health(self, reason: str) -> None:
-        name = f"{self.service}/{self.instance}"
-        facts = {"service": self.service, "instance": self.instance}
-        if reason:
-            text = f"the health check of {name} fails: {reason}"
-            self._link.journal.tell("check_failed", text, reason=reason, **facts)
-        else:
-            text = f"the health check of {name} passes again"
-            self._link.journal.tell("check_passed", text, **facts)
+    def _report_failing(self, reason: str) -> None:
+        text = f"the health check of {self._label} fails: {reason}"
+        self._report("check_failed", text, reason=reason)
 
     def _stop_checking(self) -> None:
         if self._health is not None:
@@ -272,13 +283,8 @@ class Registration(Unused):
         if self._session is not None:
             self._session.detach(self)
         self.gone.set()
-        self._link.journal.tell(
-            "registration_gone",
-            f"{self.service}/{self.instance} is not registered any more: {reason}",
-            service=self.service,
-            instance=self.instance,
-            reason=reason,
-        )
+        text = f"{self._label} is not registered any more: {reason}"
+        self._report("registration_gone", text, reason=reason)
 
     # ------------------------------------------------------------- registering
 
@@ -307,12 +313,7 @@ class Registration(Unused):
                 await asyncio.sleep(self._link.policy.pause(attempt, random.random))
             else:
                 if self.state == REGISTERED:
-                    self._link.journal.tell(
-                        "registered_again",
-                        f"{self.service}/{self.instance} is registered again",
-                        service=self.service,
-                        instance=self.instance,
-                    )
+                    self._report("registered_again", f"{self._label} is registered again")
 
     async def _register(self) -> None:
         if not self._body.instance:  # known before it is registered, so that it can be undone
@@ -379,7 +380,7 @@ class Registration(Unused):
                 raise
             if self._health is not None:
                 if self._trouble:
-                    self._tell_health(self._trouble)
+                    self._report_failing(self._trouble)
                 self._health.start(self._judge)
         return self
 

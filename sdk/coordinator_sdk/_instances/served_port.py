@@ -94,12 +94,10 @@ class SharedRegistration(Registration):
             return
         self._session_elsewhere = session
         reason = f"{instance.address}:{instance.port} has registered the same id"
-        self._link.journal.tell(
+        self._report(
             "registration_gone",
-            f"{self.service}/{self.instance} at {body.address}:{body.port} is not listed any more: "
+            f"{self._label} at {body.address}:{body.port} is not listed any more: "
             f"{reason}. Each port needs an `instance` of its own",
-            service=self.service,
-            instance=self.instance,
             reason=reason,
         )
 
