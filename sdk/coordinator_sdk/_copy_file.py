@@ -22,8 +22,6 @@ from .protocol.kv import KeyValue
 from .protocol.services import Instance
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from ._copy import CopyScope
 
 COPY_BYTES_MAX: Final = 64 << 20
@@ -114,21 +112,21 @@ class CopyFile:
                 content = file.read(COPY_BYTES_MAX + 1)
         except FileNotFoundError:
             return None
-        digest, body = content[len(_HEAD) : len(_HEAD) + _DIGEST_BYTES], content[len(_HEAD) :]
-        body = body[_DIGEST_BYTES:]
+        body_at = len(_HEAD) + _DIGEST_BYTES
+        digest, body = content[len(_HEAD) : body_at], content[body_at:]
         if not content.startswith(_HEAD) or sha256(body).digest() != digest:
             raise ValueError("it is damaged, or something else")
         copy = _decode(body)
         return copy, max(0.0, copy.age(boot_id(), now(), time.time()))
 
-    def write(self, make: Callable[[], StoredCopy]) -> None:
+    def write(self, copy: StoredCopy) -> None:
         """Replace the copy; takes as long as the disk does.
 
         Raises:
             ValueError: It is too large.
             OSError: It can't be written.
         """
-        body = _encode(make())
+        body = _encode(copy)
         if len(body) > COPY_BYTES_MAX - len(_HEAD) - _DIGEST_BYTES:
             raise ValueError(f"it is larger than {COPY_BYTES_MAX >> 20} MiB")
         self._folder.mkdir(parents=True, exist_ok=True)

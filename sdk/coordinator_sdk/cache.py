@@ -8,7 +8,6 @@ import logging
 import math
 import random
 import time
-from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self
 
 from ._arguments import key_range, texts, to_bytes, to_milliseconds
@@ -225,13 +224,7 @@ class Cache(Unused):
             self._check_age(None)
             return self._copy.services.get(service, _NOBODY)
 
-        return Picker(
-            service,
-            find,
-            zone=zone,
-            now=now,
-            random=random.random,
-        )
+        return Picker(service, find, zone=zone)
 
     def _check_service(self, service: str) -> None:
         if service not in self._scope.services:
@@ -556,8 +549,7 @@ class Cache(Unused):
         assert self._file is not None
         copy, at = self._copy, now()
         with copy.lock:
-            make = partial(
-                StoredCopy,
+            stored = StoredCopy(
                 self._cluster,
                 copy.revision,
                 boot_id(),
@@ -566,13 +558,12 @@ class Cache(Unused):
                 list(copy.keys.values()),
                 {service: list(several.values()) for service, several in copy.services.items()},
             )
-        revision = copy.revision
         try:
-            await asyncio.to_thread(self._file.write, make)
+            await asyncio.to_thread(self._file.write, stored)
         except (OSError, ValueError) as error:
             if not self._stored[1]:
                 _log.warning("the local copy can't be kept in %s: %s", self._file.path, error)
-        self._stored, self._storing = (revision, at), None
+        self._stored, self._storing = (stored.revision, at), None
 
 
 def _next_due() -> float:

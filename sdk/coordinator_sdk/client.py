@@ -187,7 +187,7 @@ class Client:
     def _make_part(self, kind: type[PartT]) -> PartT:
         """Make a part of this client; `LazyPart` does when it is first used."""
         part: Any = kind(self._link, self.sessions, self._namespace)
-        part._client = weakref.ref(self)
+        part._client = partial(_dereference, weakref.ref(self))
         if self._served is self._link and hasattr(part, "_begin_serving"):
             part._begin_serving()
         return part  # type: ignore[no-any-return]
@@ -210,7 +210,8 @@ class Client:
         link = kind(
             self._endpoints, self._policy, self._connect_timeout, self._trust, prover, self._journal
         )
-        link.make_successor = partial(_make_successor, weakref.ref(self))
+        client = weakref.ref(self)
+        link.make_successor = lambda: _dereference(client)._begin_anew()
         return link
 
     def _begin_anew(self) -> ClusterConnection:
@@ -354,9 +355,9 @@ class Client:
         return f"<Client {urls} {state}>"
 
 
-def _make_successor(client: weakref.ref[Client]) -> ClusterConnection:
-    """Begin the connection that takes the place of one that was left behind."""
-    living = client()
-    if living is None:
+def _dereference(reference: weakref.ref[Client]) -> Client:
+    """Return the client, which its parts and its connection refer to only weakly."""
+    client = reference()
+    if client is None:
         raise ClientClosed("the client is gone")
-    return living._begin_anew()
+    return client

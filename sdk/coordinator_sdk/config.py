@@ -8,26 +8,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from . import ops
 from ._arguments import check_whole, texts
 from ._connection.process import process_facts
-from ._document import (
-    ConfigVersion,
-    body_of,
-    change_of,
-    documents_of,
-    folder_of,
-    keys_of,
-    one_line,
-)
+from ._document import ConfigVersion, body_of, change_of, documents_of, folder_of, keys_of, one_line
 from ._document_type import DocumentType
 from ._part import ClientPart
 from ._unused import made_here
-from .errors import (
-    ClientClosed,
-    Compacted,
-    Conflict,
-    InvalidRequest,
-    NotFound,
-    PermissionDenied,
-)
+from .errors import Compacted, Conflict, InvalidRequest, NotFound, PermissionDenied
 from .live_config import LiveConfig, unreadable
 from .sessions import Opening
 
@@ -53,7 +38,7 @@ class Configuration(ClientPart):
     Each is a JSON object in the key ``config/NAMESPACE/NAME``, for every client of etcd to see.
     """
 
-    _client: Callable[[], Client | None]
+    _client: Callable[[], Client]
 
     def follow(
         self,
@@ -104,7 +89,7 @@ class Configuration(ClientPart):
             )
 
         def start() -> Awaitable[LiveConfig[T]]:
-            live = LiveConfig(self._own_client, keys, kind, own_name, disk, self._versions)
+            live = LiveConfig(self._client(), keys, kind, own_name, disk, self._versions)
             return live._open(on_change, defaults=defaults)
 
         return made_here(Opening("configuration", start))
@@ -219,7 +204,7 @@ class Configuration(ClientPart):
             NotFound: There is none.
         """
         start, end = keys_of(self._namespace, name).range
-        if not (await self._own_client.kv.delete(start, range_end=end)).deleted:
+        if not (await self._client().kv.delete(start, range_end=end)).deleted:
             raise _missing(name)
 
     async def get(self, name: str, *, revision: int = 0) -> ConfigVersion:
@@ -265,21 +250,14 @@ class Configuration(ClientPart):
             revision: As it was at this revision; 0 for now.
         """
         beginning = folder_of(self._namespace) + one_line(prefix, "prefix")
-        result = await self._own_client.kv.range(prefix=beginning, revision=revision)
+        result = await self._client().kv.range(prefix=beginning, revision=revision)
         return documents_of(self._namespace, result.kvs)
 
     # ------------------------------------------------------------- keys and revisions
 
-    @property
-    def _own_client(self) -> Client:
-        client = self._client()
-        if client is None:
-            raise ClientClosed("the client is gone")
-        return client
-
     async def _read(self, keys: DocumentKeys, revision: int = 0) -> ConfigVersion | None:
         start, end = keys.range
-        result = await self._own_client.kv.range(start, range_end=end, revision=revision)
+        result = await self._client().kv.range(start, range_end=end, revision=revision)
         return keys.read(result.kvs)
 
     async def _change(
@@ -295,7 +273,7 @@ class Configuration(ClientPart):
             check_whole(if_revision, "if_revision")
         start, end = keys.range
         while True:
-            result = await self._own_client.kv.range(start, range_end=end)
+            result = await self._client().kv.range(start, range_end=end)
             now = keys.read(result.kvs)
             current = 0 if now is None else now.revision
             if if_revision is not None and if_revision != current:
@@ -317,7 +295,7 @@ class Configuration(ClientPart):
             elif keys.change in written:
                 writes.append(ops.delete(keys.change))
             compare = [ops.mod_revision(key) == written.get(key, 0) for key in both]
-            done = await self._own_client.kv.txn(compare, writes)
+            done = await self._client().kv.txn(compare, writes)
             if done.succeeded:
                 version.revision = done.revision
                 return version
@@ -352,7 +330,7 @@ class Configuration(ClientPart):
 
     async def _blame(self, name: str, limit: int) -> Sequence[BlameLine]:
         """Ask who changed a document, the newest first; nobody for clients that may not know."""
-        keys, blame = keys_of(self._namespace, name), self._own_client.cluster.blame
+        keys, blame = keys_of(self._namespace, name), self._client().cluster.blame
         both = (blame(key, limit=limit) for key in (keys.document, keys.change))
         try:
             lines = [line for result in await asyncio.gather(*both) for line in result.lines]

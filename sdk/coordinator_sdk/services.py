@@ -12,7 +12,6 @@ from ._pages import whole_list
 from ._reader import Reader
 from ._streams import InstancesStream
 from ._unused import made_here
-from .errors import ClientClosed
 from .protocol.services import (
     PASSING,
     STATUSES,
@@ -65,7 +64,7 @@ class Services(Listing[ServiceSummary]):
 
     _kind = "services"
     _list_request = ServiceList
-    _client: Callable[[], Client | None]
+    _client: Callable[[], Client]
 
     def register(
         self,
@@ -246,10 +245,7 @@ class Services(Listing[ServiceSummary]):
         """
         from .transports import ServiceTransport
 
-        client = self._client()
-        if client is None:
-            raise ClientClosed("the client is gone")
-        return ServiceTransport(client, zone, disk, inner)
+        return ServiceTransport(self._client(), zone, disk, inner)
 
     def channel(
         self,
@@ -281,10 +277,7 @@ class Services(Listing[ServiceSummary]):
         """
         from ._instances.channels import ServiceChannel
 
-        client = self._client()
-        if client is None:
-            raise ClientClosed("the client is gone")
-        return ServiceChannel(client, service, zone, disk, connect)
+        return ServiceChannel(self._client(), service, zone, disk, connect)
 
     async def set_status(
         self, service: str, instance: str, status: str, reason: str = ""

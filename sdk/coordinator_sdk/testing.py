@@ -19,7 +19,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.request
 from pathlib import Path
@@ -32,6 +31,7 @@ from ._testing.embedded import (
     VirtualClock,
     embedded,
     embedded_cluster,
+    temporary_directory,
 )
 from ._testing.ports import free_port, is_taken
 from .errors import ConnectFailed
@@ -189,11 +189,10 @@ class CoordinatorProcess:
         process, self._process = self._process, None
         if process is None:
             return 0
-        if process.poll() is None:
-            try:
-                process.wait(STOP_SECONDS)
-            except subprocess.TimeoutExpired:
-                process.kill()
+        try:
+            process.wait(STOP_SECONDS)
+        except subprocess.TimeoutExpired:
+            process.kill()
         return process.wait()
 
     def wait_until_ended(self, within: float = STOP_SECONDS) -> int:
@@ -322,7 +321,7 @@ class ClusterProcess:
         self._members_made = 0
         self.members: list[CoordinatorProcess] = [self._make() for _ in range(size)]
         for member in self.members:
-            self._place(member, self.members, "new")
+            self._set_initial_cluster(member, "new")
 
     @property
     def urls(self) -> list[str]:
@@ -391,7 +390,7 @@ class ClusterProcess:
         """Prepare one more member, to be started once the cluster has added its ``peer_url``."""
         member = self._make()
         self.members.append(member)
-        self._place(member, self.members, "existing")
+        self._set_initial_cluster(member, "existing")
         return member
 
     def remove(self, member: CoordinatorProcess) -> None:
@@ -434,11 +433,8 @@ class ClusterProcess:
         ]
         return member
 
-    @staticmethod
-    def _place(
-        member: CoordinatorProcess, members: Sequence[CoordinatorProcess], state: str
-    ) -> None:
-        text = ",".join(f"{other.name}={other.peer_url}" for other in members)
+    def _set_initial_cluster(self, member: CoordinatorProcess, state: str) -> None:
+        text = ",".join(f"{other.name}={other.peer_url}" for other in self.members)
         member.options += ["--initial-cluster", text, "--initial-cluster-state", state]
 
     def __enter__(self) -> Self:
@@ -473,8 +469,7 @@ def running(
     """
     with contextlib.ExitStack() as stack:
         if data_dir is None:
-            folder = tempfile.TemporaryDirectory(prefix="coordinator-", ignore_cleanup_errors=True)
-            data_dir = Path(stack.enter_context(folder)) / "data"
+            data_dir = stack.enter_context(temporary_directory(in_memory=False)) / "data"
         server = CoordinatorProcess(data_dir, port=port, options=options, environment=environment)
         yield stack.enter_context(server)
 
@@ -504,7 +499,6 @@ def running_cluster(
     """
     with contextlib.ExitStack() as stack:
         if directory is None:
-            folder = tempfile.TemporaryDirectory(prefix="coordinator-", ignore_cleanup_errors=True)
-            directory = Path(stack.enter_context(folder))
+            directory = stack.enter_context(temporary_directory(in_memory=False))
         cluster = ClusterProcess(directory, size, options=options, environment=environment)
         yield stack.enter_context(cluster)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import random
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -141,7 +140,7 @@ def test_a_file_gives_back_what_was_written(tmp_path: Path) -> None:
     """A copy comes back whole; one of something else, or of another cluster, has another file."""
     file = CopyFile(tmp_path / "new" / "folder", SCOPE, ["http://a", "http://b"])
     assert file.read() is None
-    file.write(stored)
+    file.write(stored())
     found = file.read()
     assert found is not None
     assert found[0] == stored()
@@ -159,7 +158,7 @@ def test_a_file_gives_back_what_was_written(tmp_path: Path) -> None:
 def test_damage_is_refused_and_replaced(tmp_path: Path, damage: str) -> None:
     """A file of which anything is wrong is refused, and the next copy takes its place."""
     file = CopyFile(tmp_path, SCOPE, [])
-    file.write(stored)
+    file.write(stored())
     content = file.path.read_bytes()
     file.path.write_bytes(
         {
@@ -171,18 +170,18 @@ def test_damage_is_refused_and_replaced(tmp_path: Path, damage: str) -> None:
     )
     with pytest.raises(ValueError, match="damaged"):
         file.read()
-    file.write(stored)
+    file.write(stored())
     assert file.read() is not None
 
 
 def test_processes_share_a_file(tmp_path: Path) -> None:
     """Whoever reads while others write gets a whole copy."""
     files = [CopyFile(tmp_path, SCOPE, []) for _ in range(3)]
-    files[0].write(stored)
+    files[0].write(stored())
 
     def write(file: CopyFile) -> None:
         for revision in range(10, 20):
-            file.write(partial(stored, revision=revision))
+            file.write(stored(revision=revision))
 
     with ThreadPoolExecutor() as pool:
         writing = [pool.submit(write, file) for file in files[1:]]
@@ -195,10 +194,10 @@ def test_processes_share_a_file(tmp_path: Path) -> None:
 def test_a_large_copy_is_not_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """What is over the limit is refused, and the file of before stays."""
     file = CopyFile(tmp_path, SCOPE, [])
-    file.write(stored)
+    file.write(stored())
     monkeypatch.setattr(_copy_file, "COPY_BYTES_MAX", 2 << 20)
     with pytest.raises(ValueError, match="larger than 2 MiB"):
-        file.write(lambda: stored(keys=[kv.KeyValue(b"a", value=b"x" * (2 << 20))]))
+        file.write(stored(keys=[kv.KeyValue(b"a", value=b"x" * (2 << 20))]))
     assert file.read() is not None
 
 
@@ -215,10 +214,10 @@ def test_the_age_of_a_file_is_never_too_small() -> None:
 def test_what_a_killed_process_left_is_removed(tmp_path: Path) -> None:
     """Half written files go once they are old; fresh ones may be another process's."""
     file = CopyFile(tmp_path, SCOPE, [])
-    file.write(stored)
+    file.write(stored())
     old, fresh = file.path.with_suffix(".1a2b"), file.path.with_suffix(".3c4d")
     for left in (old, fresh):
         left.write_bytes(b"half")
     os.utime(old, (0, 0))
-    file.write(stored)
+    file.write(stored())
     assert {*tmp_path.iterdir()} == {file.path, fresh}

@@ -66,7 +66,8 @@ class Authentication:
         """
         prover = self._prover
         while True:
-            proved, greeting = self._futures()
+            proved = _quiet_future()
+            greeting: asyncio.Future[HelloResult] = _quiet_future()
             sent_at, call = now(), None
             if proof is not None:
                 call = PendingCall(proof, proof.decode_answer, BEAT, proved)
@@ -79,14 +80,6 @@ class Authentication:
                 proved.cancel()
                 greeting.cancel()
             proof = await prover.proof(now())
-
-    def _futures(self) -> tuple[asyncio.Future[Any], asyncio.Future[HelloResult]]:
-        loop = asyncio.get_running_loop()
-        proved: asyncio.Future[Any] = loop.create_future()
-        greeting: asyncio.Future[HelloResult] = loop.create_future()
-        for future in (proved, greeting):
-            future.add_done_callback(note_failure)
-        return proved, greeting
 
     async def _proved(self, proof: Proof, proved: asyncio.Future[Any], sent_at: float) -> bool:
         """Wait for the answer; returns whether to go on, False to try with another proof."""
@@ -122,7 +115,7 @@ class Authentication:
         try:
             proof = await prover.proof(now(), is_renewal=True)
             if proof is not None:
-                proved, _ = self._futures()
+                proved = _quiet_future()
                 sent_at, decode = now(), proof.decode_answer
                 self._conversation.submit(
                     PendingCall(proof, decode, BEAT, proved, None, ANSWER_SECONDS_MAX)
@@ -148,3 +141,10 @@ class Authentication:
         """Leave off."""
         if self._task is not None:
             self._task.cancel()
+
+
+def _quiet_future() -> asyncio.Future[Any]:
+    """Return a future whose failure asyncio does not log if nobody awaits it."""
+    future = asyncio.get_running_loop().create_future()
+    future.add_done_callback(note_failure)
+    return future

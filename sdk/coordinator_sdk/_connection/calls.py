@@ -87,6 +87,11 @@ class PendingCall(Struct, eq=False):
     moves: int = 0
     is_reproved: bool = False
 
+    def fail(self, error: BaseException) -> None:
+        """Fail the call, unless it is finished or cancelled."""
+        if not self.sink.done():
+            self.sink.set_exception(error)
+
     def goes_on(self, error: CoordinatorError) -> bool:
         """Whether a refusal asks to try later, which may leave the call in doubt."""
         if not (error.retryable or error.details.get("ask_again")):

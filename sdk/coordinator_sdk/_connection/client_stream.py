@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from .calls import READ
+from .calls import READ, nothing
 
 if TYPE_CHECKING:
     from asyncio import Future
@@ -25,10 +25,6 @@ T = TypeVar("T")
 
 CREDIT_ITEMS = 1024
 """How many items the server may send ahead of the reader."""
-
-
-def _ignore(raw: Raw) -> Any:
-    return None
 
 
 class ClientStream(Generic[T]):
@@ -57,7 +53,7 @@ class ClientStream(Generic[T]):
 
     def __init__(self) -> None:
         self.id = 0
-        self.decode: Callable[[Raw], Any] = _ignore
+        self.decode: Callable[[Raw], Any] = nothing
         self.items: deque[T] = deque()
         self.ready: bool = False
         self.closed = False

@@ -48,7 +48,6 @@ class Conversation(Inbox):
     # A type checker may give what a subclass assigns another type, unless that is told again.
     client: int
     cluster: int
-    closing: CoordinatorError | None
     greeted: bool
     is_cut: bool
     is_forgotten: bool
@@ -157,11 +156,8 @@ class Conversation(Inbox):
             if id < self._taken_from:  # It was sent on another connection, or refused for now.
                 again.append(call)
                 continue
-            del self._calls[id]
+            self._untrack(call)
             call.id, call.waits_from = 0, call.waits_from or call.sent_at
-            if call.stream is not None:
-                call.stream.id = 0
-                self._streams.pop(id, None)
             if call.mode == CHANGE:
                 self._window.pop()
                 self._blocked.appendleft(call)
@@ -240,7 +236,6 @@ class Conversation(Inbox):
         self.hold_changes(wanted=not self.is_registered)
         if self.is_registered:
             self.client = result.client
-        self.closing = None
         self.greeted, self._greeted_at = True, now
         self._to_resend.clear()  # what was sent before goes out now, in order; none waits any more
         self.unproven.take()
@@ -266,11 +261,15 @@ class Conversation(Inbox):
         if not wanted:
             self._delayed = [(0.0, call) for _, call in self._delayed]
 
-    def _forget(self, call: PendingCall, unsent: list[PendingCall]) -> None:
+    def _untrack(self, call: PendingCall) -> None:
+        """Stop expecting an answer or stream items under the id of a call."""
         del self._calls[call.id]
         self._streams.pop(call.id, None)
         if call.stream is not None:
             call.stream.id = 0
+
+    def _forget(self, call: PendingCall, unsent: list[PendingCall]) -> None:
+        self._untrack(call)
         if call.sink.done():
             return
         if call.refusal is not None and not call.in_doubt:  # certainly not applied
@@ -286,11 +285,8 @@ class Conversation(Inbox):
         for call in list(self._calls.values()):
             if call.mode == BEAT:
                 del self._calls[call.id]
-                if not call.sink.done():
-                    call.sink.set_exception(ConnectionLost(f"the connection broke: {error}"))
-            elif call.stream is not None and call.mode == READ:
-                del self._calls[call.id]
-            elif call.sink.done() and call.mode == READ:
+                call.fail(ConnectionLost(f"the connection broke: {error}"))
+            elif call.mode == READ and (call.stream is not None or call.sink.done()):
                 del self._calls[call.id]
             elif call.refusal is None:
                 call.in_doubt = True
@@ -314,8 +310,7 @@ class Conversation(Inbox):
         self.disconnect(error)
         delayed = [call for _, call in self._delayed]
         for call in [*self._calls.values(), *self._blocked, *self.queue, *delayed]:
-            if not call.sink.done():
-                call.sink.set_exception(own_refusal(call, error))
+            call.fail(own_refusal(call, error))
         for stream in list(self._idle_streams):
             if not stream.done():
                 stream.set_exception(error)
@@ -338,20 +333,15 @@ class Conversation(Inbox):
         over = self.give_up(now)
         for call in list(self._calls.values()):
             if self._overdue(call, now):
-                del self._calls[call.id]
-                self._streams.pop(call.id, None)
-                if call.stream is not None:
-                    call.stream.id = 0
-                if not call.sink.done():
-                    call.sink.set_exception(self._late(call, now))
+                self._untrack(call)
+                call.fail(self._late(call, now))
             elif over is not None and type(call.refusal) is NoLeader and may_give_up(call):
                 self.refuse(call.id, over)
         for line in (self._blocked, self.queue):
             for call in [call for call in line if over or self._overdue(call, now)]:
                 if self._overdue(call, now) or (call.mode == CHANGE and may_give_up(call)):
                     line.remove(call)
-                    if not call.sink.done():
-                        call.sink.set_exception(over or self._late(call, now))
+                    call.fail(over or self._late(call, now))
 
     def awaits_changes(self) -> bool:
         """Whether a change that was sent has neither been answered nor refused."""

@@ -50,7 +50,6 @@ class Inbox:
         is_forgotten: Whether the cluster has forgotten this client: it has to be greeted anew.
         no_leader: Tells that there is no leader, and who was asked; None if there is one.
         give_up: The same, but only once calls should not wait for a leader any longer.
-        closing: Why the member is about to close the connection.
         told_endpoints: Where it said that the others are, until somebody takes note.
         queue: Calls to be sent; `submit` appends.
         is_cut: Whether requests wait for another frame, because they are large.
@@ -70,7 +69,6 @@ class Inbox:
         self.greeted = self.is_registered = self.is_forgotten = False
         self.no_leader: Callable[[float], NoLeader | None] = lambda now: None
         self.give_up: Callable[[float], NoLeader | None] = lambda now: None
-        self.closing: CoordinatorError | None = None
         self.told_endpoints: list[str] = []
         self.queue: deque[PendingCall] = deque()
         self.is_cut: bool = False
@@ -141,8 +139,8 @@ class Inbox:
         """Fail a request that was taken but could not be encoded."""
         call = self._calls.pop(id, None)
         self._streams.pop(id, None)
-        if call is not None and not call.sink.done():
-            call.sink.set_exception(own_refusal(call, error))
+        if call is not None:
+            call.fail(own_refusal(call, error))
 
     def _notice(self, body: Struct) -> None:
         self.queue.append(PendingCall(body, nothing, NOTICE, NOBODY))
@@ -191,7 +189,6 @@ class Inbox:
                     whole, self._parts = b"".join(self._parts), []
                     self.receive(header, [_ITEM(whole)], now)
             else:
-                self.closing = error_from_wire(item.code, item.message)
                 self.told_endpoints = item.endpoints
 
     def _stream_answered(self, stream: ClientStream[Any], item: Result, value: Any) -> None:
@@ -254,9 +251,9 @@ class Inbox:
             self._streams.pop(item.id, None)
             if not call.stream.done():
                 self._stream_ended(call.stream, error, now)
-        elif not call.sink.done():
-            is_judged = self.header.clock_ms > 0  # Such a member knows a second try as one.
-            call.sink.set_exception(error if is_judged else refused(call, error))
+        else:
+            knows_retries = self.header.clock_ms > 0  # true of every member that sends its clock
+            call.fail(error if knows_retries else refused(call, error))
 
     def _stream_ended(self, stream: ClientStream[Any], error: CoordinatorError, now: float) -> None:
         stream.id = 0

@@ -19,8 +19,9 @@ Stamp = tuple[tuple[int, int, int], ...]
 REPLACING_SECONDS = 2.0
 """Replacing a certificate and its key takes less."""
 
+# The numbers are OpenSSL's verification codes, X509_V_ERR_*.
+_FLAWS = {9: "is not valid yet: is one of the clocks wrong?", 10: "has expired", 23: "was revoked"}
 _UNKNOWN_ISSUER = frozenset((2, 18, 19, 20, 21))
-_NOT_YET_VALID, _EXPIRED, _REVOKED = 9, 10, 23
 _OTHER_NAME = frozenset((62, 64))
 _WANTS_CERTIFICATE = ("CERTIFICATE_REQUIRED", "HANDSHAKE_FAILURE")
 _REFUSES_CERTIFICATE = ("UNKNOWN_CA", "BAD_CERTIFICATE", "CERTIFICATE_UNKNOWN", "ACCESS_DENIED")
@@ -158,7 +159,7 @@ def silence(endpoint: Endpoint) -> str:
 
 def _why(error: Exception, endpoint: Endpoint) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return _why_not_trusted(error, endpoint)
+        return _why_not_trusted(error)
     reason = str(getattr(error, "reason", None) or "")
     if any(word in reason for word in _NO_TLS):
         return f"does not speak TLS: use http://{endpoint.authority}, or turn TLS on there"
@@ -169,7 +170,7 @@ def _why(error: Exception, endpoint: Endpoint) -> str:
     return f"can't be spoken to over TLS: {reason or error}"
 
 
-def _why_not_trusted(error: ssl.SSLCertVerificationError, endpoint: Endpoint) -> str:
+def _why_not_trusted(error: ssl.SSLCertVerificationError) -> str:
     code = error.verify_code
     if code in _OTHER_NAME:
         return (
@@ -181,10 +182,5 @@ def _why_not_trusted(error: ssl.SSLCertVerificationError, endpoint: Endpoint) ->
             "shows a certificate of somebody this client does not trust: pass the file of its CA "
             "as tls=TLS(ca=...)"
         )
-    if code == _EXPIRED:
-        return "shows a certificate that has expired"
-    if code == _NOT_YET_VALID:
-        return "shows a certificate that is not valid yet: is one of the clocks wrong?"
-    if code == _REVOKED:
-        return "shows a certificate that was revoked"
-    return f"shows a certificate that can't be trusted: {error.verify_message}"
+    flaw = _FLAWS.get(code, f"can't be trusted: {error.verify_message}")
+    return f"shows a certificate that {flaw}"

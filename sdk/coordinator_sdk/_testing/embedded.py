@@ -64,8 +64,10 @@ class VirtualClock:
         self._skip(members, 0)  # so that what has just been begun is planned
         while (left_ms := wanted_ms - skipped_ms - int(1000 * (time.monotonic() - began))) > 0:
             renewed = self._renewed(members)
-            look = [partial(member._member.node.next_due_ms, renewed) for member in members]
-            due_ms = [member._call(work) for member, work in zip(members, look, strict=True)]
+            due_ms = [
+                member._call(partial(member._member.node.next_due_ms, renewed))
+                for member in members
+            ]
             next_ms = min((each for each in due_ms if each is not None), default=left_ms)
             step_ms = min(left_ms, max(next_ms, 1, wanted_ms // STEPS_MAX))
             self._skip(members, step_ms)
@@ -490,7 +492,7 @@ def embedded(
         InvalidRequest: An option is not acceptable.
     """
     with contextlib.ExitStack() as stack:
-        data_dir = data_dir or stack.enter_context(_folder()) / "data"
+        data_dir = data_dir or stack.enter_context(temporary_directory(in_memory=True)) / "data"
         yield stack.enter_context(EmbeddedCoordinator(data_dir, port=port, options=options))
 
 
@@ -517,16 +519,16 @@ def embedded_cluster(
         InvalidRequest: An option is not acceptable.
     """
     with contextlib.ExitStack() as stack:
-        directory = directory or stack.enter_context(_folder())
+        directory = directory or stack.enter_context(temporary_directory(in_memory=True))
         yield stack.enter_context(EmbeddedCluster(directory, size, options=options))
 
 
 @contextlib.contextmanager
-def _folder() -> Iterator[Path]:
-    """Make a temporary directory, in memory where there is room."""
+def temporary_directory(*, in_memory: bool) -> Iterator[Path]:
+    """Make a temporary directory; with ``in_memory`` in `MEMORY`, if that has room."""
     place = None
     with contextlib.suppress(OSError):
-        if shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN:
+        if in_memory and shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN:
             place = MEMORY
     folder = tempfile.TemporaryDirectory(
         prefix="coordinator-", dir=place, ignore_cleanup_errors=True

@@ -37,7 +37,7 @@ def free_port(offsets: Sequence[int] = (0,)) -> int:
     for _ in range(ATTEMPTS):
         port = chance.randrange(LOWEST, end)
         wanted = {port + offset for offset in offsets}
-        if not wanted & _given and all(_is_free(each_port) for each_port in wanted):
+        if not wanted & _given and not any(is_taken(each, by_connections=True) for each in wanted):
             _given.update(wanted)
             return port
     raise OSError(f"no free port between {LOWEST} and {end}")
@@ -50,13 +50,14 @@ def _first_outgoing() -> int:
         return FIRST_OUTGOING
 
 
-def is_taken(port: int) -> bool:
-    """Whether a program listens on a port of the loopback address.
+def is_taken(port: int, *, by_connections: bool = False) -> bool:
+    """Whether a program listens on a loopback port.
 
-    Connections of one that has just ended don't count: a server may listen there again.
+    Connections left over from a program that has just exited count only with ``by_connections``: a
+    server can listen there again.
     """
     with socket.socket() as probe:
-        if os.name == "posix":
+        if os.name == "posix" and not by_connections:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind(("127.0.0.1", port))
@@ -64,12 +65,3 @@ def is_taken(port: int) -> bool:
         except OSError:
             return True
     return False
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True
