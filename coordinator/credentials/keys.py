@@ -10,6 +10,7 @@ import base64
 import hashlib
 import hmac
 import json
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from cryptography import x509
@@ -172,17 +173,13 @@ def _is_asymmetric(secret: bytes) -> bool:
         lambda data: serialization.load_der_private_key(data, None),
     )
     raw = [secret]
-    try:
+    with suppress(ValueError):
         raw.append(base64.b64decode(text, validate=True))
-    except ValueError:
-        pass
     for data in raw:
         for read in readers:
-            try:
+            with suppress(ValueError, TypeError, UnsupportedAlgorithm):
                 read(data)
-            except (ValueError, TypeError, UnsupportedAlgorithm):
-                continue
-            return True
+                return True
     return False
 
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import urllib.error
 import urllib.request
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -13,9 +12,6 @@ from coordinator import __version__
 from coordinator.credentials.token_key import TokenKey, WrongKey
 from coordinator_sdk.files import text_of
 from coordinator_sdk.trust import dialling_context
-
-if TYPE_CHECKING:
-    from email.message import Message
 
 SET_BYTES_MAX: Final = 262_144
 KEYS_MAX: Final = 64
@@ -72,16 +68,8 @@ def load_key_set(file: str) -> dict[str, TokenKey]:
 class _RefuseRedirects(urllib.request.HTTPRedirectHandler):
     """Refuses HTTP redirects."""
 
-    def redirect_request(
-        self,
-        req: urllib.request.Request,
-        fp: IO[bytes],
-        code: int,
-        msg: str,
-        headers: Message,
-        newurl: str,
-    ) -> None:
-        """Refuse."""
+    def redirect_request(self, *arguments: object, **keywords: object) -> None:
+        """Return no new request, so that the redirect becomes an error."""
 
 
 def fetch_key_set(url: str) -> dict[str, TokenKey]:
@@ -96,8 +84,7 @@ def fetch_key_set(url: str) -> dict[str, TokenKey]:
         # Filters in front of some issuers turn away what names itself as Python's library does.
         request = urllib.request.Request(url, headers=_HEADERS)
         with opener.open(request, timeout=FETCH_SECONDS) as answer:
-            return read_key_set(answer.read(SET_BYTES_MAX + 1))
-    except (OSError, ValueError, urllib.error.URLError) as error:
-        if isinstance(error, WrongKey):
-            raise
+            data = answer.read(SET_BYTES_MAX + 1)
+    except (OSError, ValueError) as error:
         raise WrongKey(f"it could not be fetched: {type(error).__name__}") from None
+    return read_key_set(data)

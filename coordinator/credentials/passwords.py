@@ -13,7 +13,6 @@ import hmac
 import secrets
 from base64 import b64decode, b64encode
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from coordinator_sdk.errors import Exhausted, InvalidRequest
@@ -170,7 +169,7 @@ class Passwords:
         self._waiting += 1
         try:
             loop = asyncio.get_running_loop()
-            return await loop.run_in_executor(self._threads, partial(work, *arguments))
+            return await loop.run_in_executor(self._threads, work, *arguments)
         finally:
             self._waiting -= 1
 

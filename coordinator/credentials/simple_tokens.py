@@ -33,7 +33,7 @@ class _Facts(Struct, array_like=True):
 
 
 def sealed_part(token: str) -> bytes:
-    """Give what is sealed of a token that was believed: all texts of one token have the same."""
+    """Return the payload of a verified token, which all encodings of that token share."""
     text = token.partition(".")[0]
     return urlsafe_b64decode(text + "=" * (-len(text) % 4))[:-SEAL_BYTES]
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from jose.backends.base import Key
+    from jose.backends.base import Key  # noqa: TC004 - python-jose is imported lazily
 
 KID_CHARACTERS_MAX: Final = 128
 
@@ -14,6 +15,7 @@ class WrongKey(ValueError):
     """A key can't be used; says why, and never quotes it."""
 
 
+@dataclass(eq=False, slots=True)
 class TokenKey:
     """A key.
 
@@ -25,21 +27,8 @@ class TokenKey:
         public: It as a JSON Web Key; None for a secret.
     """
 
-    __slots__ = ("algorithm", "kid", "public", "signing", "verifying")
-
-    def __init__(
-        self,
-        kid: str,
-        algorithm: str,
-        verifying: Key,
-        signing: Key | None = None,
-        public: dict[str, str] | None = None,
-    ) -> None:
-        self.kid = kid
-        self.algorithm = algorithm
-        self.verifying = verifying
-        self.signing = signing
-        self.public = public
-
-    def __repr__(self) -> str:
-        return f"TokenKey(kid={self.kid!r}, algorithm={self.algorithm!r})"
+    kid: str
+    algorithm: str
+    verifying: Key = field(repr=False)
+    signing: Key | None = field(default=None, repr=False)
+    public: dict[str, str] | None = field(default=None, repr=False)
