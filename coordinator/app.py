@@ -26,6 +26,7 @@ from coordinator.api.http.routes import age, router_of
 from coordinator.api.limits.connection_slots import ConnectionSlots
 from coordinator.api.limits.quotas import Quotas
 from coordinator.api.limits.settings import Limits, limits_of
+from coordinator.api.monitoring import member_metrics
 from coordinator.api.monitoring.monitor import Monitor
 from coordinator.api.operations import (
     alarms,
@@ -38,15 +39,15 @@ from coordinator.api.operations import (
     login,
     maintenance,
     monitoring,
+    search,
     sessions,
     slow_requests,
+    stream_list,
     waits,
     watches,
 )
 from coordinator.api.operations.scheduled_backups import BackupSchedule
-from coordinator.api.operations.search import Searcher
 from coordinator.api.operations.status_feed import StatusFeed
-from coordinator.api.operations.stream_list import StreamLister
 from coordinator.api.registry import Operation
 from coordinator.api.serving import Serving
 from coordinator.api.totals.follower import TallyFollower
@@ -84,7 +85,6 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     node.on_tick += [domain.duty(node) for domain in domains if domain.duty is not None]
     limits = limits or limits_of(node.config)
     connection_slots = ConnectionSlots(limits, Quotas(node, limits))
-    listing = StreamLister()
     authenticator = Authenticator(node)
     schedule = BackupSchedule(node)
     feed = StatusFeed(node, connection_slots, schedule)
@@ -97,26 +97,25 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
         "Cluster": {
             **cluster.operations(feed.status),
             **feed.operations(),
-            **listing.operations(),
+            **stream_list.operations(lambda: serving.connections()),
             **audit.operations(domains),
             **grant_history.operations(),
-            **Searcher(domains).operations(),
+            **search.operations(domains),
             **waits.operations(),
             **slow_requests.operations(lambda: dispatcher.times),
-            **monitoring.MonitorApi(monitor).operations(),
+            **monitoring.operations(monitor),
         },
         "Maintenance": alarms.operations(),
         "Auth": auth.operations(authenticator),
     }
     operations = [*groups.values(), *(domain.operations for domain in domains)]
     dispatcher = Dispatcher(node, operations, limits, monitor.accounts)
-    feed.count(dispatcher)
-    serving = Serving(node, dispatcher, node.config, limits, connection_slots, authenticator)
-    listing.connections = serving.connections
+    feed.dispatcher = dispatcher
+    serving: Serving = Serving(dispatcher, connection_slots, authenticator)
     backups = maintenance.Backups(node)
     etcd = LazyEtcdServer(serving, backups)
     serving.http2, serving.covers_sockets = etcd.http2, etcd.covers
-    health.register(metrics, serving)
+    member_metrics.register(metrics, serving)
     schedule.register(metrics)
     authenticator.register(metrics)
     etcd.register(metrics)

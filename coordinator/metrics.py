@@ -40,6 +40,11 @@ class Metric:
     labels: tuple[str, ...] = ()
     group: str = ""
 
+    def samples(self) -> Iterable[Sample]:
+        """Read the current values, with their labels."""
+        value = self.read()
+        return [((), value)] if isinstance(value, int | float) else value
+
 
 @dataclass(slots=True)
 class Histogram:
@@ -107,10 +112,7 @@ class Metrics:
     def total(self, name: str) -> float | None:
         """Give the sum of a figure over its labels; None if there is none of that name."""
         metric = self._metrics.get(name)
-        if metric is None:
-            return None
-        value = metric.read()
-        return value if isinstance(value, int | float) else sum(sample for _, sample in value)
+        return None if metric is None else sum(value for _, value in metric.samples())
 
     def render(self) -> str:
         """Write all of it in the text format of Prometheus."""
@@ -120,12 +122,9 @@ class Metrics:
             if metric.name in self._histograms:
                 for labels, histogram in self._histograms[metric.name]():
                     lines += _buckets(metric.name, labels, histogram)
-                continue
-            value = metric.read()
-            samples: Iterable[Sample] = [((), value)] if isinstance(value, int | float) else value
-            lines += [
-                f"{metric.name}{_labels(labels)} {_number(sample)}" for labels, sample in samples
-            ]
+            else:
+                for labels, value in metric.samples():
+                    lines.append(f"{metric.name}{_labels(labels)} {_number(value)}")
         return "\n".join(lines) + "\n"
 
 

@@ -79,6 +79,21 @@ def check_ttl(field: str, value: int) -> None:
         raise InvalidRequest(f"{field}: from 1 to {TTL_MS_MAX} ms", field=field)
 
 
+def check_between(field: str, value: int, low: int, high: int) -> None:
+    """Check that a number is within bounds, which are inclusive.
+
+    Raises:
+        InvalidRequest: It is not.
+    """
+    if not low <= value <= high:
+        raise InvalidRequest(f"{field}: from {low} to {high}", field=field)
+
+
+def limit_check(limit_max: int) -> Check:
+    """Make the check of a request whose ``limit`` must be from 1 to ``limit_max``."""
+    return lambda request: check_between("limit", request.limit, 1, limit_max)
+
+
 def _check_timeout(field: str, value: int | None) -> None:
     if value is not None and not 0 <= value <= TTL_MS_MAX:
         raise InvalidRequest(f"{field}: from 0 to {TTL_MS_MAX} ms", field=field)

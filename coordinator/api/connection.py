@@ -41,14 +41,18 @@ if TYPE_CHECKING:
     from coordinator.keyspace.watcher import EncodedBatch
     from coordinator.node.node import Node
 
-__all__ = ["Connection", "OneCall", "Responder", "OpenStream"]
-
 logger = logging.getLogger("coordinator.api")
 
 EXPIRY_LOOK_SECONDS = 86_400.0
 """The longest timer for the expiry of a token; later expiries are checked again and re-armed."""
 FORGOTTEN_MAX = 16
 """How many requests of ended streams are kept before they are removed together."""
+
+
+def internal_error(error: Exception) -> Internal:
+    """Log an unexpected exception, and return the error that the client gets in its place."""
+    logger.error("a request broke: %r", error, exc_info=error)
+    return Internal("the member failed to serve the request; its log says more")
 
 
 class OpenStream(Protocol):
@@ -117,6 +121,21 @@ class Responder:
     def spawn(self, id: int, work: Coroutine[Any, Any, None]) -> None:
         """Serve request ``id`` in a task, which is cancelled when the connection ends."""
         raise NotImplementedError
+
+    def after_read(self, id: int, work: Callable[[], None], error: CoordinatorError | None) -> None:
+        """Continue request ``id`` with ``work``, or fail it with the error of `Node.read`.
+
+        It never raises, because the node calls it in the middle of its turn.
+        """
+        if error is not None:
+            self.fail(id, error)
+        elif self.is_closed:
+            self.unanswered()
+        else:
+            try:
+                work()
+            except Exception as failure:
+                self.fail(id, failure)
 
     async def _guard(self, id: int, work: Coroutine[Any, Any, None]) -> None:
         try:
@@ -202,10 +221,7 @@ class Connection(Responder):
 
     def fail(self, id: int, error: Exception) -> None:
         """Refuse request ``id``, or end stream ``id``; an unexpected exception is logged."""
-        if not isinstance(error, CoordinatorError):
-            logger.error("a request broke: %r", error, exc_info=error)
-            error = Internal("the member failed to serve the request; its log says more")
-        self._fail(id, error)
+        self._fail(id, error if isinstance(error, CoordinatorError) else internal_error(error))
 
     def break_off(self, ids: Sequence[int], error: Exception) -> None:
         """End streams after an unexpected exception; they end after the loop's current turn."""
@@ -310,12 +326,8 @@ class Connection(Responder):
         self.requests[id] = request
         self.opening.add(id)
 
-    def close_stream(self, id: int) -> None:
-        """Unregister a stream that has ended by itself."""
-        self.take_stream(id)
-
-    def take_stream(self, id: int) -> OpenStream | None:
-        """Unregister a stream in order to end it; returns it, or None."""
+    def close_stream(self, id: int) -> OpenStream | None:
+        """Unregister a stream without cancelling it; return it, or None if it is not open."""
         stream = self.streams.pop(id, None)
         if stream is not None and self.quota_use is not None:
             self.quota_use.hold(len(self.streams))

@@ -6,7 +6,6 @@ Serving a change costs a few function calls: no task, no future, no logging.
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from inspect import iscoroutinefunction
@@ -27,7 +26,15 @@ from coordinator.api.listing import Lister
 from coordinator.api.monitoring.client_accounts import ClientAccounts
 from coordinator.api.operation_times import OperationTimes
 from coordinator.api.reading import NowView, filled, fresh, past_view
-from coordinator.api.registry import Change, ChangeOrRead, ListQuery, Live, Operation, Query
+from coordinator.api.registry import (
+    Change,
+    ChangeOrRead,
+    KeyRange,
+    ListQuery,
+    Live,
+    Operation,
+    Query,
+)
 from coordinator.api.retries import retry_error, was_decided
 from coordinator.grpc.texts import TOO_LARGE
 from coordinator_sdk.errors import (
@@ -161,20 +168,19 @@ class Dispatcher:
     # ------------------------------------------------------------- making the table
 
     def _compile(self, kind: type[Any]) -> Serve:
-        return self.times.measured(kind, self._serving(kind, self.operations[kind]))
-
-    def _serving(self, kind: type[Any], operation: Operation) -> Serve:
-        count = self._counts[str(kind.__struct_config__.tag)]
+        operation, count = self.operations[kind], self._counts[str(kind.__struct_config__.tag)]
         check = _checks(kind, operation)
         if isinstance(operation, ChangeOrRead):
-            return self._transaction(operation, check, count)
-        if isinstance(operation, Change):
-            return self._change(operation, check, count)
-        if isinstance(operation, Query):
-            return _query(kind, operation, check, count)
-        if isinstance(operation, ListQuery):
-            return _reading(kind, Lister(kind, operation, self._kept_answers).serve, check, count)
-        return _live(operation, check, count)
+            serve = self._transaction(operation, check, count)
+        elif isinstance(operation, Change):
+            serve = self._change(operation, check, count)
+        elif isinstance(operation, Query):
+            serve = _query(kind, partial(_answer_query, operation), check, count)
+        elif isinstance(operation, ListQuery):
+            serve = _query(kind, Lister(kind, operation, self._kept_answers).serve, check, count)
+        else:
+            serve = _live(operation, check, count)
+        return self.times.measured(kind, serve)
 
     def _transaction(self, operation: ChangeOrRead, check: Check | None, count: list[int]) -> Serve:
         node, only_reads = self.node, operation.only_reads
@@ -265,11 +271,10 @@ def _checks(kind: type[Struct], operation: Operation) -> Check | None:
     general = check_struct(kind)
     if own is None:
         return general
-    first, second = general, own
 
     def both(body: Any) -> None:
-        first(body)
-        second(body)
+        general(body)
+        own(body)
 
     return both
 
@@ -403,7 +408,8 @@ def _live(operation: Live, check: Check | None, count: list[int]) -> Serve:
         is_free = authorizes_itself or not node.machine.auth.enabled
         if must_be_fresh or not (is_free or (at_once and may_ask(connection, body))):
             # This member may have yet to apply what is asked for, or the caller's permission.
-            node.read(partial(_serve_fresh, connection, id, body, inner))
+            work = partial(_serve_authorized, inner, connection, id, body)
+            node.read(partial(connection.after_read, id, work))
         else:
             inner(connection, id, body)
 
@@ -423,103 +429,51 @@ def may_ask(connection: Connection, body: Any) -> bool:
     return True
 
 
-def _serve_fresh(
-    connection: Connection,
-    id: int,
-    body: Any,
-    inner: Serve,
-    error: CoordinatorError | None,
-) -> None:
-    """Authorize and serve a request, now that this member's state is new enough."""
-    if error is not None:
-        connection.fail(id, error)
-        return
-    if connection.is_closed:
-        connection.unanswered()
-        return
-    try:
-        authorize(connection.node, connection.caller, body)
-        inner(connection, id, body)
-    except Exception as failure:
-        connection.fail(id, failure)
+def _serve_authorized(serve: Serve, connection: Connection, id: int, body: Any) -> None:
+    authorize(connection.node, connection.caller, body)
+    serve(connection, id, body)
 
 
-def _query(kind: type[Any], operation: Query, check: Check | None, count: list[int]) -> Serve:
-    has_revision = "revision" in kind.__struct_fields__ and operation.ranges is not None
-
-    def answer(connection: Connection, id: int, body: Any, error: CoordinatorError | None) -> None:
-        read = _read_past if has_revision and body.revision else _read_now
-        read(connection, id, body, operation, error)
-
-    return _reading(kind, answer, check, count)
-
-
-def _reading(
-    kind: type[Any],
-    answer: Callable[[Connection, int, Any, CoordinatorError | None], None],
-    check: Check | None,
-    count: list[int],
-) -> Serve:
-    """Serve a request once this member's state is as new as the caller wants it."""
+def _query(kind: type[Any], answer: Serve, check: Check | None, count: list[int]) -> Serve:
+    """Make the handler of a query: it waits until the state is as fresh as the caller asks."""
     may_be_stale = "serializable" in kind.__struct_fields__
 
     def serve(connection: Connection, id: int, body: Any) -> None:
         count[0] += 1
         if check is not None:
             check(body)
-        done = partial(answer, connection, id, body)
+        work = partial(_answer_unless_full, answer, connection, id, body)
+        done = partial(connection.after_read, id, work)
         if may_be_stale and body.serializable:
-            oldest_ms = body.max_staleness_ms
-            connection.node.read(done, serializable=True, max_staleness_ms=oldest_ms)
+            connection.node.read(done, serializable=True, max_staleness_ms=body.max_staleness_ms)
         else:
             connection.node.read(done)
 
     return serve
 
 
-def _read_now(
-    connection: Connection, id: int, body: Any, query: Query, error: CoordinatorError | None
-) -> None:
-    if error is not None:
-        connection.fail(id, error)
-        return
-    if connection.is_closed or connection.defer(
-        partial(_read_now, connection, id, body, query, None)
-    ):
-        return
-    try:
-        node = connection.node
-        view = NowView(node.keyspace)
-        requester = authorize(node, connection.caller, body)
-        result = query.answer(view, body)
-        if requester is not None:
-            redact(node, requester, body, result)
-        connection.answer(id, view.revision, result)
-    except Exception as failure:
-        connection.fail(id, failure)
+def _answer_unless_full(answer: Serve, connection: Connection, id: int, body: Any) -> None:
+    """Answer now, or once the client has read what was sent before."""
+    retry = partial(_answer_unless_full, answer, connection, id, body)
+    if not connection.defer(partial(connection.after_read, id, retry, None)):
+        answer(connection, id, body)
 
 
-def _read_past(
-    connection: Connection, id: int, body: Any, query: Query, error: CoordinatorError | None
-) -> None:
-    if error is not None:
-        connection.fail(id, error)
-    elif not connection.is_closed:
-        connection.spawn(id, _past(connection, id, body, query))
-
-
-async def _past(connection: Connection, id: int, body: Any, query: Query) -> None:
-    assert query.ranges is not None
+def _answer_query(query: Query, connection: Connection, id: int, body: Any) -> None:
     node = connection.node
-    authorize(node, connection.caller, body)
-    view = await past_view(node, query.ranges(body), body.revision)
     requester = authorize(node, connection.caller, body)
-    result = query.answer(view, body)
-    if requester is not None:
-        redact(node, requester, body, result)
+    if query.ranges is not None and getattr(body, "revision", None):
+        connection.spawn(id, _answer_past(query, query.ranges(body), connection, id, body))
+        return
+    view = NowView(node.keyspace)
+    connection.answer(id, view.revision, redact(node, requester, body, query.answer(view, body)))
+
+
+async def _answer_past(
+    query: Query, ranges: list[KeyRange], connection: Connection, id: int, body: Any
+) -> None:
+    node = connection.node
+    view = await past_view(node, ranges, body.revision)
+    requester = authorize(node, connection.caller, body)  # Permissions may have changed meanwhile.
+    result = redact(node, requester, body, query.answer(view, body))
     connection.answer(id, node.keyspace.revision, result)
-
-
-def new_id() -> int:
-    """Choose a random id: a positive int63."""
-    return secrets.randbelow((1 << 63) - 1) + 1

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final, get_origin
 
 import msgspec
@@ -12,13 +11,7 @@ from msgspec import Struct
 from coordinator.api.auth.authorization import authorize, redact
 from coordinator.api.kept_answers import KeptAnswers
 from coordinator.api.long_answers import ITEMS_PER_TURN
-from coordinator.api.reading import (
-    at_once,
-    in_steps,
-    in_turns,
-    lease_times,
-    past_view,
-)
+from coordinator.api.reading import at_once, in_steps, in_turns, lease_times, past_view
 from coordinator.keyspace.ranges import Steps
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.codec import MSGPACK
@@ -31,7 +24,6 @@ if TYPE_CHECKING:
     from coordinator.api.connection import Connection
     from coordinator.api.registry import KeyRange, ListQuery, View
     from coordinator.node.node import Node
-    from coordinator_sdk.errors import CoordinatorError
 
 PAGE_BYTES: Final = 1 << 20
 """With so much a page is full, whatever its limit."""
@@ -61,35 +53,22 @@ class Lister:
         self._field = list_field(self._answer_type)
         self._tells_revision = "revision" in self._answer_type.__struct_fields__
 
-    def serve(
-        self, connection: Connection, id: int, body: Any, error: CoordinatorError | None
-    ) -> None:
-        """Answer from the applied state, which is new enough; or fail with the error."""
-        if error is not None:
-            connection.fail(id, error)
+    def serve(self, connection: Connection, id: int, body: Any) -> None:
+        """Answer a request, now that the applied state is fresh enough."""
+        node = connection.node
+        requester = authorize(node, connection.caller, body)
+        if self._listing.ranges is not None and body.revision:
+            connection.spawn(id, self._tell_past(connection, id, body))
             return
-        if connection.is_closed:
-            connection.unanswered()
+        ranges = self._kept_ranges(connection, requester, body)
+        if ranges and (answer := self._kept.find(node.keyspace, body, ranges)):
+            self._answer_kept(connection, id, answer)
             return
-        if connection.defer(partial(self.serve, connection, id, body, None)):
-            return
-        try:
-            requester = authorize(connection.node, connection.caller, body)
-            if self._listing.ranges is not None and body.revision:
-                connection.spawn(id, self._tell_past(connection, id, body))
-                return
-            ranges = self._kept_ranges(connection, requester, body)
-            if ranges and (answer := self._kept.find(connection.node.keyspace, body, ranges)):
-                self._answer_kept(connection, id, answer)
-                return
-            node = connection.node
-            gathered = at_once(node, lambda view: self._gather(node, view, requester, body, ranges))
-            if gathered is None or self._listing.leased_by:
-                connection.spawn(id, self._tell_in_turns(connection, id, body, gathered))
-            else:
-                connection.answer(id, *gathered)
-        except Exception as failure:
-            connection.fail(id, failure)
+        gathered = at_once(node, lambda view: self._gather(node, view, requester, body, ranges))
+        if gathered is None or self._listing.leased_by:
+            connection.spawn(id, self._tell_in_turns(connection, id, body, gathered))
+        else:
+            connection.answer(id, *gathered)
 
     def _kept_ranges(
         self, connection: Connection, requester: Requester | None, body: Any
@@ -157,8 +136,7 @@ class Lister:
         for portion in self._listing.items(view, body):
             if requester is not None and portion:
                 shown = self._answer_type(**facts, **{field: portion})
-                redact(node, requester, body, shown)
-                portion = getattr(shown, field)
+                portion = getattr(redact(node, requester, body, shown), field)
             items += portion
             if 0 < limit < len(items):
                 break
@@ -168,10 +146,11 @@ class Lister:
                     limit = len(items)
                     break
             yield
-        result: Struct = self._answer_type(**facts, **{field: items})
         if 0 < limit < len(items) or size >= PAGE_BYTES:
             del items[limit:]
-            result.next = name_of(getattr(items[-1], self._listing.named_by))  # type: ignore[attr-defined]
+            last = getattr(items[-1], self._listing.named_by)
+            facts["next"] = last if isinstance(last, str) else f"{last:016x}"
+        result: Struct = self._answer_type(**facts, **{field: items})
         if ranges and view.shows_now(ranges):
             return self._kept.keep(node.keyspace, body, ranges, result, field)
         return result
@@ -183,11 +162,6 @@ class Lister:
             leases = [getattr(item, self._listing.leased_by) for item in portion]
             for item, left_ms in zip(portion, await lease_times(node, leases), strict=True):
                 item.remaining_ms = left_ms
-
-
-def name_of(name: str | int) -> str:
-    """Write what names an item as text; ids have 16 hexadecimal digits."""
-    return name if isinstance(name, str) else f"{name:016x}"
 
 
 def id_of(page: str) -> int:

@@ -5,6 +5,7 @@ Measuring begins when somebody asks for it: until then it costs a request nothin
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
@@ -24,20 +25,13 @@ BOUNDS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 1
 """Buckets of an operation, in seconds."""
 
 
+@dataclass(frozen=True, slots=True)
 class Timer:
-    """Takes the times of one operation.
+    """The durations of one operation, and the log that its slow requests go to."""
 
-    Args:
-        operation: Its name.
-        slow: Remembers the slowest requests.
-    """
-
-    __slots__ = ("operation", "slow", "times")
-
-    def __init__(self, operation: str, slow: SlowRequests) -> None:
-        self.operation = operation
-        self.slow = slow
-        self.times = Histogram(BOUNDS)
+    operation: str
+    slow: SlowRequests
+    times: Histogram
 
 
 Clocks = dict[int, tuple[float, Timer, Caller, Any]]
@@ -67,7 +61,7 @@ class OperationTimes:
             return
         self.slow.begin()
         for kind in self._kinds:
-            self._times[kind] = Timer(str(kind.__struct_config__.tag), self.slow)
+            self._times[kind] = Timer(str(kind.__struct_config__.tag), self.slow, Histogram(BOUNDS))
         for kind, serve in self._table.items():
             self._table[kind] = self.measured(kind, serve)
 

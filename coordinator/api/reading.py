@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from coordinator.api.registry import KeyRange, View
 from coordinator.keyspace import SYSTEM, Keyspace, LeaseTable, PendingRange, Steps, refusals
@@ -18,7 +19,6 @@ from coordinator_sdk.protocol.kv import KeyValue, Range, RangeResult, SortOrder
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
-    from coordinator_sdk.errors import CoordinatorError
 
 CHUNK_RECORDS: Final = 100
 """How many records a portion has: what a listing makes of them is one piece of work."""
@@ -216,10 +216,7 @@ def do_steps(steps: Steps[OutcomeT], view: View, most: int) -> OutcomeT | None:
     """Do steps until so many records were read; gives the outcome, or None if there are more."""
     last = view.records_read + most
     while view.records_read < last:
-        try:
-            next(steps)
-        except StopIteration as done:
-            outcome: OutcomeT = done.value
+        if (outcome := advance(steps, 1)) is not None:
             return outcome
     return None
 
@@ -348,7 +345,7 @@ async def _read_present(node: Node, op: Range) -> RangeResult:
     try:
         await pause(node, space)
         steps = pinned_steps(space, op)
-        while (result := _next_part(steps)) is None:
+        while (result := advance(steps, CHUNKS_PER_TURN)) is None:
             await pause(node, space)
         return result
     finally:
@@ -360,7 +357,7 @@ async def _read_past(node: Node, op: Range) -> RangeResult:
     check_readable(keyspace, op.revision)
     store = keyspace.stores[op.space]
     past = past_steps(store, op, op.revision, keyspace.revision, keyspace.resolve)
-    while (part := _next_part(past)) is None:
+    while (part := advance(past, CHUNKS_PER_TURN)) is None:
         await node.turns.next()
         check_readable(keyspace, op.revision)
     return await filled(node, part)
@@ -374,10 +371,10 @@ def check_readable(keyspace: Keyspace, revision: int) -> None:
         raise refusals.compacted(keyspace.compact_revision)
 
 
-def _next_part(steps: Steps[OutcomeT]) -> OutcomeT | None:
-    """Do what is done in one turn; gives the outcome at the end."""
+def advance(steps: Steps[OutcomeT], count: int) -> OutcomeT | None:
+    """Run up to ``count`` steps; return the result if they were the last, else None."""
     try:
-        for _ in range(CHUNKS_PER_TURN):
+        for _ in range(count):
             next(steps)
     except StopIteration as done:
         outcome: OutcomeT = done.value
@@ -392,16 +389,7 @@ async def lease_times(node: Node, leases: list[int]) -> list[int]:
         CoordinatorError: No leader has answered.
     """
     answer: asyncio.Future[list[int]] = asyncio.get_running_loop().create_future()
-
-    def done(left: list[int] | CoordinatorError) -> None:
-        if answer.done():
-            return
-        if isinstance(left, list):
-            answer.set_result(left)
-        else:
-            answer.set_exception(left)
-
-    node.read_lease_times(leases, done)
+    node.read_lease_times(leases, partial(_resolve, answer))
     return await answer
 
 
@@ -415,13 +403,16 @@ async def fresh(node: Node, *, serializable: bool = False) -> None:
     Raises:
         CoordinatorError: No leader has confirmed how much that is.
     """
-    confirmed: asyncio.Future[CoordinatorError | None] = asyncio.get_running_loop().create_future()
+    confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    node.read(partial(_resolve, confirmed), serializable=serializable)
+    await confirmed
 
-    def done(error: CoordinatorError | None) -> None:
-        if not confirmed.done():
-            confirmed.set_result(error)
 
-    node.read(done, serializable=serializable)
-    error = await confirmed
-    if error is not None:
-        raise error
+def _resolve(future: asyncio.Future[Any], outcome: object) -> None:
+    """Complete a future with the result or error of a callback, unless it was cancelled."""
+    if future.done():
+        return
+    if isinstance(outcome, Exception):
+        future.set_exception(outcome)
+    else:
+        future.set_result(outcome)

@@ -74,8 +74,8 @@ def _bind(config: Config, urls: Sequence[str], flag: str) -> Sockets:
     try:
         for url in urls:
             address = parse_url(url)
-            shown = credentials if address.scheme == "https" else None
-            bound += [(listener, shown) for listener in take(address, addresses)]
+            tls = credentials if address.scheme == "https" else None
+            bound += [(listener, tls) for listener in take(address, addresses)]
     except OSError as error:
         for listener, _ in bound:
             listener.close()
@@ -110,11 +110,7 @@ class Server(uvicorn.Server):
     """Serves an application until told to stop."""
 
     def __init__(
-        self,
-        app: Any,
-        serving: Serving,
-        sockets: Sockets,
-        probe_sockets: Sockets = (),
+        self, app: Any, serving: Serving, sockets: Sockets, probe_sockets: Sockets = ()
     ) -> None:
         limits = serving.limits
         settings: dict[str, Any] = {
@@ -193,8 +189,8 @@ class Server(uvicorn.Server):
             handshake_s=self._serving.limits.header_s,
             pending_max=self._serving.limits.handshakes,
             backlog=BACKLOG,
-            plain=raw_answer(InvalidRequest("this address speaks TLS: use https"), 400),
-            refuse=lambda reason: raw_answer(PermissionDenied(reason), 403),
+            plain=raw_answer(InvalidRequest("this address speaks TLS: use https")),
+            refuse=lambda reason: raw_answer(PermissionDenied(reason)),
             warn=lambda text: self._unwanted.warn(text, time.monotonic()),
         )
         listener.start()
@@ -236,9 +232,10 @@ class Server(uvicorn.Server):
         serving.authenticator.credentials.close()
         for connection in list(self.server_state.connections):
             connection.shutdown()
-        deadline = asyncio.get_running_loop().time() + STOP_SECONDS
-        while self._is_busy():
-            if asyncio.get_running_loop().time() > deadline:
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + STOP_SECONDS
+        while self.server_state.connections or serving.websockets:
+            if clock() > deadline:
                 break
             await asyncio.sleep(0.01)
         for task in list(self.server_state.tasks):
@@ -247,6 +244,3 @@ class Server(uvicorn.Server):
         transports += [client.transport for client in self.server_state.connections]
         for transport in transports:
             transport.abort()
-
-    def _is_busy(self) -> bool:
-        return bool(self.server_state.connections or self._serving.websockets)

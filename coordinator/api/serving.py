@@ -13,8 +13,6 @@ from coordinator.api.connection import Connection
 from coordinator.api.leader_wait import LeaderWait
 from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator.api.limits.quotas import QuotaUse
-from coordinator.api.limits.settings import Limits
-from coordinator.config import Config
 from coordinator_sdk.errors import CoordinatorError, NoLeader, Stopping
 from coordinator_sdk.protocol.codec import CODECS, RequestDecoder
 
@@ -26,7 +24,6 @@ if TYPE_CHECKING:
     from coordinator.api.dispatch import Dispatcher
     from coordinator.api.limits.connection_slots import ConnectionSlot, ConnectionSlots
     from coordinator.api.websocket.connection import WebSocketConnection
-    from coordinator.node.node import Node
     from coordinator.tls.credentials import TlsCredentials
 
     MakeHttp2 = Callable[[set[Any], tuple[str, int], ConnectionSlot], asyncio.Protocol]
@@ -74,13 +71,11 @@ class Serving:
 
     def __init__(
         self,
-        node: Node,
         dispatcher: Dispatcher,
-        config: Config,
-        limits: Limits,
         connection_slots: ConnectionSlots,
         authenticator: Authenticator,
     ) -> None:
+        node, config, limits = dispatcher.node, dispatcher.node.config, dispatcher.limits
         self.node = node
         self.dispatcher = dispatcher
         self.connection_slots = connection_slots

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from msgspec import Struct, inspect
 
-from coordinator.api.http import models
+from coordinator.api.http import conversion
 from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure, Result
@@ -256,6 +256,6 @@ async def test_a_body_needs_its_type(member: Running) -> None:
 
 async def test_bytes_survive_as_text(member: Running) -> None:
     """Every model that a body has can be made from its own example or defaults."""
-    assert models.bytes_of(*models.text_of(b"\xff\x00")) == b"\xff\x00"
-    assert models.bytes_of(*models.text_of("ü\x00".encode())) == "ü\x00".encode()
+    assert conversion.bytes_of(*conversion.text_of(b"\xff\x00")) == b"\xff\x00"
+    assert conversion.bytes_of(*conversion.text_of("ü\x00".encode())) == "ü\x00".encode()
     assert MSGPACK.binary

@@ -154,7 +154,7 @@ def test_connection_counts_return_to_zero(history: list[tuple[int, int, str]]) -
         slot.leave()
     assert slots.connections == slots.quotas.connections.total == 0
     assert not slots._by_address
-    assert not slots._awaiting_root
+    assert not slots.awaiting_root
 
 
 # ---------------------------------------------------------------- as clients see it

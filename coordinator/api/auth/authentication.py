@@ -26,12 +26,7 @@ from coordinator.credentials.token_key import WrongKey
 from coordinator.metrics import by_label
 from coordinator.tls.names import certificate_names
 from coordinator.wire.command import TokenKeyAdd
-from coordinator_sdk.errors import (
-    Conflict,
-    CoordinatorError,
-    Exhausted,
-    Unauthenticated,
-)
+from coordinator_sdk.errors import Conflict, CoordinatorError, Exhausted, Unauthenticated
 from coordinator_sdk.protocol.auth import (
     AUTH_FAILED,
     AUTH_NOT_ENABLED,
@@ -194,11 +189,9 @@ class Authenticator:
             Unauthenticated: The user or the password is wrong; the error does not say which.
             Exhausted: Too many attempts have failed, or too many are in progress.
         """
-        auth = self._node.machine.auth
-        if not auth.enabled:
+        if not self._node.machine.auth.enabled:
             await self._catch_up()
-            auth = self._node.machine.auth
-        if not auth.enabled:
+        if not self._node.machine.auth.enabled:
             raise Conflict(AUTH_NOT_ENABLED)
         try:
             attempt = self._limiter.admit(user, address_of(origin))
@@ -281,7 +274,7 @@ class Authenticator:
         # An unknown name may be a password that was typed into the wrong field.
         name = repr(user) if user in self._node.machine.auth.users else "(unknown)"
         audit.info("login user=%s origin=%s result=%s", name, origin, result)
-        self.logins[result] = self.logins.get(result, 0) + 1
+        self.logins[result] += 1
 
     async def _share(self, name: str, secret: bytes) -> None:
         await self._node.execute(TokenKeyAdd(name, secret))

@@ -59,14 +59,11 @@ def redacted(node: Node, caller: Caller, request: Any, result: ResultT) -> Resul
         Unauthenticated: The caller has to log in.
         PermissionDenied: The caller has no permission for the request.
     """
-    requester = authorize(node, caller, request)
-    if requester is not None:
-        redact(node, requester, request, result)
+    return redact(node, authorize(node, caller, request), request, result)
+
+
+def redact(node: Node, requester: Requester | None, request: Any, result: ResultT) -> ResultT:
+    """Remove from a result, in place, what the requester from `authorize` may not see."""
+    if requester is not None and (hide := node.machine.rules[type(request)].hide) is not None:
+        hide(requester, request, result)
     return result
-
-
-def redact(node: Node, requester: Requester, request: Any, result: Any) -> None:
-    """Remove from a result what its caller may not see, by the rights that `authorize` gave."""
-    rule = node.machine.rules[type(request)]
-    if rule.hide is not None:
-        rule.hide(requester, request, result)

@@ -121,7 +121,7 @@ class OriginCheck:
                 field="host",
             )
         for origin in origins:
-            if not self._trusts(origin.strip().lower(), host, is_tls=is_tls):
+            if not (self.allows(origin) or is_same_origin(origin, host, is_tls=is_tls)):
                 return PermissionDenied(
                     f"origin: a page of {origin[:200]!r} may not use this member; "
                     "--allowed-origins adds origins",
@@ -155,6 +155,3 @@ class OriginCheck:
         if name in self._hosts or "*" in self._hosts or is_address(name):
             return True
         return name.endswith(self._domains)
-
-    def _trusts(self, origin: str, host: str, *, is_tls: bool) -> bool:
-        return self.allows(origin) or is_same_origin(origin, host, is_tls=is_tls)

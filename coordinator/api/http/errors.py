@@ -39,10 +39,10 @@ def answer_error(error: CoordinatorError) -> Response:
     return Response(error_body(error), error.http_status, error_headers(error), JSON_TYPE)
 
 
-def raw_answer(error: CoordinatorError, code: int) -> bytes:
+def raw_answer(error: CoordinatorError, code: int | None = None) -> bytes:
     """Build the whole HTTP response for an error, after which the connection closes."""
     body = error_body(error)
-    status = HTTPStatus(code)
+    status = HTTPStatus(code or error.http_status)
     headers = error_headers(error) | {
         "content-type": JSON_TYPE,
         "content-length": str(len(body)),

@@ -10,12 +10,9 @@ from fastapi import Query, Request, Response
 
 from coordinator import __version__
 from coordinator.api.http.lazy_routes import LazyRouter
-from coordinator.metrics import CONTENT_TYPE, Metrics, by_label, register_process
-from coordinator.tls.metrics import register as register_tls
-from coordinator.transport.traffic import register as register_links
+from coordinator.metrics import CONTENT_TYPE, Metrics
 
 if TYPE_CHECKING:
-    from coordinator.api.serving import Serving
     from coordinator.node.node import Node
 
 ETCD_VERSION: Final = "3.6.14"
@@ -43,6 +40,10 @@ Serializable = Annotated[
 
 def _json(content: Any, status: int = 200) -> Response:
     return Response(msgspec.json.encode(content), status, _NO_STORE, "application/json")
+
+
+def _text(content: str, status: int = 200) -> Response:
+    return Response(content, status, _NO_STORE, "text/plain")
 
 
 def checks(node: Node) -> dict[str, str]:
@@ -93,8 +94,8 @@ async def livez(request: Request) -> Response:
     """Answer 200 unless the member has failed for good: then a restart helps."""
     node: Node = request.app.state.node
     if node.failure is not None:
-        return Response("failed\n", 503, _NO_STORE, "text/plain")
-    return Response("ok\n", 200, _NO_STORE, "text/plain")
+        return _text("failed\n", 503)
+    return _text("ok\n")
 
 
 @router.get("/readyz", summary="Whether it serves reads and writes", operation_id="readyz")
@@ -111,7 +112,7 @@ async def readyz(
         lines = "".join(
             f"[{'+' if what == 'ok' else '-'}]{name} {what}\n" for name, what in results.items()
         )
-    return Response(lines, 200 if is_ready else 503, _NO_STORE, "text/plain")
+    return _text(lines, 200 if is_ready else 503)
 
 
 @router.get("/livez/{check}", summary="One check of liveness", operation_id="livez_check")
@@ -137,8 +138,8 @@ def _one_check(results: dict[str, str], name: str) -> Response:
     if result is None:
         return Response(f"no such check; there are {', '.join(results)}\n", 404, _NO_STORE)
     if result != "ok":
-        return Response(f"[-]{name} failed: {result}\n", 503, _NO_STORE, "text/plain")
-    return Response("ok\n", 200, _NO_STORE, "text/plain")
+        return _text(f"[-]{name} failed: {result}\n", 503)
+    return _text("ok\n")
 
 
 @router.get("/version", summary="Versions", operation_id="version")
@@ -159,168 +160,3 @@ async def metrics(request: Request) -> Response:
     request.app.state.dispatcher.times.begin()
     await request.app.state.totals.catch_up()
     return Response(registry.render(), 200, _NO_STORE, CONTENT_TYPE)
-
-
-def register(metrics: Metrics, serving: Serving) -> None:
-    """Register the metrics of a member; etcd's names where they mean the same."""
-    register_process(metrics)
-    node = serving.node
-    peer = node.peer_credentials
-    register_tls(metrics, lambda: [*serving.credentials, *([peer] if peer else [])])
-    register_links(metrics, node.member_id, node.group.links)
-    metrics.group = "This member"
-    metrics.histogram(
-        "etcd_disk_wal_fsync_duration_seconds",
-        "Writing a batch to the log and syncing it; 99 of 100 should take less than 64 ms.",
-        node.group.sync_times,
-    )
-    gauge, counter = metrics.gauge, metrics.counter
-    gauge(
-        "etcd_server_has_leader",
-        "Whether a leader is known.",
-        lambda: float(node.status().leader != 0),
-    )
-    gauge(
-        "etcd_server_is_leader",
-        "Whether this member leads.",
-        lambda: float(node.status().leader == node.member_id),
-    )
-    counter(
-        "etcd_server_proposals_applied_total",
-        "Index applied.",
-        lambda: node.status().applied_index,
-    )
-    counter(
-        "etcd_server_proposals_committed_total",
-        "Last index of the log.",
-        lambda: node.status().index,
-    )
-    _register_log(metrics, node)
-    gauge("etcd_debugging_mvcc_keys_total", "Live keys.", lambda: node.status().live_keys)
-    gauge("etcd_debugging_mvcc_current_revision", "Published revision.", lambda: node.revision)
-    gauge(
-        "etcd_debugging_mvcc_compact_revision",
-        "Compact revision.",
-        lambda: node.status().compact_revision,
-    )
-    gauge(
-        "etcd_mvcc_db_total_size_in_bytes",
-        "Bytes that count for the quota.",
-        lambda: node.status().bytes_used,
-    )
-    gauge("etcd_server_quota_backend_bytes", "The quota.", lambda: node.status().bytes_quota)
-    gauge("etcd_debugging_mvcc_watcher_total", "Watches.", lambda: node.status().watches)
-    _register_states(metrics, node)
-    gauge("coordinator_leases", "Leases and sessions.", lambda: node.status().leases)
-    gauge("coordinator_raft_term", "Term: it grows with every election.", lambda: node.term)
-    gauge(
-        "coordinator_alarms",
-        "Whether an alarm is raised: no room left, or states that differ.",
-        lambda: by_label("alarm", {name: name in node.alarms() for name in ("CORRUPT", "NOSPACE")}),
-        ("alarm",),
-    )
-    _register_clients(metrics, serving)
-
-
-def _register_log(metrics: Metrics, node: Node) -> None:
-    metrics.gauge(
-        "coordinator_log_behind",
-        "How much of the log is there and not applied yet: entries, or batches of a shared log.",
-        lambda: node.group.behind,
-    )
-    metrics.gauge(
-        "coordinator_engine",
-        "What keeps the log: the members by Raft, or a system that they share.",
-        lambda: by_label("engine", {node.group.engine: 1}),
-        ("engine",),
-    )
-    metrics.gauge(
-        "coordinator_members_reached",
-        "Members that this one can talk to, itself included.",
-        lambda: 1 + len(node.group.reached()),
-    )
-
-
-def _register_states(metrics: Metrics, node: Node) -> None:
-    metrics.gauge(
-        "coordinator_states_compared_index",
-        "The newest entry after which this member had the state of the majority.",
-        lambda: node.group.comparison.index,
-    )
-    metrics.gauge(
-        "coordinator_states_differing",
-        "Members known to have another state than the majority, or that no majority is known.",
-        lambda: node.group.comparison.differing,
-    )
-    metrics.counter(
-        "coordinator_states_rebuilt_total",
-        "How often this member left service to be rebuilt, as its state was not the majority's.",
-        lambda: node.group.comparison.times_wrong,
-    )
-
-
-def _register_clients(metrics: Metrics, serving: Serving) -> None:
-    metrics.group = "Clients"
-    gauge, counter = metrics.gauge, metrics.counter
-    slots, quotas = serving.connection_slots, serving.quotas
-    gauge("coordinator_connections", "Open connections.", lambda: slots.connections)
-    counter(
-        "coordinator_connections_refused_total",
-        "Connections refused, as there were too many.",
-        lambda: slots.refused,
-    )
-    gauge(
-        "coordinator_unfinished_request_bytes",
-        "What clients have sent of requests that are not whole.",
-        lambda: serving.partial_requests.held_bytes,
-    )
-    counter(
-        "coordinator_unfinished_requests_dropped_total",
-        "Connections ended because their unfinished requests took too much memory.",
-        lambda: serving.partial_requests.dropped,
-    )
-    gauge(
-        "coordinator_streams", "Watches, subscriptions and the like.", lambda: quotas.streams.total
-    )
-    gauge(
-        "coordinator_http_streams",
-        "Streams over plain HTTP.",
-        lambda: quotas.http_streams.total,
-    )
-    counter(
-        "coordinator_over_share_total",
-        "What was refused because a user, or all, had too many, by what it was.",
-        lambda: by_label("what", quotas.refused()),
-        ("what",),
-    )
-    gauge(
-        "coordinator_limit",
-        "How many there may be: connections, streams, leases.",
-        lambda: by_label(
-            "what",
-            {
-                "connections": serving.limits.connections,
-                "streams": serving.limits.streams,
-                "leases": serving.limits.leases,
-            },
-        ),
-        ("what",),
-    )
-    gauge("coordinator_websockets", "Open WebSockets.", lambda: len(serving.websockets))
-    gauge(
-        "coordinator_requests_in_flight",
-        "Requests of WebSockets without an answer.",
-        lambda: sum(websocket.in_flight for websocket in serving.websockets),
-    )
-    counter(
-        "coordinator_requests_total",
-        "Requests by operation.",
-        lambda: by_label("operation", serving.dispatcher.served),
-        ("operation",),
-    )
-    metrics.histograms(
-        "coordinator_request_duration_seconds",
-        "Until a request had its answer; of puts that a client sends together, the first one's.",
-        serving.dispatcher.times.read,
-        ("operation",),
-    )

@@ -11,11 +11,11 @@ from fastapi import Query, Request, Response
 
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.http_credentials import caller_of
+from coordinator.api.checks import check_between
 from coordinator.api.http.models import Int64
 from coordinator.api.http.routes import ALWAYS, documented, new_router
 from coordinator.api.totals.metrics import render_largest
 from coordinator.metrics import CONTENT_TYPE
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.cluster import ClusterStatus
 
 COUNT_MAX = 100
@@ -35,8 +35,7 @@ async def largest(
     count: Annotated[Int64, Query(strict=False, description="So many of each domain.")] = 10,
 ) -> Response:
     """Write the longest queues, the busiest topics, and the groups and services that lack most."""
-    if not 1 <= count <= COUNT_MAX:
-        raise InvalidRequest(f"count: from 1 to {COUNT_MAX}", field="count")
+    check_between("count", count, 1, COUNT_MAX)
     authorize(request.app.state.node, await caller_of(request), ClusterStatus())
     totals = request.app.state.totals
     await totals.catch_up()

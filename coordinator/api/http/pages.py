@@ -66,15 +66,20 @@ def dashboards_folder() -> Path | None:
     return None
 
 
-def page_folder() -> Path | None:
-    """Find the folder of the page at ``/``."""
+def _built_folder(name: str) -> Path | None:
+    """Find a built site; if it is missing, the placeholder page that says how to build it."""
     dashboards = dashboards_folder()
     if dashboards is None:
         return None
-    for name in ("web/dist", "plain"):  # the dashboard, or a page that says how to get it
-        if (dashboards / name / "index.html").is_file():
-            return dashboards / name
+    for folder in (dashboards / name / "dist", dashboards / "plain"):
+        if (folder / "index.html").is_file():
+            return folder
     return None
+
+
+def page_folder() -> Path | None:
+    """Find the folder of the page at ``/``."""
+    return _built_folder("web")
 
 
 def has_dashboard() -> bool:
@@ -85,13 +90,7 @@ def has_dashboard() -> bool:
 
 def manual_folder() -> Path | None:
     """Find the folder of the manual."""
-    dashboards = dashboards_folder()
-    if dashboards is None:
-        return None
-    for name in ("manual/dist", "plain"):  # the manual, or a page that says how to get it
-        if (dashboards / name / "index.html").is_file():
-            return dashboards / name
-    return None
+    return _built_folder("manual")
 
 
 def content_policy(

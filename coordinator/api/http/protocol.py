@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import httptools
 from uvicorn.protocols.http.flow_control import FlowControl
@@ -72,7 +72,6 @@ class HttpProtocol(HttpToolsProtocol):
         super().__init__(config, server_state, app_state, _loop)
         self._serving = serving
         self._limits = serving.limits
-        self._application = self.app
         self._address = ""
         self._slot: ConnectionSlot | None = None
         self._is_refused = False
@@ -86,7 +85,7 @@ class HttpProtocol(HttpToolsProtocol):
         self._raw_bytes = 0
         self._header_bytes = 0
         self._body_bytes = 0
-        self._refusal: tuple[CoordinatorError, int] | None = None
+        self._refusal: tuple[CoordinatorError, int | None] | None = None
         self._first_bytes: bytes | None = b"" if serving.http2 is not None else None
         """What came while it could still become the preface of HTTP/2; None from then on."""
         self._arrival: asyncio.TimerHandle | None = None
@@ -281,8 +280,7 @@ class HttpProtocol(HttpToolsProtocol):
         self._header_bytes += size
         limits = self._limits
         if self._header_bytes > limits.header_bytes or len(self.headers) > limits.headers:
-            self._refusal = self._headers_too_large()
-            raise self._refusal[0]
+            self._stop_parser(*self._headers_too_large())
 
     def _headers_too_large(self) -> tuple[CoordinatorError, int]:
         limits = self._limits
@@ -300,9 +298,8 @@ class HttpProtocol(HttpToolsProtocol):
         self._in_headers = False
         self._expect(self._limits.body_s, "body")
         declared = [value for name, value in self.headers if name == b"content-length"]
-        if declared and int(declared[0]) > self._limits.text_bytes:
-            self._refusal = self._body_too_large()
-            raise self._refusal[0]
+        if declared:
+            self._check_body_size(int(declared[0]))
         is_safe = self.parser.get_method() in _SAFE
         refusal = self._serving.origin_check.refusal(
             [value.decode("latin-1") for name, value in self.headers if name == b"host"],
@@ -316,20 +313,15 @@ class HttpProtocol(HttpToolsProtocol):
             is_probe=is_safe and is_probed(self.url.partition(b"?")[0]),
         )
         if refusal is not None:
-            self._refusal = refusal, refusal.http_status
-            raise refusal
+            self._stop_parser(refusal)
         if self.is_for_probes and not is_probed(self.url.partition(b"?")[0]):
-            error = NotFound("this address only serves health, version and metrics")
-            self._refusal = error, error.http_status
-            raise error
+            self._stop_parser(NotFound("this address only serves health, version and metrics"))
         super().on_headers_complete()
 
     def on_body(self, body: bytes) -> None:
         """Count a part of the body, and refuse a body that is too large."""
         self._body_bytes += len(body)
-        if self._body_bytes > self._limits.text_bytes:
-            self._refusal = self._body_too_large()
-            raise self._refusal[0]
+        self._check_body_size(self._body_bytes)
         self._serving.partial_requests.hold(self, self._address, self._body_bytes)
         if self._is_refused:
             return
@@ -358,9 +350,10 @@ class HttpProtocol(HttpToolsProtocol):
             self._body_bytes = 0
             self._serving.partial_requests.hold(self, self._address, 0)
 
-    def _body_too_large(self) -> tuple[CoordinatorError, int]:
-        error = RequestTooLarge(TOO_LARGE, field="body", limit=self._limits.text_bytes)
-        return error, error.http_status
+    def _check_body_size(self, size: int) -> None:
+        limit = self._limits.text_bytes
+        if size > limit:
+            self._stop_parser(RequestTooLarge(TOO_LARGE, field="body", limit=limit))
 
     def on_message_complete(self) -> None:
         """Finish a request, unless the parser has skipped its body."""
@@ -373,6 +366,11 @@ class HttpProtocol(HttpToolsProtocol):
 
     # ------------------------------------------------------------- refusing
 
+    def _stop_parser(self, error: CoordinatorError, status: int | None = None) -> NoReturn:
+        """Refuse the request from a parser callback; `_parse` then sends the error."""
+        self._refusal = error, status
+        raise error
+
     def _refuse(self, error: CoordinatorError, status: int | None = None) -> None:
         """Answer with an error if no answer has begun, and close the connection."""
         self.go_on()  # What is left unread would reset the connection.
@@ -381,13 +379,14 @@ class HttpProtocol(HttpToolsProtocol):
         if self._is_refused or self.transport.is_closing():
             return
         cycle: RequestResponseCycle | None = self.cycle
-        is_under_way = cycle is not None and not cycle.response_complete
-        if cycle is not None and is_under_way:
+        is_responding = False
+        if cycle is not None and not cycle.response_complete:
+            is_responding = cycle.response_started
             cycle.disconnected = True
             cycle.body = bytearray()
             cycle.message_event.set()
-        if cycle is None or not is_under_way or not cycle.response_started:
-            self.transport.write(raw_answer(error, status or error.http_status))
+        if not is_responding:
+            self.transport.write(raw_answer(error, status))
         self._is_refused = True
         close_gracefully(self.transport, self.loop)
 

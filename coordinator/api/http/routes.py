@@ -8,14 +8,13 @@ A route stands with its operation; where each field travels follows from that::
 
 Fields named in the path come from there. Of the others, a GET or DELETE takes all from the
 query, any other method ``namespace`` from the query and the rest from a JSON body. Answers,
-errors and their documentation follow the conventions of `coordinator.api.http.models`.
+errors and their documentation follow the conventions of `coordinator.api.http.conversion`.
 
 What does not fit is written by hand on the router, with `call` and `answer_json`.
 """
 
 from __future__ import annotations
 
-import logging
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
@@ -34,24 +33,23 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 
 from coordinator.api.auth.http_credentials import caller_of, require_user
-from coordinator.api.http import models
+from coordinator.api.connection import internal_error
+from coordinator.api.http import conversion, models
+from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.errors import JSON_TYPE, NO_GUESSING, ErrorBody, answer_error
 from coordinator.api.http.lazy_routes import LazyRouter
-from coordinator.api.http.long_lists import to_json_in_turns
+from coordinator.api.http.streaming import StandsStill, StreamPosition, answer_stream
 from coordinator.api.http.targets import Parameters
 from coordinator.api.http.tracing import traced
 from coordinator.api.trace import trace_parent
 from coordinator_sdk import errors
-from coordinator_sdk.errors import CoordinatorError, Internal, InvalidRequest
+from coordinator_sdk.errors import CoordinatorError, InvalidRequest
 from coordinator_sdk.protocol.requests import BaseRequest, StreamRequest, answer_of, items_of
 
 if TYPE_CHECKING:
     from coordinator.api.dispatch import Dispatcher
-    from coordinator.api.http.streaming import StreamPosition
     from coordinator.api.registry import Operation
 
-
-logger = logging.getLogger("coordinator.api")
 
 _encode = msgspec.json.Encoder().encode
 _decode = msgspec.json.Decoder().decode
@@ -133,10 +131,7 @@ class JsonRoute(APIRoute):
             except ClientDisconnect:
                 return Response()  # It went before its request was whole: nobody reads this.
             except Exception as error:
-                logger.error("a request broke: %r", error, exc_info=error)
-                return answer_error(
-                    Internal("the member failed to serve the request; its log says more")
-                )
+                return answer_error(internal_error(error))
             return response
 
         return handle
@@ -164,15 +159,14 @@ async def call(request: Request, body: Struct) -> tuple[int, Any]:
         CoordinatorError: As the operation does; the error handler turns it into an answer.
     """
     dispatcher: Dispatcher = request.app.state.dispatcher
-    answer: tuple[int, Any] = await dispatcher.call(body, await caller_of(request))
-    return answer
+    return await dispatcher.call(body, await caller_of(request))
 
 
 def answer_json(
     request: Request, result: Struct | Mapping[str, Any] | None, revision: int, status: int = 200
 ) -> Response:
     """Answer with a struct as JSON; the headers tell who answers and where it stands."""
-    plain = models.to_json(result) if isinstance(result, Struct) else dict(result or {})
+    plain = conversion.to_json(result) if isinstance(result, Struct) else dict(result or {})
     headers = standing(request) | NO_GUESSING
     headers["coordinator-revision"] = str(revision)
     return Response(_encode(plain), status, headers, JSON_TYPE)
@@ -188,8 +182,8 @@ def standing(request: Request) -> dict[str, str]:
     """Build the headers with the member, term and revision of an answer."""
     node = request.app.state.node
     return age(request) | {
-        "coordinator-cluster": models.format_id(node.cluster_id),
-        "coordinator-member": models.format_id(node.member_id),
+        "coordinator-cluster": conversion.format_id(node.cluster_id),
+        "coordinator-member": conversion.format_id(node.member_id),
         "coordinator-term": str(node.term),
         "coordinator-revision": str(node.revision),
     }
@@ -294,7 +288,7 @@ def _describe(
     if getattr(operation, "ranges", None) is not None:
         errors_of_kind += HISTORIC
     answer = stream_content(items_of(kind)) if is_stream else answer_of(kind)
-    serve = route.serve or (_streaming(route) if is_stream else _calling(route))
+    serve = route.serve or partial(_serve_stream if is_stream else _serve_call, route)
     router.add_api_route(
         path,
         _Shape(method, path, kind).endpoint(serve, route.descriptions, route.example),
@@ -308,28 +302,19 @@ def _describe(
     )
 
 
-def _calling(route: Route) -> Callable[[Request, Any], Awaitable[Response]]:
-    """Make the function that answers a request with the result of its operation."""
-
-    async def serve(request: Request, body: Struct) -> Response:
-        if route.adjust is not None:
-            route.adjust(body)
-        revision, result = await call(request, body)
-        plain = None if result is None else await to_json_in_turns(request.app.state.node, result)
-        return answer_json(request, plain, revision, route.status)
-
-    return serve
+async def _serve_call(route: Route, request: Request, body: Struct) -> Response:
+    """Answer a request with the result of its operation."""
+    if route.adjust is not None:
+        route.adjust(body)
+    revision, result = await call(request, body)
+    plain = None if result is None else await to_json_in_turns(request.app.state.node, result)
+    return answer_json(request, plain, revision, route.status)
 
 
-def _streaming(route: Route) -> Callable[[Request, Any], Awaitable[Response]]:
-    """Make the function that answers a request with a stream, as events or lines."""
-    from coordinator.api.http.streaming import answer_stream
-
-    async def serve(request: Request, body: Any) -> Response:
-        position = None if route.position is None else route.position(body)
-        return await answer_stream(request, body, position)
-
-    return serve
+async def _serve_stream(route: Route, request: Request, body: Any) -> Response:
+    """Answer a request with a stream, as server-sent events or JSON lines."""
+    position = None if route.position is None else route.position(body)
+    return await answer_stream(request, body, position)
 
 
 LAST_EVENT_ID: dict[str, Any] = {
@@ -347,7 +332,7 @@ LAST_EVENT_ID: dict[str, Any] = {
 
 def stream_content(items: Sequence[type[Struct]]) -> dict[str, Any]:
     """Document the two formats of a stream; in both, an item is one of ``items`` as JSON."""
-    kinds: tuple[type[Struct], ...] = (*items, models.StandsStill)
+    kinds: tuple[type[Struct], ...] = (*items, StandsStill)
     for item in kinds:
         _ANSWERS[item.__name__] = item
     refs = [{"$ref": f"#/components/schemas/{item.__name__}"} for item in kinds]
@@ -365,7 +350,7 @@ class _Shape:
 
     def __init__(self, method: str, path: str, kind: type[Struct]) -> None:
         self.kind = kind
-        fields = [name for name in models.field_names(kind) if name not in NOT_OVER_HTTP]
+        fields = [name for name in conversion.field_names(kind) if name not in NOT_OVER_HTTP]
         in_path = set(re.findall(r"{(\w+)(?::\w+)?}", path))
         assert in_path <= set(fields), (path, fields)
         has_body = method not in ("GET", "DELETE")
@@ -394,7 +379,7 @@ class _Shape:
             body = values.pop("body", None)
             for name, read in readers.items():
                 values[name] = read(values[name])
-            return await serve(request, models.struct_of(kind, body, **values))
+            return await serve(request, conversion.struct_of(kind, body, **values))
 
         endpoint.__signature__ = Signature(arguments)  # type: ignore[attr-defined]
         endpoint.__name__ = operation_id(kind)
@@ -417,7 +402,7 @@ class _Shape:
         return Argument(name, Argument.KEYWORD_ONLY, annotation=annotation, default=default)
 
     def _body(self, descriptions: Mapping[str, str], example: Mapping[str, Any] | None) -> Argument:
-        others = [name for name in models.field_names(self.kind) if name not in self.body]
+        others = [name for name in conversion.field_names(self.kind) if name not in self.body]
         model = models.body_model(
             self.kind, exclude=others, descriptions=descriptions, example=example
         )

@@ -19,8 +19,7 @@ from starlette.responses import StreamingResponse
 from coordinator.api.auth.caller import Caller
 from coordinator.api.auth.http_credentials import caller_of, request_credential, tls_of
 from coordinator.api.connection import Connection
-from coordinator.api.http import models
-from coordinator.api.http.long_lists import to_json_in_turns
+from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.settings import Limits
 from coordinator_sdk.errors import CoordinatorError, Exhausted, Stopping
@@ -37,6 +36,12 @@ PAUSE_SECONDS = 10.0
 """Without an event for so long, a sign of life is sent."""
 EVENTS_TYPE = "text/event-stream"
 LINES_TYPE = "application/x-ndjson"
+
+
+class StandsStill(Struct, tag="standstill"):
+    """Stream item over HTTP: how long there has been no leader, or 0 when there is one again."""
+
+    leaderless_ms: int
 
 
 class StreamPosition:
@@ -114,7 +119,7 @@ class HttpStream(Connection):
 
     def stand_still(self, leaderless_ms: int) -> None:
         """Send how long there has been no leader; 0 when there is one again."""
-        self._queue.append((0, models.StandsStill(leaderless_ms)))
+        self._queue.append((0, StandsStill(leaderless_ms)))
         self._wake.set()
 
     def deliver(self, ids: Sequence[int], revision: int, batch: bytes) -> None:
@@ -168,9 +173,7 @@ class HttpStream(Connection):
 
 
 async def answer_stream(
-    request: Request,
-    body: StreamRequest[Any],
-    position: StreamPosition | None = None,
+    request: Request, body: StreamRequest[Any], position: StreamPosition | None = None
 ) -> Response:
     """Open a stream, and respond with its items.
 

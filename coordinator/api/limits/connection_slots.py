@@ -7,6 +7,8 @@ root; until it has, a newer connection may replace it.
 
 from __future__ import annotations
 
+from collections import Counter
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.auth.caller import Caller
@@ -19,30 +21,21 @@ if TYPE_CHECKING:
     from coordinator.api.limits.settings import Limits
 
 
+@dataclass(eq=False, slots=True)
 class ConnectionSlot:
     """The slot that one open connection occupies, whatever protocol it speaks.
 
-    Args:
-        connection_slots: The slots it is one of.
+    Attributes:
+        pool: The slots it is one of.
         address: The client's address, or its network as `network_of` gives it.
         transport: The connection; it is aborted if another one needs the slot.
         quota_use: Counts it against the connections of its user.
-
-    Attributes:
-        address: The same.
-        transport: The same.
     """
 
-    __slots__ = ("_connection_slots", "_quota_use", "address", "transport")
-
-    def __init__(
-        self, connection_slots: ConnectionSlots, address: str, transport: Any, quota_use: QuotaUse
-    ) -> None:
-        self._connection_slots = connection_slots
-        self._quota_use = quota_use
-        self.address = address
-        self.transport = transport
-        quota_use.hold(1)
+    pool: ConnectionSlots
+    address: str
+    transport: Any
+    quota_use: QuotaUse
 
     def take(self, caller: Caller) -> None:
         """Count the connection as its user's from now on.
@@ -60,14 +53,14 @@ class ConnectionSlot:
             Exhausted: The user has too many connections, or the slot is reserved for root.
         """
         if caller.actor:
-            self._connection_slots.check_reserved(self, caller)
-        self._quota_use.check_move(caller)
+            self.check_reserved(caller)
+        self.quota_use.check_move(caller)
 
     def move(self, caller: Caller) -> None:
         """Count the connection as its user's, after `check_move` has allowed it."""
         if caller.actor:
-            self._connection_slots.confirm(self)
-        self._quota_use.move(caller)
+            self.pool.awaiting_root.pop(self, None)
+        self.quota_use.move(caller)
 
     def check_reserved(self, caller: Caller) -> None:
         """Refuse everybody but root, if the slot is reserved for root.
@@ -75,12 +68,18 @@ class ConnectionSlot:
         Raises:
             Exhausted: The slot is reserved, and the caller is not root.
         """
-        self._connection_slots.check_reserved(self, caller)
+        if self in self.pool.awaiting_root and not self.pool.quotas.is_favoured(caller):
+            most = self.pool.limits.connections
+            raise Exhausted(
+                f"connections: there are too many, at most {most} of all clients, and what is "
+                "left is kept for root; --max-connections changes that",
+                limit="connections",
+            )
 
     def leave(self) -> None:
         """Free the slot once the connection is closed; a second call has no effect."""
-        self._quota_use.hold(0)
-        self._connection_slots.leave(self)
+        self.quota_use.hold(0)
+        self.pool.leave(self)
 
 
 class ConnectionSlots:
@@ -91,19 +90,18 @@ class ConnectionSlots:
         quotas: How many connections and streams each user has.
 
     Attributes:
-        quotas: The same.
         refused: How many connections were refused, or replaced by another one.
     """
 
     def __init__(self, limits: Limits, quotas: Quotas) -> None:
-        self._limits = limits
+        self.limits = limits
         self.quotas = quotas
         self.refused = 0
         self._open_refused = 0
         """Refused connections that stay open until the client has read the error."""
-        self._by_address: dict[str, int] = {}
+        self._by_address: Counter[str] = Counter()
         self._slots: set[ConnectionSlot] = set()
-        self._awaiting_root: dict[ConnectionSlot, None] = {}
+        self.awaiting_root: dict[ConnectionSlot, None] = {}
         """Slots reserved for root on which nobody has logged in as root yet, the oldest first."""
 
     @property
@@ -113,9 +111,9 @@ class ConnectionSlots:
 
     def admit(self, address: str, transport: Any) -> ConnectionSlot | None:
         """Give a new connection a slot; None if there is none left."""
-        limits = self._limits
+        limits = self.limits
         is_local, address = is_this_machine(address), network_of(address)
-        count, of_address = len(self._slots), self._by_address.get(address, 0)
+        count, of_address = len(self._slots), self._by_address[address]
         if is_local:
             is_free = count < limits.connections + limits.connections_reserve
         else:
@@ -123,14 +121,13 @@ class ConnectionSlots:
         if not is_free and not self._make_room(address):
             self.refused += 1
             return None
-        caller = Caller(origin=f"{address}:0")
-        slot = ConnectionSlot(
-            self, address, transport, QuotaUse(self.quotas, self.quotas.connections, caller)
-        )
+        quota_use = QuotaUse(self.quotas, self.quotas.connections, Caller(origin=f"{address}:0"))
+        quota_use.hold(1)
+        slot = ConnectionSlot(self, address, transport, quota_use)
         self._slots.add(slot)
-        self._by_address[address] = self._by_address.get(address, 0) + 1
+        self._by_address[address] += 1
         if not is_free:
-            self._awaiting_root[slot] = None
+            self.awaiting_root[slot] = None
         return slot
 
     def keep_refused(self) -> bool:
@@ -138,7 +135,7 @@ class ConnectionSlots:
 
         If so, `refused_closed` has to be called once it is closed.
         """
-        if self._open_refused >= self._limits.refusals:
+        if self._open_refused >= self.limits.refusals:
             return False
         self._open_refused += 1
         return True
@@ -149,11 +146,11 @@ class ConnectionSlots:
 
     def _make_room(self, address: str) -> bool:
         """Find or free a slot among those reserved for root; False if there is none."""
-        limits = self._limits
+        limits = self.limits
         if not self.quotas.knows_users:
             return False
         most = limits.connections + limits.connections_reserve + limits.connections_for_root
-        waiting = self._awaiting_root
+        waiting = self.awaiting_root
         if len(self._slots) < most and len(waiting) < limits.connections_for_root:
             return True
         # Replace one of the same address first, so that many attempts hinder only each other.
@@ -166,32 +163,12 @@ class ConnectionSlots:
         replaced.transport.abort()
         return True
 
-    def check_reserved(self, slot: ConnectionSlot, caller: Caller) -> None:
-        """Refuse everybody but root, if a slot is reserved for root.
-
-        Raises:
-            Exhausted: The slot is reserved, and the caller is not root.
-        """
-        if slot in self._awaiting_root and not self.quotas.is_favoured(caller):
-            most = self._limits.connections
-            raise Exhausted(
-                f"connections: there are too many, at most {most} of all clients, and what is "
-                "left is kept for root; --max-connections changes that",
-                limit="connections",
-            )
-
-    def confirm(self, slot: ConnectionSlot) -> None:
-        """Let a connection keep its slot, after `check_reserved` has allowed it."""
-        self._awaiting_root.pop(slot, None)
-
     def leave(self, slot: ConnectionSlot) -> None:
         """Free the slot of a closed connection; a second call has no effect."""
         if slot not in self._slots:
             return
         self._slots.discard(slot)
-        self._awaiting_root.pop(slot, None)
-        left = self._by_address[slot.address] - 1
-        if left:
-            self._by_address[slot.address] = left
-        else:
+        self.awaiting_root.pop(slot, None)
+        self._by_address[slot.address] -= 1
+        if not self._by_address[slot.address]:
             del self._by_address[slot.address]

@@ -7,6 +7,7 @@ root and, while authentication is off, for clients on this machine.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.api.auth.caller import Caller
-    from coordinator.api.connection import Connection
     from coordinator.api.limits.settings import Limits
     from coordinator.node.node import Node
 
@@ -29,41 +29,32 @@ Actor: TypeAlias = tuple[str, str]
 """The kind of actor, ``user`` or ``address``, and its name."""
 
 
+@dataclass(eq=False)
 class Quota:
     """Limits one kind of resource, such as streams, in all and for each actor.
 
-    Args:
+    Attributes:
         field: The name of the limit of all actors in errors and metrics.
         what: The resource's name in error messages.
         most: How many all actors may have together.
         reserve: How many more root may have.
         per_actor: How many one actor may have.
         flags: The options that change ``most`` and ``per_actor``; empty if none does.
-
-    Attributes:
-        field: The same.
         total: How many are in use.
         refused: How many requests for one more were refused.
     """
 
-    def __init__(
-        self,
-        field: str,
-        what: str,
-        most: int,
-        reserve: int,
-        per_actor: int,
-        flags: tuple[str, str] = ("", ""),
-    ) -> None:
-        self.field = field
-        self._what = what
-        self._most = most
-        self._reserve = reserve
-        self._per_actor = per_actor
-        self._flags = flags
+    field: str
+    what: str
+    most: int
+    reserve: int
+    per_actor: int
+    flags: tuple[str, str] = ("", "")
+    total: int = 0
+    refused: int = 0
+
+    def __post_init__(self) -> None:
         self._counts: dict[Actor, int] = {}
-        self.total = 0
-        self.refused = 0
 
     def count(self, actor: Actor) -> int:
         """Tell how many an actor has."""
@@ -84,23 +75,23 @@ class Quota:
         Raises:
             Exhausted: The limit of one actor, or that of all, is reached.
         """
-        is_over = self.count(actor) + more > self._per_actor
+        is_over = self.count(actor) + more > self.per_actor
         total = self.total + more - moved
-        is_full = more > moved and total > self._most
+        is_full = more > moved and total > self.most
         if not (is_over or is_full):
             return
-        all_flag, actor_flag = self._flags
+        all_flag, actor_flag = self.flags
         if is_favoured():
-            if total <= self._most + self._reserve:
+            if total <= self.most + self.reserve:
                 return
         elif is_over:
             self.refused += 1
             kind, name = actor
-            words = f"{self._what}: {kind} {name!r} may have at most {self._per_actor}"
+            words = f"{self.what}: {kind} {name!r} may have at most {self.per_actor}"
             raise Exhausted(_advised(words, actor_flag), limit=f"{self.field}_per_user")
         if is_full:
             self.refused += 1
-            words = f"{self._what}: there are too many, at most {self._most} of all clients"
+            words = f"{self.what}: there are too many, at most {self.most} of all clients"
             raise Exhausted(_advised(words, all_flag), limit=self.field)
 
     def add(self, actor: Actor, amount: int) -> None:
@@ -210,10 +201,6 @@ class Quotas:
             limits.connections_per_user,
             ("--max-connections", "--max-connections-per-user"),
         )
-
-    def join(self, connection: Connection) -> None:
-        """Count the streams of a new connection."""
-        connection.quota_use = QuotaUse(self, self.streams, connection.caller)
 
     @property
     def knows_users(self) -> bool:

@@ -13,18 +13,18 @@ from coordinator.api.retries import was_decided
 from coordinator_sdk.errors import Exhausted
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.caller import Caller
     from coordinator.api.connection import Connection
-    from coordinator.api.limits.settings import Limits
-    from coordinator.node.node import Node
 
 
-def check_lease(node: Node, caller: Caller, limits: Limits) -> None:
-    """Check that a caller may have one more lease.
+def admit_lease(connection: Connection, id: int, request: Any) -> None:
+    """Check that a caller may have one more lease or session; a retry always passes.
 
     Raises:
         Exhausted: The limit of the user, or that of all users, is reached.
     """
+    if was_decided(connection, id):
+        return
+    node, caller, limits = connection.node, connection.caller, connection.limits
     leases = node.keyspace.leases
     is_over = bool(caller.actor) and leases.owned_by(caller.actor).leases >= limits.leases_per_user
     if not is_over and len(leases) < limits.leases:
@@ -43,16 +43,6 @@ def check_lease(node: Node, caller: Caller, limits: Limits) -> None:
         "--max-leases changes that",
         limit="leases",
     )
-
-
-def admit_lease(connection: Connection, id: int, request: Any) -> None:
-    """Check that a caller may have one more lease or session; a retry always passes.
-
-    Raises:
-        Exhausted: The limit of the user, or that of all users, is reached.
-    """
-    if not was_decided(connection, id):
-        check_lease(connection.node, connection.caller, connection.limits)
 
 
 def admit_record(connection: Connection, id: int, request: Any) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.monitoring.domain_events import Happening
@@ -131,34 +132,27 @@ class MemberFindings:
     def _without_space(self) -> Iterator[ClusterFinding]:
         node = self._node
         name = self.name(node.member_id)
+        no_space = partial(ClusterFinding, "no_space", BAD)
         if node.is_disk_full:
-            yield ClusterFinding(
-                "no_space",
-                BAD,
+            yield no_space(
                 f"The disk of {name} is full. Writes are refused there",
                 f"Free space in {node.config.data_dir} or on its disk; {name} then goes on by "
                 "itself.",
                 member=node.member_id,
             )
         if node.group.lacks_space:
-            yield ClusterFinding(
-                "no_space",
-                BAD,
+            yield no_space(
                 "The system that keeps the log has no space left. Writes are refused",
                 "Free space there, or raise its quota; the cluster then goes on by itself.",
             )
         if node.machine.is_full:
             size = f"{node.machine.quota_bytes / (1 << 20):,.0f} MiB"
-            yield ClusterFinding(
-                "no_space",
-                BAD,
+            yield no_space(
                 f"The quota of {size} is used up. Writes are refused",
                 "Delete keys, or raise --quota-backend-bytes; it then goes on by itself.",
             )
         elif node.machine.refuses_growth:
-            yield ClusterFinding(
-                "no_space",
-                BAD,
+            yield no_space(
                 "Somebody has raised the alarm NOSPACE. Writes are refused",
                 "End it with `coordctl alarm disarm`.",
             )

@@ -49,13 +49,8 @@ class MetricSamples:
     def __init__(self, metrics: Metrics, others: Mapping[str, Callable[[], float | None]]) -> None:
         self._metrics = metrics
         self._others = others
-        self._names = (*METRICS, *others)
+        self.names = (*METRICS, *others)
         self._samples: deque[tuple[int, array[float]]] = deque(maxlen=SAMPLES_MAX)
-
-    @property
-    def names(self) -> tuple[str, ...]:
-        """What is kept."""
-        return self._names
 
     def sample(self, now_ms: int) -> None:
         """Take a sample."""
@@ -68,8 +63,8 @@ class MetricSamples:
         """Give the samples that were taken later than a moment, of some figures or of all."""
         rows = [sample for sample in self._samples if sample[0] > after_ms]
         thousandths: dict[str, list[int | None]] = {}
-        for name in names or self._names:
-            at = self._names.index(name)
+        for name in names or self.names:
+            at = self.names.index(name)
             thousandths[name] = [
                 None if math.isnan(row[at]) else round(row[at] * 1000) for _, row in rows
             ]

@@ -51,7 +51,6 @@ def operations() -> dict[type[Any], Operation]:
         ),
         HashKeys: Live(
             _hash,
-            _check_hash,
             about_member=True,
             route=Route(
                 "GET /maintenance/hash",
@@ -68,7 +67,6 @@ def operations() -> dict[type[Any], Operation]:
         ),
         RevisionAt: Live(
             _revision_at,
-            _check_moment,
             route=Route(
                 "GET /cluster/revision",
                 "The newest revision at a moment",
@@ -137,11 +135,6 @@ async def set_alarm(connection: Responder, member: int, alarm: str, is_raised: b
     )
 
 
-def _check_moment(op: RevisionAt) -> None:
-    if op.clock_ms < 0:
-        raise InvalidRequest("clock_ms: at least 0", field="clock_ms")
-
-
 def _revision_at(connection: Connection, id: int, op: RevisionAt) -> None:
     node = connection.node
     times, revision = node.keyspace.times, node.revision
@@ -155,11 +148,6 @@ def _revision_at(connection: Connection, id: int, op: RevisionAt) -> None:
 async def _defragment(connection: Connection, id: int, op: Defragment) -> None:
     freed_bytes = await give_space_back(connection.node)
     connection.answer(id, connection.node.revision, DefragmentResult(freed_bytes))
-
-
-def _check_hash(op: HashKeys) -> None:
-    if op.revision < 0:
-        raise InvalidRequest("revision: at least 0", field="revision")
 
 
 async def _hash(connection: Connection, id: int, op: HashKeys) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from heapq import nlargest
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from coordinator.access.audit_log import AUTH_KEPT, AuditRecord
 from coordinator.api.connection import Connection
@@ -34,7 +34,9 @@ Parts = Mapping[str, tuple[str, Sequence[str]]]
 """What belongs to a domain under another name, such as consumer groups: by that name the domain,
 and the kinds of its records. The first of them tells who changed it."""
 
-_NOTHING: Final = AuditRecord("", "", "", "", "", 0)
+ItemT = TypeVar("ItemT", bound=tuple[Any, ...])
+
+_NO_AUTHOR: Final = AuditRecord("", "", "", "", "", 0)
 
 
 def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
@@ -77,25 +79,52 @@ async def blame(node: Node, op: Blame, parts: Parts) -> BlameResult:
     limit = min(op.limit or LINES_MAX, LINES_MAX)
     if op.domain == AUTH:
         return await _blame_auth(node, op, limit)
-    keyspace, audit_log = node.keyspace, node.machine.audit_log
+    keyspace = node.keyspace
     changes = _of_key(keyspace.stores[USER], op.key, "") if op.key else _of_object(node, op, parts)
     before = op.before or keyspace.revision + 1
-    newest: list[_Change] = []
-    async with node.turns:
-        while portion := list(islice(changes, CHANGES_PER_TURN)):
-            wanted = (change for change in portion if change[0] < before)
-            newest = nlargest(limit + 1, chain(newest, wanted))
-            if len(portion) == CHANGES_PER_TURN:
-                await node.turns.next()
+    newest = await newest_in_turns(node, changes, limit + 1, before, CHANGES_PER_TURN)
     first = keyspace.compact_revision
     newest = [change for change in newest if change[0] >= first]
-    begins = {change[0]: audit_log.find(change[0]) for change in newest}
-    records = await node.audit_records(sorted(dict.fromkeys(begins.values())))
-    lines = []
-    for revision, _, kind, what in newest[:limit]:
-        by = records.get(begins[revision], _NOTHING)
-        lines.append(_line(revision, kind, what, by))
+    authors = await authors_of(node, [change[0] for change in newest])
+    lines = [
+        _line(revision, kind, what, authors[revision]) for revision, _, kind, what in newest[:limit]
+    ]
     return BlameResult(lines, first, len(newest) > limit)
+
+
+async def newest_in_turns(
+    node: Node,
+    items: Iterator[ItemT],
+    count: int,
+    before: int,
+    per_turn: int,
+    key: Callable[[ItemT], Any] = tuple,
+) -> list[ItemT]:
+    """Return one page of history, the newest item first.
+
+    Args:
+        node: The member.
+        items: Tuples in any order; each begins with a revision.
+        count: The size of the page.
+        before: Only items with a lower revision are returned; 0 for all.
+        per_turn: How many items are compared before other requests get a turn.
+        key: Returns the sort key of an item.
+    """
+    newest: list[ItemT] = []
+    async with node.turns:
+        while batch := list(islice(items, per_turn)):
+            wanted = (item for item in batch if not before or item[0] < before)
+            newest = nlargest(count, chain(newest, wanted), key=key)
+            if len(batch) == per_turn:
+                await node.turns.next()
+    return newest
+
+
+async def authors_of(node: Node, revisions: list[int]) -> dict[int, AuditRecord]:
+    """Return the audit record of each revision; an empty one where the audit log has none."""
+    starts = {revision: node.machine.audit_log.find(revision) for revision in revisions}
+    records = await node.audit_records(sorted(set(starts.values())))
+    return {revision: records.get(start, _NO_AUTHOR) for revision, start in starts.items()}
 
 
 async def _blame_auth(node: Node, op: Blame, limit: int) -> BlameResult:

@@ -22,12 +22,7 @@ from coordinator.api.registry import Change, Live, Operation, chosen_id
 from coordinator.credentials.credentials import api_key_text, new_api_secret
 from coordinator.credentials.passwords import check_password
 from coordinator.node.node import Node
-from coordinator_sdk.errors import (
-    AlreadyExists,
-    Conflict,
-    InvalidRequest,
-    NotFound,
-)
+from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, NotFound
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import (
     ROOT,
@@ -76,18 +71,13 @@ def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
             route=Route("POST /auth/enable", "Turn it on"),
         ),
         auth.AuthDisable: Change(route=Route("POST /auth/disable", "Turn it off")),
-        auth.AuthStatus: _reading(
-            lambda node, caller, op: status(node), Route("GET /auth/status", "Whether it is on")
-        ),
+        auth.AuthStatus: _reading(_status, Route("GET /auth/status", "Whether it is on")),
         auth.AuthInit: Change(
             _check_secret,
             prepare_secrets=partial(_hash, authenticator),
             route=Route("POST /auth/init", "Make root and turn it on", raises=(Conflict,)),
         ),
-        auth.WhoAmI: _reading(
-            lambda node, caller, op: identity(node, caller),
-            Route("GET /auth/whoami", "Who the caller is"),
-        ),
+        auth.WhoAmI: _reading(_identity, Route("GET /auth/whoami", "Who the caller is")),
         auth.Login: Live(
             partial(login.serve_login, authenticator),
             authorizes_itself=True,
@@ -115,12 +105,9 @@ def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
                 example={"user": "deployer", "no_password": True},
             ),
         ),
-        auth.UserList: _reading(
-            lambda node, caller, op: user_list(node), Route("GET /users", "List the users")
-        ),
+        auth.UserList: _reading(_user_list, Route("GET /users", "List the users")),
         auth.UserGet: _reading(
-            lambda node, caller, op: user_info(node, op.user),
-            Route("GET /users/{user}", "Read a user", raises=_MISSING),
+            _user_info, Route("GET /users/{user}", "Read a user", raises=_MISSING)
         ),
         auth.UserDelete: Change(
             check_names, route=Route("DELETE /users/{user}", "Delete a user", raises=_REFUSED)
@@ -163,12 +150,9 @@ def _role_operations() -> dict[type[Any], Operation]:
                 example={"role": "deploying"},
             ),
         ),
-        auth.RoleList: _reading(
-            lambda node, caller, op: role_list(node), Route("GET /roles", "List the roles")
-        ),
+        auth.RoleList: _reading(_role_list, Route("GET /roles", "List the roles")),
         auth.RoleGet: _reading(
-            lambda node, caller, op: role_info(node, op.role),
-            Route("GET /roles/{role}", "Read a role", raises=_MISSING),
+            _role_info, Route("GET /roles/{role}", "Read a role", raises=_MISSING)
         ),
         auth.RoleDelete: Change(
             check_names, route=Route("DELETE /roles/{role}", "Delete a role", raises=_MISSING)
@@ -208,10 +192,7 @@ def _key_operations() -> dict[type[Any], Operation]:
                 example={"user": "deployer", "label": "pipeline"},
             ),
         ),
-        auth.ApiKeyList: _reading(
-            lambda node, caller, op: key_list(node, op.user),
-            Route("GET /api-keys", "List API keys"),
-        ),
+        auth.ApiKeyList: _reading(_key_list, Route("GET /api-keys", "List API keys")),
         auth.ApiKeyRevoke: Change(
             route=Route("DELETE /api-keys/{key}", "Revoke an API key", raises=_MISSING)
         ),
@@ -333,57 +314,43 @@ def _choose_key(op: auth.ApiKeyCreate, caller: Caller, id: int) -> None:
 # ---------------------------------------------------------------- reading
 
 
-def status(node: Node) -> AuthStatusResult:
-    """Tell whether authentication is on."""
+def _status(node: Node, caller: Caller, op: auth.AuthStatus) -> AuthStatusResult:
     store = node.machine.auth
     return AuthStatusResult(store.enabled, store.revision)
 
 
-def user_info(node: Node, name: str) -> UserInfo:
-    """Give a user.
-
-    Raises:
-        NotFound: There is none of that name.
-    """
-    user = node.machine.auth.user(name)
+def _user_info(node: Node, caller: Caller, op: auth.UserGet) -> UserInfo:
+    user = node.machine.auth.user(op.user)
     return UserInfo(user.user, list(user.roles), user.no_password, list(user.certificate_names))
 
 
-def user_list(node: Node) -> UserListResult:
-    """Give the names of the users, sorted."""
+def _user_list(node: Node, caller: Caller, op: auth.UserList) -> UserListResult:
     return UserListResult(sorted(node.machine.auth.users))
 
 
-def role_info(node: Node, name: str) -> RoleInfo:
-    """Give a role; root's is shown with every key, as in etcd.
-
-    Raises:
-        NotFound: There is none of that name.
-    """
-    role = node.machine.auth.role(name)
-    if name == ROOT:
-        return RoleInfo(name, [KeyPermission(Access.READWRITE, b"", b"\0")])
-    return RoleInfo(name, list(role.keys), list(role.domains))
+def _role_info(node: Node, caller: Caller, op: auth.RoleGet) -> RoleInfo:
+    """Describe a role; root's is shown with every key, as in etcd."""
+    role = node.machine.auth.role(op.role)
+    if op.role == ROOT:
+        return RoleInfo(ROOT, [KeyPermission(Access.READWRITE, b"", b"\0")])
+    return RoleInfo(op.role, list(role.keys), list(role.domains))
 
 
-def role_list(node: Node) -> RoleListResult:
-    """Give the names of the roles, sorted."""
+def _role_list(node: Node, caller: Caller, op: auth.RoleList) -> RoleListResult:
     return RoleListResult(sorted(node.machine.auth.roles))
 
 
-def key_list(node: Node, user: str = "") -> ApiKeyListResult:
-    """Give the API keys of a user, or of all users, by id."""
-    key_infos = [
-        ApiKeyInfo(
-            key, api_key.user, api_key.role, api_key.expires_ms, api_key.label, api_key.created_ms
-        )
-        for key, api_key in sorted(node.machine.auth.api_keys.items())
-        if user in ("", api_key.user)
+def _key_list(node: Node, caller: Caller, op: auth.ApiKeyList) -> ApiKeyListResult:
+    """List the API keys of a user, or of all users, sorted by id."""
+    infos = [
+        ApiKeyInfo(id, key.user, key.role, key.expires_ms, key.label, key.created_ms)
+        for id, key in sorted(node.machine.auth.api_keys.items())
+        if op.user in ("", key.user)
     ]
-    return ApiKeyListResult(key_infos)
+    return ApiKeyListResult(infos)
 
 
-def identity(node: Node, caller: Caller) -> Identity:
+def _identity(node: Node, caller: Caller, op: auth.WhoAmI) -> Identity:
     """Describe a caller: its user, roles, permissions and the expiry of its token."""
     store = node.machine.auth
     user = store.users.get(caller.actor)

@@ -58,7 +58,7 @@ class ChangeStream:
     """A stream that sends a state and then every change of it."""
 
     def __init__(self, source: ChangeSource, connection: Connection, id: int, request: Any) -> None:
-        self._source = source
+        self.source = source
         self._connection = connection
         self._id = id
         self._request = request
@@ -100,17 +100,17 @@ class ChangeStream:
             self._is_beginning = True
             connection.spawn(self._id, self._begin_in_turns())
         else:
-            connection.send([self._id], self._source.state(*gathered))
+            connection.send([self._id], self.source.state(*gathered))
             self._go_on_after(view.revision)
 
     def _gather(self, view: View) -> Steps[list[Any]]:
-        return joined(self._source.items(view, self._request))
+        return joined(self.source.items(view, self._request))
 
     async def _begin_in_turns(self) -> None:
         """Send a large state, in turns with what others ask for."""
         revision, items = await in_turns(self._connection.node, self._gather)
         if not self._is_closed:
-            await self._connection.send_long([self._id], self._source.state(revision, items))
+            await self._connection.send_long([self._id], self.source.state(revision, items))
             self._is_beginning = False
             self._go_on_after(revision)
             if self._budget == 0 and self._is_watching:
@@ -131,7 +131,7 @@ class ChangeStream:
         if self._budget == 0 or self._is_watching or self._is_closed or self._is_beginning:
             return
         self._is_watching = True
-        self._hub.watch(self, 0, self._source.watch(self._request, self._next_revision))
+        self._hub.watch(self, 0, self.source.watch(self._request, self._next_revision))
         if self._hub.is_lagging:
             self._connection.node.catch_up()
 
@@ -139,7 +139,7 @@ class ChangeStream:
         """Receive the changes of one or more revisions, or the end of the kept history."""
         item = batch.item
         if isinstance(item, WatchProgress):
-            self._connection.send([self._id], self._source.change(revision, []))
+            self._connection.send([self._id], self.source.change(revision, []))
             return
         if not isinstance(item, WatchEvents):
             self._is_watching = False
@@ -156,7 +156,7 @@ class ChangeStream:
                 continue  # The state that was sent has it.
             if self._budget == 0:
                 break
-            self._connection.send([self._id], self._source.change(at, list(changed)))
+            self._connection.send([self._id], self.source.change(at, list(changed)))
             self._next_revision = at + 1
             self._spend()
         else:
@@ -172,15 +172,10 @@ class ChangeStream:
         if not self._is_closed:
             self._is_closed = True
             error = Compacted(
-                f"the changes below revision {compact_revision} are gone: {self._source.verb} anew",
+                f"the changes below revision {compact_revision} are gone: {self.source.verb} anew",
                 compact_revision=compact_revision,
             )
             self._connection.fail(self._id, error)
-
-    @property
-    def tells_progress(self) -> bool:
-        """Whether it takes `progress`."""
-        return self._source.tells_progress
 
     def progress(self) -> int:
         """Tell up to where the client has been sent everything; costs no credit."""
@@ -191,7 +186,7 @@ class ChangeStream:
             revision = self._hub.request_progress(self, 0)
         else:
             revision = self._next_revision - 1
-            self._connection.send([self._id], self._source.change(revision, []))
+            self._connection.send([self._id], self.source.change(revision, []))
         return revision
 
     def credit(self, amount: int) -> None:

@@ -8,14 +8,13 @@ audit trail and the holder's ticket tell who ended one, and why.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from heapq import nlargest
-from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
 from coordinator.access.audit_log import AuditRecord
 from coordinator.api.http.routes import Route
+from coordinator.api.operations.audit import authors_of, newest_in_turns
 from coordinator.api.registry import Live, Operation
 from coordinator.keyspace.records import SYSTEM, Version
 from coordinator.replica.grant_records import Holder, decode_ticket
@@ -38,7 +37,6 @@ GRANTS_MAX: Final = 200
 HOLDERS_PER_TURN: Final = 1000
 """How many grants are looked at before others get their turn."""
 
-_NOTHING: Final = AuditRecord("", "", "", "", "", 0)
 _BY_OPERATORS: Final = ("force_release", "remove")
 _BY_ANYBODY: Final = ("cancel",)
 """What the holder may have done itself, or an operator."""
@@ -86,45 +84,30 @@ def operations() -> dict[type[Any], Operation]:
 def _check(op: GrantHistory) -> None:
     if op.domain not in GRANT_DOMAINS:
         raise InvalidRequest(f"domain: one of {', '.join(GRANT_DOMAINS)}", field="domain")
-    for field in ("limit", "before"):
-        if getattr(op, field) < 0:
-            raise InvalidRequest(f"{field}: must not be negative", field=field)
 
 
 async def _answer(connection: Connection, id: int, op: GrantHistory) -> None:
-    result = await grant_history(connection.node, op)
-    connection.answer(id, connection.node.revision, result)
-
-
-async def grant_history(node: Node, op: GrantHistory) -> GrantHistoryResult:
-    """Find the grants that a request asks for, in the kept history."""
-    limit = min(op.limit or GRANTS_MAX, GRANTS_MAX)
-    store = node.keyspace.stores[SYSTEM]
-    held = _grants(store, op)
-    newest: list[_Held] = []
-    async with node.turns:
-        while portion := list(islice(held, HOLDERS_PER_TURN)):
-            wanted = (grant for grant in portion if not op.before or grant.token < op.before)
-            newest = nlargest(limit + 1, chain(newest, wanted), key=lambda grant: grant[:2])
-            if len(portion) == HOLDERS_PER_TURN:
-                await node.turns.next()
+    node, limit = connection.node, min(op.limit or GRANTS_MAX, GRANTS_MAX)
+    held = _grants(node.keyspace.stores[SYSTEM], op)
+    newest = await newest_in_turns(
+        node, held, limit + 1, op.before, HOLDERS_PER_TURN, key=lambda grant: grant[:2]
+    )
     shown = newest[:limit]
     values = await _values(node, [grant.record for grant in shown])
-    ends = {grant.end: node.machine.audit_log.find(grant.end) for grant in shown if grant.end}
-    authors = await node.audit_records(sorted(set(ends.values())))
-    grants = []
-    for grant, value in zip(shown, values, strict=True):
-        if value is not None:
-            author = authors.get(ends.get(grant.end, 0), _NOTHING)
-            grants.append(await _past_grant(node, op, grant, value, author))
-    return GrantHistoryResult(grants, node.keyspace.compact_revision, len(newest) > limit)
+    authors = await authors_of(node, [grant.end for grant in shown if grant.end])
+    grants = [
+        await _past_grant(node, op, grant, value, authors)
+        for grant, value in zip(shown, values, strict=True)
+        if value is not None
+    ]
+    result = GrantHistoryResult(grants, node.keyspace.compact_revision, len(newest) > limit)
+    connection.answer(id, node.revision, result)
 
 
 def _grants(store: Space, op: GrantHistory) -> Iterator[_Held]:
     """List the grants of one thing, as its holders' records are at the first of them."""
-    for keys in store.all_chunks(
-        *systemkey.children(op.namespace, op.domain, "holder", op.name), 100
-    ):
+    start, end = systemkey.children(op.namespace, op.domain, "holder", op.name)
+    for keys in store.all_chunks(start, end, 100):
         for key in keys:
             yield from _of_record(store, key)
 
@@ -157,7 +140,7 @@ async def _values(node: Node, records: list[KeyValue | Version]) -> list[bytes |
 
 
 async def _past_grant(
-    node: Node, op: GrantHistory, grant: _Held, value: bytes, author: AuditRecord
+    node: Node, op: GrantHistory, grant: _Held, value: bytes, authors: dict[int, AuditRecord]
 ) -> PastGrant:
     holder = _decode(value)
     past_grant = PastGrant(
@@ -171,6 +154,7 @@ async def _past_grant(
     )
     if not grant.end:
         return past_grant
+    author = authors[grant.end]
     past_grant.until_ms, past_grant.ended_revision = author.clock_ms, grant.end
     ticket = systemkey.pack(op.namespace, op.domain, "ticket", op.name, holder.ticket)
     reason = await _value_at(node, ticket, grant.end)

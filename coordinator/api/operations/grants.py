@@ -7,21 +7,22 @@ granted or ends, and at no other time. Who follows a grant watches the holder's 
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
-from coordinator.api.checks import check_name
+from coordinator.api.checks import check_between, check_name
 from coordinator.api.http.routes import Route
 from coordinator.api.limits.session_quota import admit_record
+from coordinator.api.operations.states import RecordFollower
 from coordinator.api.reading import NowView
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View, chosen_id
 from coordinator.keyspace import SYSTEM
 from coordinator.sessions import records
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest
-from coordinator_sdk.protocol.kv import Watch, WatchCancelled
+from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.locks import check_set
 from coordinator_sdk.protocol.tickets import (
     EXPIRED,
@@ -37,7 +38,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from coordinator.api.connection import Connection
-    from coordinator.keyspace.watcher import EncodedBatch
     from coordinator.replica.grant_views import GrantView
     from coordinator.replica.grants import GrantQueue
     from coordinator_sdk.protocol.kv import Guard
@@ -57,98 +57,65 @@ TICKET_DESCRIPTIONS = {
 }
 
 
-class TicketFollower:
+@dataclass(eq=False)
+class TicketFollower(RecordFollower):
     """A stream of the states of one ticket.
 
-    Args:
-        connection: Whom to tell.
-        id: The request that opened the stream.
-        queue: What the ticket is for.
-        request: What names the ticket.
-        state: The last state that the client was told.
-        token: The token that it was told, if it was granted.
-        until: The states after which the stream goes on.
-        reason: The last reason that the client was told.
+    Attributes:
+        queue: The queue that the ticket is for.
+        request: The request that names the ticket.
+        state: The state last sent to the client.
+        token: The fencing token last sent, if the ticket was granted.
+        reason: The reason last sent.
+        open_states: The states in which the stream stays open.
     """
 
-    is_full = False
-
-    def __init__(
-        self,
-        connection: Connection,
-        id: int,
-        queue: GrantQueue,
-        request: Any,
-        state: str,
-        token: int = 0,
-        until: tuple[str, ...] = (QUEUED, GRANTED),
-        reason: str = "",
-    ) -> None:
-        self._connection = connection
-        self._id = id
-        self._queue = queue
-        self._request = request
-        self._state = state
-        self._token = token
-        self._until = until
-        self._reason = reason
-        self._session = 0
+    queue: GrantQueue
+    request: Any
+    state: str
+    token: int = 0
+    reason: str = ""
+    open_states: tuple[str, ...] = (QUEUED, GRANTED)
+    _session: int = 0
 
     def open(self) -> None:
         """Watch the one key that changes next: the ticket's while it waits, then the holder's."""
-        node, queue, request = self._connection.node, self._queue, self._request
+        node, queue, request = self.connection.node, self.queue, self.request
         if not self._session:
             self._session = queue.sessions(NowView(node.keyspace), request)[0]
-        if self._state == QUEUED:
+        if self.state == QUEUED:
             key = queue.ticket_key(request.namespace, request.name, request.ticket)
         else:
             key = queue.followed_key(NowView(node.keyspace), request)
         start_revision = node.keyspace.revision + 1
         node.hub.watch(self, 0, Watch(key, start_revision=start_revision, space=SYSTEM))
 
-    def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
-        """Receive a change of the ticket's or the holder's record."""
-        if isinstance(batch.item, WatchCancelled):
-            # A snapshot took the place of the state, without the history in between.
-            self.open()
-        try:
-            self.tell()
-        except Exception as error:
-            self._connection.break_off([self._id], error)
-
     def tell(self) -> None:
         """Send the state if it has changed, and end the stream after the last one."""
-        connection, state = self._connection, self.now()
-        last_sent = self._state, self._token, self._reason
+        connection, state = self.connection, self.now()
+        last_sent = self.state, self.token, self.reason
         if (state.state, state.token, state.reason) == last_sent or connection.is_closed:
             return
-        self._state, self._token, self._reason = state.state, state.token, state.reason
-        connection.send([self._id], state)
+        self.state, self.token, self.reason = state.state, state.token, state.reason
+        connection.send([self.id], state)
         self.cancel()
-        if state.state in self._until:
+        if state.state in self.open_states:
             self.open()
             return
-        connection.close_stream(self._id)
+        connection.close_stream(self.id)
         if state.state == GRANTED and connection.grants is not None:
-            connection.grants.add(state.token, self._queue, self._id, self._request)
+            connection.grants.add(state.token, self.queue, self.id, self.request)
 
     def now(self) -> TicketState:
-        """Read where the ticket stands."""
-        view, request = NowView(self._connection.node.keyspace), self._request
-        state = self._queue.ticket(view, request.namespace, request.name, request.ticket)
+        """Read the current state of the ticket."""
+        view, request = NowView(self.connection.node.keyspace), self.request
+        state = self.queue.ticket(view, request.namespace, request.name, request.ticket)
         if state.state == RELEASED and not state.reason:
             if view.get(records.key(self._session)) is None:
                 state.reason = SESSION_ENDED
-                if self._state == QUEUED:
+                if self.state == QUEUED:
                     state.state = EXPIRED
         return state
-
-    def cancel(self) -> None:
-        """End the stream; the ticket stays as it is."""
-        self._connection.node.hub.remove(self)
-
-    def credit(self, amount: int) -> None:
-        """Ignore credit, as a ticket has few states."""
 
 
 class NewGrants:
@@ -207,11 +174,7 @@ class GrantApi:
         owner: An example of who holds a grant.
     """
 
-    def __init__(
-        self,
-        view: GrantView[Any, Any],
-        owner: str = "worker-1",
-    ) -> None:
+    def __init__(self, view: GrantView[Any, Any], owner: str = "worker-1") -> None:
         self._view = view
         self._queue = view.queue
         self._grant = f"/{view.queue.domain}/{{name:path}}"
@@ -302,7 +265,9 @@ class GrantApi:
             if connection.grants is not None:
                 connection.grants.add(state.token, self._queue, id, request)
         elif state.state == QUEUED:
-            follower = TicketFollower(connection, id, self._queue, request, QUEUED, until=(QUEUED,))
+            follower = TicketFollower(
+                connection, id, self._queue, request, QUEUED, open_states=(QUEUED,)
+            )
             connection.open_stream(id, follower, request, is_admitted=True)
             follower.open()
             if follower.now().state != QUEUED:
@@ -319,13 +284,7 @@ class GrantApi:
         state = self._queue.ticket(view, request.namespace, request.name, request.ticket)
         if request.follow and state.state in (QUEUED, GRANTED):
             follower = TicketFollower(
-                connection,
-                id,
-                self._queue,
-                request,
-                state.state,
-                state.token,
-                reason=state.reason,
+                connection, id, self._queue, request, state.state, state.token, state.reason
             )
             connection.open_stream(id, follower, request)
             follower.open()
@@ -373,8 +332,7 @@ def _check_holds(holds: list[Guard]) -> None:
 
 
 def _check_hand_over(request: Any) -> None:
-    if not 1 <= request.within_ms <= WITHIN_MS_MAX:
-        raise InvalidRequest(f"within_ms: from 1 to {WITHIN_MS_MAX}", field="within_ms")
+    check_between("within_ms", request.within_ms, 1, WITHIN_MS_MAX)
 
 
 def _name_ticket(request: Any, caller: Caller, id: int) -> None:

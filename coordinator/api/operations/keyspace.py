@@ -17,6 +17,7 @@ from coordinator.api.listing import id_of
 from coordinator.api.reading import (
     LARGE_KEYS,
     NowView,
+    advance,
     filled,
     is_large_range,
     lease_times,
@@ -222,7 +223,7 @@ def _range(connection: Connection, id: int, op: Range) -> None:
 def _answer_range(
     connection: Connection, id: int, op: Range, error: CoordinatorError | None
 ) -> None:
-    """Answer a range from the applied state. Called in the node's turn: it must not raise."""
+    """Answer a range from the applied state; `Responder.after_read` is inlined for speed."""
     if error is not None:
         connection.fail(id, error)
         return
@@ -252,7 +253,7 @@ async def _large_range(connection: Connection, id: int, op: Range) -> None:
     await connection.answer_long(id, result.revision, result)
 
 
-async def _fill_range(connection: Connection, id: int, pending: Any) -> None:
+async def _fill_range(connection: Connection, id: int, pending: PendingRange | RangeResult) -> None:
     result = await filled(connection.node, pending)
     connection.answer(id, result.revision, result)
 
@@ -333,12 +334,7 @@ async def _lease_keys(node: Node, lease: StoredLease) -> list[bytes]:
         while node.keyspace.open is not None:  # Nobody sees an entry that is half applied.
             await node.turns.next()
         steps = lease.sorted_keys_steps(USER)
-        while True:
-            try:
-                next(steps)
-            except StopIteration as done:
-                ordered: Iterator[bytes] = done.value
-                break
+        while (ordered := advance(steps, 1)) is None:
             await node.turns.next()
         keys: list[bytes] = []
         while portion := list(islice(ordered, LARGE_KEYS)):

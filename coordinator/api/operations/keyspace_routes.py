@@ -7,7 +7,7 @@ from urllib.parse import unquote_to_bytes
 
 from fastapi import Query, Request, Response
 
-from coordinator.api.http import models
+from coordinator.api.http import conversion, models
 from coordinator.api.http.models import IdText
 from coordinator.api.http.routes import (
     ALWAYS,
@@ -117,7 +117,7 @@ async def _get(
     body = Range(name, revision=revision, serializable=serializable)
     at, result = await call(request, body)
     if not result.kvs:
-        raise NotFound("no such key", key=models.text_of(name)[0])
+        raise NotFound("no such key", key=conversion.text_of(name)[0])
     (record,) = result.kvs
     if not raw:
         return answer_json(request, record, at)

@@ -19,12 +19,7 @@ from coordinator_sdk.errors import (
     Unauthenticated,
 )
 from coordinator_sdk.protocol import auth
-from coordinator_sdk.protocol.auth import (
-    INVALID_TOKEN,
-    Login,
-    LoginResult,
-    Reauthenticate,
-)
+from coordinator_sdk.protocol.auth import INVALID_TOKEN, Login, LoginResult, Reauthenticate
 
 router = new_router("Auth")
 
@@ -35,16 +30,12 @@ async def serve_login(
     authenticator: Authenticator, connection: Connection, id: int, op: Login
 ) -> None:
     """Log the user of a connection in by a password."""
-    _refuse_cookie(op)
+    if op.cookie:
+        raise InvalidRequest("cookie: only over HTTP", field="cookie")
     result = await authenticator.login(op.user, op.password, connection.caller.origin)
     connection.authenticate(authenticator, result.token)
     end_unauthorized_streams(connection)
     connection.answer(id, connection.node.revision, result)
-
-
-def _refuse_cookie(op: Login) -> None:
-    if op.cookie:
-        raise InvalidRequest("cookie: only over HTTP", field="cookie")
 
 
 async def serve_reauthenticate(
@@ -70,21 +61,17 @@ async def serve_reauthenticate(
 
 async def _login_over_http(request: Request, op: Login) -> Response:
     authenticator: Authenticator = request.app.state.serving.authenticator
-    node = request.app.state.node
     result = await authenticator.login(op.user, op.password, origin_of(request.scope))
-    if op.cookie:
-        return _with_cookie(request, result)
-    answer = answer_json(request, result, node.revision)
-    answer.headers["cache-control"] = "no-store"
-    return answer
+    return _answer_login(request, result, as_cookie=op.cookie)
 
 
-def _with_cookie(request: Request, result: LoginResult) -> Response:
-    """Answer a login with the token in a cookie that scripts can't read."""
-    token, result.token = result.token, ""
-    answer = answer_json(request, result, request.app.state.node.revision)
-    life_s = max(1, (result.expires_ms - result.clock_ms) // 1000)
-    answer.headers["set-cookie"] = cookie_header(request, token, life_s)
+def _answer_login(request: Request, result: LoginResult, *, as_cookie: bool) -> Response:
+    """Answer with the token in the body, or in a cookie that scripts can't read."""
+    shown = msgspec.structs.replace(result, token="") if as_cookie else result
+    answer = answer_json(request, shown, request.app.state.node.revision)
+    if as_cookie:
+        life_s = max(1, (result.expires_ms - result.clock_ms) // 1000)
+        answer.headers["set-cookie"] = cookie_header(request, result.token, life_s)
     answer.headers["cache-control"] = "no-store"
     return answer
 
@@ -114,7 +101,8 @@ async def _renew(request: Request) -> Response:
     credential = request_credential(request.scope, request.app.state.serving.origin_check)
     if any(name == b"authorization" for name, _ in headers):
         raise PermissionDenied("authorization: only a cookie is renewed", field="authorization")
-    return _with_cookie(request, await authenticator.renew(credential, origin_of(request.scope)))
+    result = await authenticator.renew(credential, origin_of(request.scope))
+    return _answer_login(request, result, as_cookie=True)
 
 
 @router.post(

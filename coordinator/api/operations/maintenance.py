@@ -13,6 +13,7 @@ from starlette.responses import StreamingResponse
 from coordinator.api.auth.authorization import require_root
 from coordinator.api.auth.http_credentials import caller_of
 from coordinator.api.http.routes import ALWAYS, documented, new_router, standing
+from coordinator.api.reading import fresh
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError
 from coordinator.storage.identity import backup_path
 from coordinator.storage.large_files import close_nameless
@@ -94,34 +95,26 @@ class Backups:
 
 
 async def be_fresh(node: Node) -> None:
-    """Wait until this member has applied every change acknowledged before.
+    """Wait, for a bounded time, until this member has applied every acknowledged change.
 
     Raises:
-        Unavailable: It has not heard of it in time, or knows that it will not.
+        Unavailable: The time is over, or there is no leader to ask.
     """
-    answer: asyncio.Future[errors.CoordinatorError | None] = (
-        asyncio.get_running_loop().create_future()
+    leader_watch = node.group.leader_watch
+    confirmed = asyncio.ensure_future(fresh(node))
+    try:
+        for _ in range(FRESH_LOOKS):
+            await asyncio.wait([confirmed], timeout=FRESH_SECONDS / FRESH_LOOKS)
+            if confirmed.done():
+                return confirmed.result()
+            if leader_watch.is_leaderless:
+                raise leader_watch.error
+    finally:
+        confirmed.cancel()
+    raise errors.Unavailable(
+        f"within {FRESH_SECONDS:g} s this member did not learn what was acknowledged, and a "
+        "backup could lack it: ask another member"
     )
-
-    def done(error: errors.CoordinatorError | None) -> None:
-        if not answer.done():
-            answer.set_result(error)
-
-    node.read(done)
-    for _ in range(FRESH_LOOKS):
-        await asyncio.wait([answer], timeout=FRESH_SECONDS / FRESH_LOOKS)
-        if answer.done() or node.group.leader_watch.is_leaderless:
-            break
-    if not answer.done():
-        if node.group.leader_watch.is_leaderless:
-            raise node.group.leader_watch.error
-        raise errors.Unavailable(
-            f"within {FRESH_SECONDS:g} s this member did not learn what was acknowledged, and a "
-            "backup could lack it: ask another member"
-        )
-    error = answer.result()
-    if error is not None:
-        raise error
 
 
 async def _save(node: Node, path: Path) -> tuple[BackupStatus, BinaryIO]:

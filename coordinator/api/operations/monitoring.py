@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.auth.authorization import redacted
@@ -21,72 +22,64 @@ if TYPE_CHECKING:
     from coordinator.api.monitoring.monitor import Monitor
 
 
-class MonitorApi:
-    """Serves a monitor.
-
-    Args:
-        monitor: The monitor.
-    """
-
-    def __init__(self, monitor: Monitor) -> None:
-        self._monitor = monitor
-
-    def operations(self) -> dict[type[Any], Operation]:
-        """Give the operations by request type."""
-        return {
-            ClusterFindings: Live(
-                self._findings,
-                at_once=True,
-                about_member=True,
-                route=Route("GET /cluster/findings", "What is wrong now, and what to do"),
+def operations(monitor: Monitor) -> dict[type[Any], Operation]:
+    """Return the operations of a monitor by request type."""
+    return {
+        ClusterFindings: Live(
+            partial(_findings, monitor),
+            at_once=True,
+            about_member=True,
+            route=Route("GET /cluster/findings", "What is wrong now, and what to do"),
+        ),
+        ClusterEvents: Live(
+            partial(_events, monitor),
+            at_once=True,
+            about_member=True,
+            route=Route(
+                "GET /cluster/events",
+                "What happened in the last hour",
+                descriptions={"after": "Only events with a higher id."},
             ),
-            ClusterEvents: Live(
-                self._events,
-                at_once=True,
-                about_member=True,
-                route=Route(
-                    "GET /cluster/events",
-                    "What happened in the last hour",
-                    descriptions={"after": "Only events with a higher id."},
-                ),
+        ),
+        ClusterMetrics: Live(
+            partial(_metrics, monitor),
+            partial(_check_metrics, monitor),
+            at_once=True,
+            about_member=True,
+            route=Route(
+                "GET /cluster/metrics",
+                "How figures of this member went in the last hour",
+                descriptions={
+                    "names": "Which; all unless given.",
+                    "after_ms": "Only samples taken after this Unix time in milliseconds.",
+                },
             ),
-            ClusterMetrics: Live(
-                self._metrics,
-                self._check_metrics,
-                at_once=True,
-                about_member=True,
-                route=Route(
-                    "GET /cluster/metrics",
-                    "How figures of this member went in the last hour",
-                    descriptions={
-                        "names": "Which; all unless given.",
-                        "after_ms": "Only samples taken after this Unix time in milliseconds.",
-                    },
-                ),
-            ),
-        }
+        ),
+    }
 
-    def _findings(self, connection: Connection, id: int, op: ClusterFindings) -> None:
-        node = connection.node
-        result = ClusterFindingsResult(self._monitor.findings(), node.replica.wall_ms)
-        connection.answer(id, node.revision, redacted(node, connection.caller, op, result))
 
-    def _events(self, connection: Connection, id: int, op: ClusterEvents) -> None:
-        node, monitor = connection.node, self._monitor
-        now_ms = node.replica.wall_ms
-        events = monitor.events.after(op.after, now_ms)
-        result = ClusterEventsResult(events, monitor.since_ms, now_ms)
-        connection.answer(id, node.revision, redacted(node, connection.caller, op, result))
+def _findings(monitor: Monitor, connection: Connection, id: int, op: ClusterFindings) -> None:
+    node = connection.node
+    result = ClusterFindingsResult(monitor.findings(), node.replica.wall_ms)
+    connection.answer(id, node.revision, redacted(node, connection.caller, op, result))
 
-    def _check_metrics(self, op: ClusterMetrics) -> None:
-        names = self._monitor.metrics.names
-        for at, name in enumerate(op.names):
-            if name not in names:
-                raise InvalidRequest(
-                    f"names[{at}]: {name[:100]!r} is not kept; these are: {', '.join(names)}",
-                    field=f"names[{at}]",
-                )
 
-    def _metrics(self, connection: Connection, id: int, op: ClusterMetrics) -> None:
-        result = self._monitor.metrics.read(op.names, op.after_ms)
-        connection.answer(id, connection.node.revision, result)
+def _events(monitor: Monitor, connection: Connection, id: int, op: ClusterEvents) -> None:
+    node = connection.node
+    now_ms = node.replica.wall_ms
+    result = ClusterEventsResult(monitor.events.after(op.after, now_ms), monitor.since_ms, now_ms)
+    connection.answer(id, node.revision, redacted(node, connection.caller, op, result))
+
+
+def _check_metrics(monitor: Monitor, op: ClusterMetrics) -> None:
+    names = monitor.metrics.names
+    for at, name in enumerate(op.names):
+        if name not in names:
+            raise InvalidRequest(
+                f"names[{at}]: {name[:100]!r} is not kept; these are: {', '.join(names)}",
+                field=f"names[{at}]",
+            )
+
+
+def _metrics(monitor: Monitor, connection: Connection, id: int, op: ClusterMetrics) -> None:
+    connection.answer(id, connection.node.revision, monitor.metrics.read(op.names, op.after_ms))

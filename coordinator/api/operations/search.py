@@ -8,12 +8,13 @@ after a bounded number: then it tells so, and names that begin with the text are
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from coordinator.api.auth.authorization import authorize
+from coordinator.api.checks import check_between
 from coordinator.api.http.routes import Route
 from coordinator.api.listing import list_field
 from coordinator.api.registry import ListQuery, Live, Operation
@@ -67,20 +68,6 @@ class Name(NamedTuple):
     about: str = ""
 
 
-def rank_of(text: str, name: str) -> int | None:
-    """Tell how well a name fits a text, both in one letter case; None if it does not."""
-    at = name.find(text)
-    if at < 0:
-        return None
-    if at == 0:
-        return _EXACT if len(name) == len(text) else _BEGINS
-    while at > 0:
-        if _WORD.match(name[at - 1]):
-            return _WORD_BEGINS
-        at = name.find(text, at + 1)
-    return _WITHIN
-
-
 class _Text:
     """What is looked for, in a form that is quickly compared with very many names."""
 
@@ -100,8 +87,18 @@ class _Text:
         return self.may_be_in(b"\xff".join(parts))
 
     def rank(self, name: str) -> int | None:
-        """Tell how well a name fits; None if it does not."""
-        return rank_of(self.folded, name.casefold())
+        """Rank how well a name matches, ignoring case; None if it does not."""
+        text, name = self.folded, name.casefold()
+        at = name.find(text)
+        if at < 0:
+            return None
+        if at == 0:
+            return _EXACT if len(name) == len(text) else _BEGINS
+        while at > 0:
+            if _WORD.match(name[at - 1]):
+                return _WORD_BEGINS
+            at = name.find(text, at + 1)
+        return _WITHIN
 
 
 Portions = Iterator[tuple[list[Name], int]]
@@ -112,75 +109,70 @@ Look = tuple[Portions, Visible | None]
 """Where to look, and what the caller may see of that; None for all."""
 
 
-class Searcher:
-    """Serves searches.
+def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
+    """Return the operation that searches names."""
+    route = Route(
+        "GET /cluster/search",
+        "Find names of services, locks, topics, sessions, keys and all else",
+        descriptions={
+            "text": "A part of the name, in any letter case.",
+            "limit": f"The best so many; at most {LIMIT_MAX}.",
+        },
+    )
+    return {NameSearch: Live(partial(_answer, domains), _check, route=route)}
 
-    Args:
-        domains: What there is besides keys and sessions.
-    """
 
-    def __init__(self, domains: Iterable[DomainApi]) -> None:
-        self._domains = tuple(domains)
+async def _answer(
+    domains: Sequence[DomainApi], connection: Connection, id: int, op: NameSearch
+) -> None:
+    node = connection.node
+    best: list[Name] = []
+    left = RECORDS_MAX
+    async with node.turns:
+        for portions, visible in _sources(domains, connection, op):
+            for names, scanned in portions:
+                best = _best(op.limit, best + (visible(names) if visible else names))
+                left -= scanned
+                await node.turns.next()
+                if left <= 0 or connection.is_closed:
+                    break
+    result = SearchResult([FoundName(*name[2:]) for name in best], left > 0)
+    connection.answer(id, node.revision, result)
 
-    def operations(self) -> Mapping[type[Any], Operation]:
-        """Give the operation that finds names."""
-        route = Route(
-            "GET /cluster/search",
-            "Find names of services, locks, topics, sessions, keys and all else",
-            descriptions={
-                "text": "A part of the name, in any letter case.",
-                "limit": f"The best so many; at most {LIMIT_MAX}.",
-            },
-        )
-        return {NameSearch: Live(self._answer, _check, route=route)}
 
-    async def _answer(self, connection: Connection, id: int, op: NameSearch) -> None:
-        node = connection.node
-        text = _Text(op.text.strip())
-        best: list[Name] = []
-        left = RECORDS_MAX
-        async with node.turns:
-            for portions, visible in self._places(connection, op, text):
-                for names, looked_at in portions:
-                    best = _best(op.limit, best + (visible(names) if visible else names))
-                    left -= looked_at
-                    await node.turns.next()
-                    if left <= 0 or connection.is_closed:
-                        break
-        result = SearchResult([FoundName(*name[2:]) for name in best], left > 0)
-        connection.answer(id, node.revision, result)
+def _sources(
+    domains: Sequence[DomainApi], connection: Connection, op: NameSearch
+) -> Iterator[Look]:
+    """Yield the sources that the caller may search, the smallest first."""
+    node, text = connection.node, _Text(op.text.strip())
+    requester = authorize(node, connection.caller, op)
+    system, user = node.keyspace.stores[SYSTEM], node.keyspace.stores[USER]
 
-    def _places(self, connection: Connection, op: NameSearch, text: _Text) -> Iterator[Look]:
-        """Say where to look, the smallest places first."""
-        node = connection.node
-        requester = authorize(node, connection.caller, op)
-        system, user = node.keyspace.stores[SYSTEM], node.keyspace.stores[USER]
+    def hidden_by(hide: Callable[..., list[Name]], *arguments: Any) -> Visible | None:
+        return None if requester is None else partial(hide, requester, *arguments)
 
-        def hidden_by(hide: Callable[..., list[Name]], *facts: Any) -> Visible | None:
-            return None if requester is None else partial(hide, requester, *facts)
-
-        if _may(node, requester, ClusterMembers()):
-            yield _members(node, text), None
-        for domain in self._domains:
-            parts = [(part, kinds[:1]) for part, kinds in domain.parts.items()]
-            for title, kinds in [(domain.domain.name, domain.found_by), *parts]:
-                request, named_by = _list_request(domain, title, op.namespace)
-                if request is None or not _may(node, requester, request):
-                    continue
-                visible = hidden_by(_listed, node, request, partial(_of_domain, named_by))
-                for kind in kinds:
-                    place = op.namespace, domain.domain.name, kind
-                    if kind == "instance":
-                        yield _instances(system, place, text, op.limit), visible
-                    else:
-                        yield _records(system, place, text, title), visible
-        if _may(node, requester, SessionList()):
-            visible = hidden_by(_listed, node, SessionList(), _of_session)
-            yield _sessions(system, text, op.limit), visible
-        documents = f"{CONFIG}{op.namespace.replace('%', '%25').replace('/', '%2F')}/"
-        visible = hidden_by(_readable, documents)
-        yield _first_keys(user, text, op.limit), visible
-        yield _keys(user, text, op.limit, documents), visible
+    if _may(node, requester, ClusterMembers()):
+        yield _members(node, text), None
+    for domain in domains:
+        parts = [(part, kinds[:1]) for part, kinds in domain.parts.items()]
+        for title, kinds in [(domain.domain.name, domain.found_by), *parts]:
+            request, named_by = _list_request(domain, title, op.namespace)
+            if request is None or not _may(node, requester, request):
+                continue
+            visible = hidden_by(_listed, node, request, partial(_of_domain, named_by))
+            for kind in kinds:
+                place = op.namespace, domain.domain.name, kind
+                if kind == "instance":
+                    yield _instances(system, place, text, op.limit), visible
+                else:
+                    yield _records(system, place, text, title), visible
+    if _may(node, requester, SessionList()):
+        visible = hidden_by(_listed, node, SessionList(), _of_session)
+        yield _sessions(system, text, op.limit), visible
+    documents = f"{CONFIG}{op.namespace.replace('%', '%25').replace('/', '%2F')}/"
+    visible = hidden_by(_readable, documents)
+    yield _first_keys(user, text, op.limit), visible
+    yield _keys(user, text, op.limit, documents), visible
 
 
 def _best(limit: int, names: list[Name]) -> list[Name]:
@@ -196,8 +188,7 @@ def _best(limit: int, names: list[Name]) -> list[Name]:
 def _check(op: NameSearch) -> None:
     if not 0 < len(op.text.strip()) <= TEXT_MAX:
         raise InvalidRequest(f"text: from 1 to {TEXT_MAX} characters", field="text")
-    if not 1 <= op.limit <= LIMIT_MAX:
-        raise InvalidRequest(f"limit: from 1 to {LIMIT_MAX}", field="limit")
+    check_between("limit", op.limit, 1, LIMIT_MAX)
 
 
 # ----------------------------------------------------------------- where names are
@@ -205,15 +196,12 @@ def _check(op: NameSearch) -> None:
 
 def _members(node: Node, text: _Text) -> Portions:
     members = node.members()
-    ranked = [(text.rank(member.name), member) for member in members]
-    yield (
-        [
-            Name(rank, len(member.name), "members", member.name, f"{member.member:016x}")
-            for rank, member in ranked
-            if rank is not None
-        ],
-        len(members),
-    )
+    names = [
+        Name(rank, len(member.name), "members", member.name, f"{member.member:016x}")
+        for member in members
+        if (rank := text.rank(member.name)) is not None
+    ]
+    yield names, len(members)
 
 
 def _records(store: Space, place: tuple[str, str, str], text: _Text, title: str) -> Portions:

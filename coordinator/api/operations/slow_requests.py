@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from coordinator.api.checks import limit_check
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
 from coordinator.api.slow_requests import KEPT_MAX
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.cluster import SlowList, SlowListResult
 
 if TYPE_CHECKING:
@@ -35,9 +35,4 @@ def operations(times: Callable[[], OperationTimes]) -> dict[type[Any], Operation
         "The slowest requests of the last hour at this member, and who asked",
         descriptions={"limit": f"At most {KEPT_MAX}."},
     )
-    return {SlowList: Live(answer, _check, route=route)}
-
-
-def _check(op: SlowList) -> None:
-    if not 1 <= op.limit <= KEPT_MAX:
-        raise InvalidRequest(f"limit: from 1 to {KEPT_MAX}", field="limit")
+    return {SlowList: Live(answer, limit_check(KEPT_MAX), route=route)}

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.connection import Connection
@@ -38,6 +39,10 @@ class StatusFeed:
         node: The member.
         connection_slots: Who is connected.
         schedule: The backups that the member makes by itself.
+
+    Attributes:
+        dispatcher: Its request counts are part of the status; set once it exists.
+        watchers: The open streams, as keys.
     """
 
     def __init__(
@@ -47,8 +52,8 @@ class StatusFeed:
         self._schedule = schedule
         self._connection_slots = connection_slots
         self._clock = asyncio.get_running_loop().time
-        self._dispatcher: Dispatcher | None = None
-        self._watchers: dict[StatusStream, None] = {}
+        self.dispatcher: Dispatcher | None = None
+        self.watchers: dict[StatusStream, None] = {}
         self._next_at = 0.0
         self._own = ClusterStatusResult(0, 0, "", "", 0, "", 0, 0, 0, 0, 0, 0, 0, 0)
         self._has_asked = False
@@ -64,17 +69,13 @@ class StatusFeed:
         route = Route("GET /cluster/watch", "Watch how all members stand")
         return {ClusterWatch: Live(self._watch, at_once=True, about_member=True, route=route)}
 
-    def count(self, dispatcher: Dispatcher) -> None:
-        """Set the dispatcher whose request counts are reported."""
-        self._dispatcher = dispatcher
-
     def status(self) -> ClusterStatusResult:
         """Give this member's status, with its connections and requests."""
         status = self._node.status()
         status.connections = self._connection_slots.connections
         status.backup = self._schedule.report
-        if self._dispatcher is not None:
-            status.reads, status.writes = _counts(self._dispatcher)
+        if self.dispatcher is not None:
+            status.reads, status.writes = _counts(self.dispatcher)
         return status
 
     # ------------------------------------------------------------ watching
@@ -83,14 +84,10 @@ class StatusFeed:
         stream = StatusStream(self, connection, id)
         connection.open_stream(id, stream, op)
         connection.answer(id, self._node.revision, None)
-        if not self._watchers:
+        if not self.watchers:
             self._ask()
-        self._watchers[stream] = None
-        self._deliver({stream: None})
-
-    def leave(self, stream: StatusStream) -> None:
-        """Remove a stream that has ended."""
-        self._watchers.pop(stream, None)
+        self.watchers[stream] = None
+        self._deliver([stream])
 
     def tick(self) -> None:
         """Send a sample if it is due, or at once if the leader or the members have changed."""
@@ -98,13 +95,13 @@ class StatusFeed:
         lead = node.group.leader
         if lead:
             self._led_at = now
-        if not self._watchers:
+        if not self.watchers:
             return
         seen = (lead, node.term, node.machine.members_version)
         if self._has_asked or seen != self._seen:
             self._seen = seen
             self._has_asked = False
-            self._deliver(self._watchers)
+            self._deliver(self.watchers)
         elif now >= self._next_at:
             self._ask()
 
@@ -129,7 +126,7 @@ class StatusFeed:
         if error is None and started is not None:
             self._read_us = round((self._clock() - started) * 1e6)
 
-    def _deliver(self, watchers: Mapping[StatusStream, None]) -> None:
+    def _deliver(self, watchers: Iterable[StatusStream]) -> None:
         sample = self._sample()
         encoded: dict[str, bytes] = {}
         revision = self._node.revision
@@ -167,22 +164,20 @@ class StatusFeed:
         )
 
 
+@dataclass(eq=False, slots=True)
 class StatusStream:
     """One client's stream of samples."""
 
-    __slots__ = ("_feed", "connection", "id")
-
-    def __init__(self, feed: StatusFeed, connection: Connection, id: int) -> None:
-        self._feed = feed
-        self.connection = connection
-        self.id = id
+    feed: StatusFeed
+    connection: Connection
+    id: int
 
     def cancel(self) -> None:
         """End the stream, as the client has cancelled it or is gone."""
-        self._feed.leave(self)
+        self.feed.watchers.pop(self, None)
 
     def credit(self, amount: int) -> None:
-        """Ignore credit, as samples do not need it."""
+        """Ignore credit: a slow client skips samples."""
 
 
 def _counts(dispatcher: Dispatcher) -> tuple[int, int]:

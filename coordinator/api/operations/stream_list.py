@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from heapq import nlargest
 from typing import TYPE_CHECKING, Any, Final
 
+from coordinator.api.checks import limit_check
 from coordinator.api.connection import Connection
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.cluster import StreamInfo, StreamList, StreamListResult
 from coordinator_sdk.protocol.kv import Watch
 
@@ -22,51 +23,39 @@ STREAMS_PER_TURN: Final = 1000
 _NAMED_BY: Final = ("name", "service", "pattern", "topic")
 """Fields by which the streams of domains name what they are about."""
 
+Connections = Callable[[], Iterable[Connection]]
 
-class StreamLister:
-    """Serves the list of open streams.
 
-    Attributes:
-        connections: Gives every connection that may have streams.
-    """
+def operations(connections: Connections) -> dict[type[Any], Operation]:
+    """Return the operation that lists the streams of ``connections``."""
+    route = Route("GET /cluster/streams", "List the streams that this member serves")
+    return {StreamList: Live(partial(_list, connections), limit_check(LIMIT_MAX), route=route)}
 
-    def __init__(self) -> None:
-        self.connections: Callable[[], Iterable[Connection]] = tuple
 
-    def operations(self) -> dict[type[Any], Operation]:
-        """Give the operation that lists them."""
-        route = Route("GET /cluster/streams", "List the streams that this member serves")
-        return {StreamList: Live(self._list, _check, route=route)}
-
-    async def _list(self, connection: Connection, id: int, op: StreamList) -> None:
-        node = connection.node
-        hub = node.hub
-        streams: list[StreamInfo] = []
-        total = watches = 0
-        async with node.turns:
-            for peer in list(self.connections()):
-                for stream in list(peer.streams):
-                    request = peer.requests.get(stream)
-                    if request is None:
-                        continue
-                    total += 1
-                    watches += type(request) is Watch
-                    streams.append(_stream_info(peer, request, hub.lag_of(peer.watches, stream)))
-                    if total % STREAMS_PER_TURN == 0:
-                        streams = _slowest(streams, op.limit)
-                        await node.turns.next()
-        others = max(0, len(hub) - watches)
-        result = StreamListResult(_slowest(streams, op.limit), total, others)
-        await connection.answer_long(id, node.revision, result)
+async def _list(connections: Connections, connection: Connection, id: int, op: StreamList) -> None:
+    node = connection.node
+    hub = node.hub
+    streams: list[StreamInfo] = []
+    total = watches = 0
+    async with node.turns:
+        for peer in list(connections()):
+            for stream in list(peer.streams):
+                request = peer.requests.get(stream)
+                if request is None:
+                    continue
+                total += 1
+                watches += type(request) is Watch
+                streams.append(_stream_info(peer, request, hub.lag_of(peer.watches, stream)))
+                if total % STREAMS_PER_TURN == 0:
+                    streams = _slowest(streams, op.limit)
+                    await node.turns.next()
+    others = max(0, len(hub) - watches)
+    result = StreamListResult(_slowest(streams, op.limit), total, others)
+    await connection.answer_long(id, node.revision, result)
 
 
 def _slowest(streams: list[StreamInfo], limit: int) -> list[StreamInfo]:
     return nlargest(limit, streams, key=lambda info: info.lag)
-
-
-def _check(op: StreamList) -> None:
-    if not 1 <= op.limit <= LIMIT_MAX:
-        raise InvalidRequest(f"limit: from 1 to {LIMIT_MAX}", field="limit")
 
 
 def _stream_info(connection: Connection, request: Any, lag: Lag | None) -> StreamInfo:

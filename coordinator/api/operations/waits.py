@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.auth.authorization import redacted
+from coordinator.api.checks import limit_check
 from coordinator.api.http.routes import Route
 from coordinator.api.reading import read_long
 from coordinator.api.registry import Live, Operation, View
 from coordinator.replica.deadlocks import decode_blocked
 from coordinator.replica.grant_records import decode_holder, decode_ticket, decode_waiter
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.tickets import (
     AWAITED_KINDS,
     QUEUED,
@@ -41,12 +41,7 @@ def operations() -> dict[type[Any], Operation]:
         "Who waits for whom, over all locks and semaphores",
         descriptions={"limit": f"At most {LIMIT_MAX}; what has been awaited longest comes first."},
     )
-    return {WaitList: Live(_answer, _check, fresh=True, route=route)}
-
-
-def _check(op: WaitList) -> None:
-    if not 1 <= op.limit <= LIMIT_MAX:
-        raise InvalidRequest(f"limit: from 1 to {LIMIT_MAX}", field="limit")
+    return {WaitList: Live(_answer, limit_check(LIMIT_MAX), fresh=True, route=route)}
 
 
 async def _answer(connection: Connection, id: int, op: WaitList) -> None:

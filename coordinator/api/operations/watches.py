@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.connection import Connection
 from coordinator.api.operations.changes import ChangeStream
 from coordinator.api.registry import Live, Operation
 from coordinator.keyspace import check, refusals
-from coordinator_sdk.errors import CoordinatorError, InvalidRequest, Unavailable
+from coordinator_sdk.errors import InvalidRequest, Unavailable
 from coordinator_sdk.protocol.kv import Cancel, Credit, Progress, Watch
 
 if TYPE_CHECKING:
@@ -25,28 +27,26 @@ def operations() -> dict[type[Any], Operation]:
     }
 
 
+@dataclass(eq=False, slots=True)
 class WatchStream:
     """One watch of a connection."""
 
-    __slots__ = ("_connection", "_hub", "id")
-
-    def __init__(self, connection: Connection, hub: WatchHub, id: int) -> None:
-        self._connection = connection
-        self._hub = hub
-        self.id = id
+    connection: Connection
+    hub: WatchHub
+    id: int
 
     def cancel(self) -> None:
         """End the watch, as the client has cancelled it or is gone."""
-        self._hub.cancel(self._connection.watches, self.id)
+        self.hub.cancel(self.connection.watches, self.id)
 
     def credit(self, amount: int) -> None:
         """Allow that many more events to be sent."""
-        self._hub.credit(self._connection.watches, self.id, amount)
-        self._connection.node.catch_up()
+        self.hub.credit(self.connection.watches, self.id, amount)
+        self.connection.node.catch_up()
 
     def progress(self) -> int:
-        """Tell up to where the client has been sent everything."""
-        return self._hub.request_progress(self._connection.watches, self.id)
+        """Send a progress item, and return the revision up to which the watch is complete."""
+        return self.hub.request_progress(self.connection.watches, self.id)
 
 
 def _watch(connection: Connection, id: int, op: Watch) -> None:
@@ -74,32 +74,24 @@ def _credit(connection: Connection, id: int, op: Credit) -> None:
 
 
 def _cancel(connection: Connection, id: int, op: Cancel) -> None:
-    stream = connection.take_stream(op.stream)
+    stream = connection.close_stream(op.stream)
     if stream is not None:
         stream.cancel()
     connection.answer(id, connection.node.revision, None)
 
 
 def _progress(connection: Connection, id: int, op: Progress) -> None:
-    if not op.max_staleness_ms:
+    if op.max_staleness_ms:
+        done = partial(connection.after_read, id, partial(_tell_progress, connection, id, op))
+        connection.node.read(done, serializable=True, max_staleness_ms=op.max_staleness_ms)
+    else:
         _tell_progress(connection, id, op)
-        return
-
-    def read(error: CoordinatorError | None) -> None:
-        try:
-            if error is not None:
-                raise error
-            _tell_progress(connection, id, op)
-        except Exception as failure:
-            connection.fail(id, failure)
-
-    connection.node.read(read, serializable=True, max_staleness_ms=op.max_staleness_ms)
 
 
 def _tell_progress(connection: Connection, id: int, op: Progress) -> None:
     stream = connection.streams.get(op.stream)
     if not isinstance(stream, WatchStream) and not (
-        isinstance(stream, ChangeStream) and stream.tells_progress
+        isinstance(stream, ChangeStream) and stream.source.tells_progress
     ):
         raise InvalidRequest("stream: no watch of this connection", field="stream")
     revision = stream.progress()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from heapq import nlargest
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -55,7 +55,7 @@ class GrantTally(NamedTally):
         self.given_up = 0
         self._sets: dict[str, OrderedKeys] = {}
         """The keys of holders and of waiters, by the revision at which they came."""
-        self._queues: dict[bytes, int] = {}
+        self._queues: Counter[bytes] = Counter()
         self._left: list[KeyValue] = []
         self._granted: list[KeyValue] = []
         self.clear()
@@ -63,15 +63,14 @@ class GrantTally(NamedTally):
     def clear(self) -> None:
         """Forget who holds and who waits."""
         self._sets = {kind: OrderedKeys() for kind in self.kinds}
-        self._queues = {}
+        self._queues.clear()
 
     def add(self, kind: str, record: KeyValue) -> None:
         """Count a holder or waiter; a record without a session only says that something is kept."""
         if record.lease:
             self._sets[kind].insert(_stamped(record))
             if kind == "waiter":
-                queue = record.key[:-_ORDER_BYTES]
-                self._queues[queue] = self._queues.get(queue, 0) + 1
+                self._queues[record.key[:-_ORDER_BYTES]] += 1
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
         """Take in that somebody came or went."""
@@ -89,10 +88,8 @@ class GrantTally(NamedTally):
         if kind == "waiter":
             self._left.append(record)
             queue = record.key[:-_ORDER_BYTES]
-            length = self._queues[queue] - 1
-            if length:
-                self._queues[queue] = length
-            else:
+            self._queues[queue] -= 1
+            if not self._queues[queue]:
                 del self._queues[queue]
 
     def end_revision(self) -> None:
@@ -132,8 +129,7 @@ class GrantTally(NamedTally):
 
     def largest(self, count: int) -> list[Named]:
         """Give the longest queues."""
-        longest = nlargest(count, self._queues.items(), key=lambda item: item[1])
-        return [(*name_of(key), length) for key, length in longest]
+        return [(*name_of(key), length) for key, length in self._queues.most_common(count)]
 
 
 def name_of(key: bytes) -> tuple[str, str]:

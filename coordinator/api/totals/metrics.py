@@ -111,25 +111,15 @@ def _domain(tally: Tally) -> Labels:
 
 
 def render_largest(tallies: Sequence[Tally], count: int) -> str:
-    """Write what each domain has most of, by name, in the text format of Prometheus."""
+    """Render the ``count`` largest objects of each domain, by name, in Prometheus's text format."""
+    labels = ("domain", "what", "namespace", "name")
+    samples = [
+        (tuple(zip(labels, (tally.domain, tally.unit, namespace, name), strict=True)), number)
+        for tally in tallies
+        if isinstance(tally, NamedTally)
+        for namespace, name, number in tally.largest(count)
+    ]
     metrics = Metrics()
-    metrics.gauge(
-        "coordinator_largest",
-        "What a domain has most of, by name.",
-        lambda: [
-            (
-                (
-                    ("domain", tally.domain),
-                    ("what", tally.unit),
-                    ("namespace", namespace),
-                    ("name", name),
-                ),
-                number,
-            )
-            for tally in tallies
-            if isinstance(tally, NamedTally)
-            for namespace, name, number in tally.largest(count)
-        ],
-        ("domain", "what", "namespace", "name"),
-    )
+    description = "What a domain has most of, by name."
+    metrics.gauge("coordinator_largest", description, lambda: samples, labels)
     return metrics.render()

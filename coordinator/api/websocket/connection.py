@@ -27,12 +27,19 @@ from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.http.protocol import CLOSE_GRACE_SECONDS, close_gracefully
 from coordinator.api.limits.large_changes import SMALL_BYTES, ConnectionLargeChanges
+from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import stop
 from coordinator.api.retries import retry_error
 from coordinator.api.run_proposals import propose_run
 from coordinator.api.websocket.greeting import Greeting, greet, record_departure
-from coordinator.api.websocket.handshake import frame_head, frame_of, new_core, refusal_of, refused
+from coordinator.api.websocket.handshake import (
+    admit_upgrade,
+    frame_head,
+    frame_of,
+    new_core,
+    refusal_response,
+)
 from coordinator.api.websocket.parts import LARGE_BYTES, Parts
 from coordinator.node.status import client_urls
 from coordinator_sdk.errors import (
@@ -70,13 +77,14 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     """
 
     transport: asyncio.Transport
+    slot: ConnectionSlot
     encodes_answers = True
 
     def __init__(self, serving: Serving, client: tuple[str, int], slot: ConnectionSlot) -> None:
         caller = Caller(origin=f"{client[0]}:{client[1]}")
         Connection.__init__(self, serving.node, caller, JSON, serving.limits)
-        serving.quotas.join(self)
-        self._slot = self.slot = slot
+        self.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, caller)
+        self.slot = slot
         self._serving = serving
         self._address = client[0]
         self._table, self._plain = serving.dispatcher.table, serving.dispatcher.plain
@@ -115,7 +123,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     def connection_lost(self, exc: Exception | None) -> None:
         """Free the slot, and cancel all streams and timers."""
         self._serving.websockets.pop(self, None)
-        self._slot.leave()
+        self.slot.leave()
         record_departure(self, self._core)
         self._forget_parts()
         if self._timer is not None:
@@ -199,11 +207,15 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def _answer_upgrade(self, request: Upgrade, *, is_final: bool = False) -> None:
         core = self._core
-        status, text = refusal_of(self._serving, self, request)
-        if status == Unauthenticated.http_status and not is_final:
-            self._run(self._answer_again(request))
+        try:
+            admit_upgrade(self._serving, self, request)
+        except CoordinatorError as error:
+            if isinstance(error, Unauthenticated) and not is_final:
+                self._run(self._answer_again(request))
+            else:
+                core.send_response(refusal_response(core, error))
             return
-        core.send_response(refused(core, status, text) if status else core.accept(request))
+        core.send_response(core.accept(request))
         if core.state is not OPEN:
             return
         self.codec = CODECS.get(core.subprotocol or JSON.name, JSON)
@@ -524,7 +536,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Refuse request ``id``, or end stream ``id`` with an error."""
         if self.clocks:
             stop(self.clocks, id)
-        stream = self.take_stream(id)
+        stream = self.close_stream(id)
         if stream is None or id in self.opening:
             self.in_flight -= 1
             self.large.answered(id)

@@ -7,12 +7,13 @@ this without registration: the client may read there, and its next connection re
 from __future__ import annotations
 
 import asyncio
+import secrets
 from typing import TYPE_CHECKING, Any
 
 from websockets.frames import CloseCode
 
 from coordinator import __version__
-from coordinator.api.dispatch import new_id, refusal
+from coordinator.api.dispatch import refusal
 from coordinator.api.operations.grants import NewGrants
 from coordinator.node.status import client_urls
 from coordinator_sdk.errors import (
@@ -83,6 +84,11 @@ def record_departure(connection: WebSocketConnection, core: ServerProtocol) -> N
     connection.node.connected_clients.went(connection, is_goodbye=is_goodbye)
 
 
+def _new_client_id() -> int:
+    """Choose a random positive int63."""
+    return secrets.randbelow((1 << 63) - 1) + 1
+
+
 def _check(connection: WebSocketConnection, hello: Hello) -> None:
     """Check the fields of a greeting.
 
@@ -92,8 +98,7 @@ def _check(connection: WebSocketConnection, hello: Hello) -> None:
         InvalidRequest: It speaks another version of the protocol.
     """
     node = connection.node
-    if connection.slot is not None:
-        connection.slot.check_reserved(connection.caller)
+    connection.slot.check_reserved(connection.caller)
     if hello.version < 1:
         raise InvalidRequest("version: counts from 1", field="version")
     if hello.client < 0:
@@ -133,7 +138,7 @@ class Greeting:
         """Register the client through the log, which gives a new client its id."""
         caller, hello = self._connection.caller, self._hello
         self._connection.node.propose(
-            ClientRegister(hello.client or new_id(), hello.agent),
+            ClientRegister(hello.client or _new_client_id(), hello.agent),
             done=self._registered,
             actor=caller.actor,
             origin=caller.origin,

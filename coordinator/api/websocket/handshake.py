@@ -14,7 +14,7 @@ from websockets.server import ServerProtocol
 
 from coordinator.api.auth.http_credentials import CHALLENGE, credential_of
 from coordinator.api.http.targets import check_parameters
-from coordinator_sdk.errors import CoordinatorError
+from coordinator_sdk.errors import CoordinatorError, NotFound
 from coordinator_sdk.protocol.codec import CODECS
 from coordinator_sdk.protocol.frames import WEBSOCKET_PATH, Header
 
@@ -34,44 +34,38 @@ def new_core(message_bytes: int) -> ServerProtocol:
     )
 
 
-def refused(core: ServerProtocol, status: int, text: str) -> Response:
+def refusal_response(core: ServerProtocol, error: CoordinatorError) -> Response:
     """Build the HTTP response that refuses an upgrade."""
-    answer = core.reject(status, text)
-    if status == 401:
+    answer = core.reject(error.http_status, f"{error.message}\n")
+    if error.http_status == 401:
         answer.headers[CHALLENGE[0]] = CHALLENGE[1]
     return answer
 
 
-def refusal_of(serving: Serving, connection: Connection, request: Upgrade) -> tuple[int, str]:
-    """Check an upgrade: gives the status and text of a refusal, or 0.
+def admit_upgrade(serving: Serving, connection: Connection, request: Upgrade) -> None:
+    """Check the path, host and origin of an upgrade request, and authenticate the connection.
 
-    The connection has found out who is at its other end then.
+    Raises:
+        CoordinatorError: The upgrade is refused.
     """
     path, _, query = request.path.partition("?")
     if path != WEBSOCKET_PATH:
-        return 404, f"The WebSocket is at {WEBSOCKET_PATH}.\n"
-    headers = request.headers
-    error: CoordinatorError | None
-    is_tls = connection.tls is not None
-    error = serving.origin_check.refusal(
-        headers.get_all("Host"), headers.get_all("Origin"), is_tls=is_tls
-    )
-    if error is None:
-        raw = [
-            (name.lower().encode(), text.encode("utf-8", "surrogateescape"))
-            for name, text in headers.raw_items()
-        ]
-        # The dashboard of a member that is gone goes on here, with the cookie if it is sent along.
-        origins = headers.get_all("Origin")
-        is_ours = bool(origins) and all(map(serving.origin_check.is_member, origins))
-        try:
-            check_parameters(query.encode("ascii", "surrogateescape"), ())
-            method = "GET" if is_ours else "WEBSOCKET"
-            credential = credential_of(raw, method, serving.origin_check, is_tls=is_tls)
-            connection.authenticate(serving.authenticator, credential)
-        except CoordinatorError as refused:
-            error = refused
-    return (error.http_status, f"{error.message}\n") if error is not None else (0, "")
+        raise NotFound(f"The WebSocket is at {WEBSOCKET_PATH}.")
+    headers, origin_check = request.headers, serving.origin_check
+    origins, is_tls = headers.get_all("Origin"), connection.tls is not None
+    refusal = origin_check.refusal(headers.get_all("Host"), origins, is_tls=is_tls)
+    if refusal is not None:
+        raise refusal
+    check_parameters(query.encode("ascii", "surrogateescape"), ())
+    raw = [
+        (name.lower().encode(), text.encode("utf-8", "surrogateescape"))
+        for name, text in headers.raw_items()
+    ]
+    # A dashboard served by another member may fail over to this one, with its cookie.
+    is_member_page = bool(origins) and all(map(origin_check.is_member, origins))
+    method = "GET" if is_member_page else "WEBSOCKET"
+    credential = credential_of(raw, method, origin_check, is_tls=is_tls)
+    connection.authenticate(serving.authenticator, credential)
 
 
 def frame_head(first_byte: int, size: int) -> bytes:

@@ -1,0 +1,308 @@
+"""Convert the structs of the protocol to JSON objects, and validated request bodies to structs.
+
+On the WebSocket these structs are arrays. Over HTTP they are objects, by these conventions:
+
+* ids are 16 hexadecimal digits;
+* bytes are text with a field ``encoding`` beside them, ``utf-8`` or ``base64``;
+* a member of a union carries its name as ``type``;
+* the small enumerations of the keyspace are words.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import msgspec
+from msgspec import Raw, Struct, inspect
+from pydantic import BaseModel
+
+from coordinator.api.long_answers import ITEMS_PER_TURN, long_list_of
+from coordinator_sdk.errors import InvalidRequest
+from coordinator_sdk.protocol import auth, kv
+from coordinator_sdk.protocol.requests import BaseRequest
+
+if TYPE_CHECKING:
+    from coordinator.node.node import Node
+
+StructT = TypeVar("StructT", bound=Struct)
+
+_encode = msgspec.json.Encoder().encode
+ENUMS: dict[tuple[str, str], type[Any]] = {
+    ("Range", "sort_order"): kv.SortOrder,
+    ("Range", "sort_target"): kv.SortTarget,
+    ("Compare", "result"): kv.CompareResult,
+    ("Compare", "target"): kv.CompareTarget,
+    ("Event", "type"): kv.EventType,
+    ("KeyPermission", "access"): auth.Access,
+}
+"""Numbers of the contract that are words in JSON."""
+
+_MAIN_BYTES = ("value", "payload")
+"""Fields of bytes whose encoding is told by plain ``encoding``; else ``<field>_encoding``."""
+
+
+# ---------------------------------------------------------------- plans: how a struct is an object
+
+
+@dataclass(slots=True)
+class _Plan:
+    """One struct type: its fields, and how each becomes JSON and back."""
+
+    kind: type[Struct]
+    tag: str | None
+    fields: list[FieldPlan] = field(default_factory=list)
+    parts: list[str] = field(default_factory=list)
+    """Fields with lists of requests, which are in the namespace of this one."""
+
+
+@dataclass(slots=True)
+class FieldPlan:
+    """How one field of a struct is converted to JSON and back."""
+
+    name: str
+    type: inspect.Type
+    encoding: str = ""
+    """Name of the field that tells the encoding, for bytes."""
+    to_json: Callable[[Any], Any] | None = None
+    from_json: Callable[[Any], Any] | None = None
+    default: Callable[[], Any] | None = None
+    """None if the field is required."""
+
+
+_PLANS: dict[type[Struct], _Plan] = {}
+
+
+def plan_of(kind: type[Struct]) -> _Plan:
+    """Return the conversion plan of a struct type; it is built once."""
+    plan = _PLANS.get(kind)
+    if plan is not None:
+        return plan
+    info = inspect.type_info(kind)
+    assert isinstance(info, inspect.StructType), kind
+    tag = info.tag.rsplit(".", 1)[-1] if isinstance(info.tag, str) else None
+    plan = _PLANS[kind] = _Plan(kind, tag)
+    for part in info.fields:
+        plan.fields.append(_field_plan(kind, part))
+        if isinstance(part.type, inspect.ListType) and is_part(part.type.item_type):
+            plan.parts.append(part.name)
+    return plan
+
+
+def field_names(kind: type[Struct]) -> list[str]:
+    """List the fields of a struct."""
+    return [part.name for part in plan_of(kind).fields]
+
+
+def is_part(info: inspect.Type) -> bool:
+    """Tell whether something within a request is a request with a namespace itself."""
+    return (
+        isinstance(info, inspect.StructType)
+        and issubclass(info.cls, BaseRequest)
+        and "namespace" in info.cls.__struct_fields__
+    )
+
+
+def _field_plan(kind: type[Struct], part: inspect.Field) -> FieldPlan:
+    plan = FieldPlan(part.name, part.type, default=_default_of(part))
+    if isinstance(part.type, inspect.BytesType) or (
+        isinstance(part.type, inspect.ListType)
+        and isinstance(part.type.item_type, inspect.BytesType)
+    ):
+        plan.encoding = "encoding" if part.name in _MAIN_BYTES else f"{part.name}_encoding"
+        return plan
+    enum = ENUMS.get((kind.__name__, part.name))
+    if enum is not None:
+        words = {int(member): str(member.name).lower() for member in enum.__members__.values()}
+        numbers = {word: number for number, word in words.items()}
+        plan.to_json, plan.from_json = words.__getitem__, numbers.__getitem__
+        return plan
+    plan.to_json = _to_json_of(part.type)
+    plan.from_json = _from_json_of(part.type)
+    return plan
+
+
+def _default_of(part: inspect.Field) -> Callable[[], Any] | None:
+    if part.default_factory is not msgspec.NODEFAULT:
+        factory: Callable[[], Any] = part.default_factory
+        return factory
+    if part.default is not msgspec.NODEFAULT:
+        return lambda: part.default
+    return None
+
+
+def is_id(info: inspect.Type) -> bool:
+    """Return whether a type is annotated as an id."""
+    return isinstance(info, inspect.Metadata) and bool((info.extra or {}).get("id"))
+
+
+def _to_json_of(info: inspect.Type) -> Callable[[Any], Any] | None:
+    if is_id(info):
+        return format_id
+    if isinstance(info, inspect.StructType):
+        plan = plan_of(info.cls)
+        return lambda value: _object(plan, value, named=False)
+    if isinstance(info, inspect.ListType):
+        return _each(_to_json_of(info.item_type))
+    if isinstance(info, inspect.DictType):
+        return _each_value(_to_json_of(info.value_type))
+    if isinstance(info, inspect.UnionType):
+        options = [part for part in info.types if not isinstance(part, inspect.NoneType)]
+        if len(options) == 1:
+            return _optional(_to_json_of(options[0]))
+        return lambda value: (
+            None if value is None else _object(plan_of(type(value)), value, named=True)
+        )
+    return None
+
+
+def _each(inner: Callable[[Any], Any] | None) -> Callable[[Any], Any] | None:
+    return None if inner is None else lambda value: [inner(item) for item in value]
+
+
+def _each_value(inner: Callable[[Any], Any] | None) -> Callable[[Any], Any] | None:
+    return None if inner is None else lambda value: {k: inner(v) for k, v in value.items()}
+
+
+def _optional(inner: Callable[[Any], Any] | None) -> Callable[[Any], Any] | None:
+    return None if inner is None else lambda value: None if value is None else inner(value)
+
+
+def _from_json_of(info: inspect.Type) -> Callable[[Any], Any] | None:
+    if isinstance(info, inspect.StructType):
+        plan, rest = plan_of(info.cls), {"namespace": ""} if is_part(info) else None
+        return lambda value: _struct(plan, value, rest)
+    if isinstance(info, inspect.ListType):
+        return _each(_from_json_of(info.item_type))
+    if isinstance(info, inspect.UnionType):
+        structs = [part.cls for part in info.types if isinstance(part, inspect.StructType)]
+        if not structs:
+            return None
+        plans = {plan.tag: plan for plan in map(plan_of, structs)}
+        if len(plans) == 1:
+            (only,) = plans.values()
+            return lambda value: None if value is None else _struct(only, value)
+        return lambda value: None if value is None else _struct(plans[value.type], value)
+    return None
+
+
+# ---------------------------------------------------------------- values
+
+
+def format_id(number: int) -> str:
+    """Write an id as 16 hexadecimal digits."""
+    return f"{number:016x}"
+
+
+def text_of(raw: bytes) -> tuple[str, str]:
+    """Encode bytes as text; gives the text and its encoding."""
+    try:
+        return raw.decode(), "utf-8"
+    except UnicodeDecodeError:
+        return base64.b64encode(raw).decode(), "base64"
+
+
+def bytes_of(text: str, encoding: str = "utf-8", name: str = "value") -> bytes:
+    """Decode the text of `text_of` to bytes.
+
+    Raises:
+        InvalidRequest: The text is not in that encoding; ``name`` is the field to blame.
+    """
+    try:
+        if encoding == "base64":
+            return base64.b64decode(text, validate=True)
+        return text.encode()
+    except (binascii.Error, ValueError) as error:
+        raise InvalidRequest(f"{name}: not {encoding}: {error}", field=name) from None
+
+
+def to_json(value: Struct, *, named: bool = False) -> dict[str, Any]:
+    """Convert a struct to plain values for JSON.
+
+    Args:
+        value: Any struct of the contract.
+        named: Whether to say its kind in ``type``, as in a union.
+    """
+    return _object(plan_of(type(value)), value, named=named)
+
+
+async def to_json_in_turns(node: Node, value: Struct, *, named: bool = False) -> dict[str, Any]:
+    """Convert a struct as `to_json` does; a long list in it is encoded already."""
+    name = long_list_of(value)
+    if not name:
+        return to_json(value, named=named)
+    items = getattr(value, name)
+    parts: list[bytes] = []
+    for start in range(0, len(items), ITEMS_PER_TURN):
+        portion = items[start : start + ITEMS_PER_TURN]
+        parts.append(_encode([to_json(item) for item in portion])[1:-1])
+        await node.turns.next()
+    plain = to_json(msgspec.structs.replace(value, **{name: []}), named=named)
+    return plain | {name: Raw(b"[%b]" % b",".join(parts))}
+
+
+def _object(plan: _Plan, value: Any, *, named: bool) -> dict[str, Any]:
+    result: dict[str, Any] = {}
+    if named and plan.tag is not None:
+        result["type"] = plan.tag
+    for part in plan.fields:
+        inner = getattr(value, part.name)
+        if part.encoding:
+            _put_bytes(result, part, inner)
+        else:
+            result[part.name] = inner if part.to_json is None else part.to_json(inner)
+    return result
+
+
+def _put_bytes(result: dict[str, Any], part: FieldPlan, value: Any) -> None:
+    if isinstance(value, bytes):
+        result[part.name], encoding = text_of(value)
+    else:
+        texts = [text_of(item) for item in value]
+        encoding = "base64" if any(how == "base64" for _, how in texts) else "utf-8"
+        if encoding == "base64":
+            texts = [(base64.b64encode(item).decode(), encoding) for item in value]
+        result[part.name] = [text for text, _ in texts]
+    if encoding == "base64" or part.encoding == "encoding":
+        result[part.encoding] = encoding
+
+
+def struct_of(kind: type[StructT], body: BaseModel | None = None, **rest: Any) -> StructT:
+    """Build a struct from a checked body and from what the path or the query said.
+
+    Args:
+        kind: The struct.
+        body: A model that `body_model` made for it.
+        rest: Fields that the body does not carry.
+
+    Raises:
+        InvalidRequest: Text that is not in the encoding it claims.
+    """
+    plan = plan_of(kind)
+    result: StructT = _struct(plan, body, rest)
+    for name in plan.parts:
+        for part in getattr(result, name):
+            part.namespace = rest["namespace"]
+    return result
+
+
+def _struct(plan: _Plan, body: Any, rest: dict[str, Any] | None = None) -> Any:
+    values: dict[str, Any] = dict(rest or {})
+    carried = type(body).model_fields if body is not None else {}
+    for part in plan.fields:
+        if part.name not in carried:
+            continue
+        value = getattr(body, part.name)
+        if part.encoding:
+            encoding = getattr(body, part.encoding)
+            if isinstance(value, list):
+                value = [bytes_of(item, encoding, part.name) for item in value]
+            else:
+                value = bytes_of(value, encoding, part.name)
+        elif part.from_json is not None:
+            value = part.from_json(value)
+        values[part.name] = value
+    return plan.kind(**values)
