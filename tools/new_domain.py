@@ -1,7 +1,7 @@
-"""``python -m tools.new_domain NAME ABOUT``: make a domain, which works and is tested.
+"""``python -m tools.new_domain NAME ABOUT``: generate a working, tested domain.
 
-`tools/domain` has its files as they are for "widgets"; each goes to the same place of the checkout,
-under the new name. `PLACES` are the lists that a domain has to stand in.
+`tools/domain` has the templates, written for "widgets"; each is copied to the same path in the
+checkout, under the new name. `PLACES` are the existing files in which a domain must be listed.
 """
 
 from __future__ import annotations
@@ -141,14 +141,14 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
         ),
     ),
 }
-"""For each file, what stands before an insertion, and what is inserted."""
+"""For each file, pairs of a regular expression and the text to insert after its last match."""
 
 WRITERS = ("tools.permission_table", "tools.sync_types", "tools.without_await")
-"""What writes the parts of pages and files that follow from the code."""
+"""The tools that regenerate the pages and files that are derived from the code."""
 
 
 def singular(name: str) -> str:
-    """Give the singular of a domain's name; one that has none is its own."""
+    """Return the singular of a domain's name, or the name itself if it is no plural."""
     for plural, single in (("ies", "y"), ("ches", "ch"), ("shes", "sh"), ("ss", "ss"), ("s", "")):
         if name.endswith(plural):
             return name.removesuffix(plural) + single
@@ -156,7 +156,7 @@ def singular(name: str) -> str:
 
 
 def renamed(text: str, name: str, about: str) -> str:
-    """Put the name of a domain in the place of widgets, and say what they are for."""
+    """Fill in a template: the domain's name, its description, and the newest format."""
     text = text.replace("ABOUT", about).replace("About", about[:1].upper() + about[1:])
     single = singular(name)
     for old, new in (("widgets", name), ("widget", single)):
@@ -166,10 +166,11 @@ def renamed(text: str, name: str, about: str) -> str:
 
 
 def skeleton(root: Path, name: str, about: str = WHAT) -> dict[str, str]:
-    """Give the files to write, new ones and changed ones, by their paths.
+    """Return the contents of the new and the changed files, by path.
 
     Raises:
-        ValueError: The name is none, a file of that name exists, or a list is not where it was.
+        ValueError: The name or description is invalid, a file exists already, or a pattern of
+            `PLACES` does not match.
     """
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9 ,'-]{2,59}", about):
         raise ValueError(f"ABOUT={about}: what they are for, in 3 to 60 letters, without a dot")
@@ -193,7 +194,7 @@ def skeleton(root: Path, name: str, about: str = WHAT) -> dict[str, str]:
 
 
 def make(root: Path, name: str, about: str = WHAT) -> list[str]:
-    """Write a domain into a checkout; gives the paths that were written."""
+    """Write a domain into a checkout; return the paths that were written."""
     texts = skeleton(root, name, about)
     for path, text in texts.items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)
@@ -211,14 +212,14 @@ def make(root: Path, name: str, about: str = WHAT) -> list[str]:
 
 
 def release_of_format(root: Path) -> str:
-    """Give the release that has today's format already; empty while that is still to come."""
+    """Return the earlier release that has the current format; empty if there is none."""
     page = (root / "docs/operating.md").read_text(encoding="utf-8")
     row = re.search(rf"^\| {FORMAT} \| ([\d.]+) \|", page, re.MULTILINE)
     return row[1] if row and row[1] != __version__ else ""
 
 
 def main() -> int:
-    """Make a domain in this checkout, and say what is left to do."""
+    """Generate a domain in this checkout, and print the next steps."""
     parser = argparse.ArgumentParser(prog="make new-domain", description=__doc__)
     parser.add_argument("name")
     parser.add_argument("about", nargs="?", default="")

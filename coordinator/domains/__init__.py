@@ -1,6 +1,6 @@
-"""What users ask for: the list of domains, each a folder of its own.
+"""The domains: the features that users call, each in a folder of its own.
 
-Pure: importing this loads the models and commands, not the routes; those come with `apis`.
+Pure: importing this loads the models and commands. `apis` loads the routes.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ DOMAINS: tuple[Domain, ...] = (
     _groups,
     _latches,
 )
-"""Every domain: the only list there is."""
+"""Every domain. A new one is registered here."""
 
 
 def apis() -> tuple[DomainApi, ...]:

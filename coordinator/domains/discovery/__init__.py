@@ -1,1 +1,1 @@
-"""Discovery: how the members of a cluster to be find each other."""
+"""Discovery: how the first members of a new cluster find each other."""

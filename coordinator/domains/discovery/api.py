@@ -1,4 +1,4 @@
-"""Discovery at the edge: what is checked, and how requests are served."""
+"""The API of discovery: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ from coordinator_sdk.protocol.discovery import (
 
 router = new_router("Discovery")
 URLS_MAX = 8
-"""Peer URLs of one member."""
+"""Most peer URLs that one member may register."""
 
 _TOKEN = re.compile(r"[0-9a-f]{32}\Z")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}\Z")
@@ -60,7 +60,7 @@ def _check_new(request: DiscoveryNew) -> None:
 
 
 def _choose_token(request: DiscoveryNew, caller: Caller, id: int) -> None:
-    """Choose a token; a retry of a client's request chooses the same."""
+    """Choose a token if the request has none; a retry gets the same one."""
     if request.token:
         return
     if not caller.client:
@@ -116,7 +116,7 @@ async def _new(
     namespace: str = DEFAULT_NAMESPACE,
 ) -> Response:
     """Answer with the token's URL alone, as plain text."""
-    # Browsers fetch an address for any page that names it as an image; they say so here.
+    # Any page can make a browser fetch this URL as an image; the header reveals that.
     if request.headers.get("sec-fetch-site") in ("cross-site", "same-site"):
         raise PermissionDenied("origin: a page of another site may not make tokens", field="origin")
     revision, result = await call(request, DiscoveryNew(namespace, size))

@@ -1,4 +1,4 @@
-"""What changes discovery tokens, as the state machine applies it. Pure."""
+"""The commands that change discovery tokens, as the state machine applies them. Pure."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 TOKENS_MAX = 1000
-"""Tokens in a namespace, those that are only remembered included."""
+"""Most tokens in a namespace, including expired ones that are still remembered."""
 
 
 def apply_new(txn: DomainTxn, command: DiscoveryNew) -> DiscoveryNewResult:
-    """Make a token.
+    """Create a token.
 
     Raises:
-        AlreadyExists: There is one of that name already.
-        Exhausted: There are too many.
+        AlreadyExists: The token exists already.
+        Exhausted: The namespace has too many tokens.
     """
     namespace, token = command.namespace, command.token
     key = model.token_key(namespace, token)
@@ -48,34 +48,34 @@ def apply_new(txn: DomainTxn, command: DiscoveryNew) -> DiscoveryNewResult:
 
 
 def apply_register(txn: DomainTxn, command: DiscoveryRegister) -> DiscoveryInfo:
-    """Let a member come; one that has come keeps its place.
+    """Register a member; one that registers again keeps its position.
 
     Raises:
         NotFound: There is no such token.
-        Gone: The token has ended.
-        AlreadyExists: Another member has come with this name or peer URL.
-        Conflict: The cluster is complete without it, or complete with other URLs.
+        Gone: The token has expired.
+        AlreadyExists: Another member has registered this name or peer URL.
+        Conflict: The cluster is complete, without this member or with other URLs for it.
     """
     namespace, token, member = command.namespace, command.token, command.member
-    wanted = model.find(txn, namespace, token)
-    present = model.come(txn, namespace, token)
-    earlier = [other for other in present if other.member == member]
+    token_record = model.find(txn, namespace, token)
+    registered = model.registered_members(txn, namespace, token)
+    earlier = [other for other in registered if other.member == member]
     stored = MemberRecord(command.name, command.peer_urls, txn.meta.clock_ms)
     if earlier:
         stored.registered_ms = earlier[0].registered_ms
         if (earlier[0].name, earlier[0].peer_urls) == (stored.name, stored.peer_urls):
             return model.token_view(txn, namespace, token)
-    if len(present) >= wanted.size:
-        raise _complete(token, present, earlier)
-    _check_distinct(command, present)
+    if len(registered) >= token_record.size:
+        raise _complete_error(token, registered, earlier)
+    _check_distinct(command, registered)
     txn.put(model.member_key(namespace, token, member), model.encode(stored))
     return model.token_view(txn, namespace, token)
 
 
-def _complete(
-    token: str, present: list[DiscoveryMember], earlier: list[DiscoveryMember]
+def _complete_error(
+    token: str, registered: list[DiscoveryMember], earlier: list[DiscoveryMember]
 ) -> Conflict:
-    names = ", ".join(f"{other.name} ({', '.join(other.peer_urls)})" for other in present)
+    names = ", ".join(f"{other.name} ({', '.join(other.peer_urls)})" for other in registered)
     if earlier:
         text = f"{earlier[0].name} is one of them under these URLs and can no longer change"
     else:
@@ -83,13 +83,13 @@ def _complete(
     return Conflict(
         f"the cluster of this token is complete: {names}; {text}",
         token=token,
-        size=len(present),
-        members=[other.name for other in present],
+        size=len(registered),
+        members=[other.name for other in registered],
     )
 
 
-def _check_distinct(command: DiscoveryRegister, present: list[DiscoveryMember]) -> None:
-    for other in present:
+def _check_distinct(command: DiscoveryRegister, registered: list[DiscoveryMember]) -> None:
+    for other in registered:
         if other.member == command.member:
             continue
         if other.name == command.name:
@@ -107,7 +107,7 @@ def _check_distinct(command: DiscoveryRegister, present: list[DiscoveryMember]) 
 
 
 def on_timer(txn: DomainTxn, key: bytes) -> None:
-    """End a token and remember that; the second time, forget it."""
+    """Mark a token as expired; when the timer fires again, delete it."""
     namespace, _, _, token = map(str, systemkey.unpack(key))
     record = txn.get(model.token_key(namespace, token))
     if record is None:
@@ -124,7 +124,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
 
 
 def on_return(txn: DomainTxn, record: KeyValue) -> None:
-    """Give a token its life again that has come back from an earlier revision."""
+    """Restart the timer of a token that a restore has brought back."""
     namespace, _, kind, token, *_ = map(str, systemkey.unpack(record.key))
     if kind == "token":
         has_ended = model.decode_token(record.value).has_ended
@@ -138,7 +138,7 @@ DOMAIN = Domain(
         DiscoveryNew: DomainCommand(
             apply_new, allowed("discovery:create", on=""), is_consuming=True
         ),
-        # Who has the token needs no name for it.
+        # The token itself is the secret, so the permission names no particular token.
         DiscoveryRegister: DomainCommand(
             apply_register, allowed("discovery:join", on=""), is_consuming=True
         ),

@@ -1,18 +1,18 @@
-"""Discovery tokens as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of discovery tokens. Pure.
 
 ==================================================  =======================================
-``(ns, discovery, token, token)``                   the token: how many members it is for
-``(ns, discovery, member, token, member id)``       a member that has come
-``(ns, discovery, end, token)``                     key of the timer that ends it; no record
+``(ns, discovery, token, token)``                   the token, with the size of its cluster
+``(ns, discovery, member, token, member id)``       a registered member
+``(ns, discovery, end, token)``                     key of its expiry timer; no record
 ==================================================  =======================================
 
 Invariants:
 
-- A token has at most as many members as it is for. Their order is that of their create
-  revisions, which coming again does not change.
+- A token has at most ``size`` members. They are ordered by create revision, which registering
+  again does not change.
 - Two members of a token share neither a name nor a peer URL.
-- A token that has ended keeps its record for a while, without members, so that whoever comes
-  late is told that it has ended, and not that it never was.
+- An expired token keeps its record for a while, without members, so that a late member gets
+  "expired" instead of "not found".
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ from coordinator_sdk.protocol.kv import KeyValue
 
 DOMAIN = "discovery"
 SIZE_MAX = 9
-"""Members that a cluster may begin with."""
+"""Most members that a new cluster may start with."""
 LIFE_MS = 86_400_000
 """How long a token lives."""
 REMEMBERED_MS = 86_400_000
-"""How long it is known that a token has ended."""
+"""How long the record of an expired token is kept."""
 
 
 class TokenRecord(Struct, array_like=True):
     """A token.
 
     Attributes:
-        size: Members that it is for.
-        created_ms: When it was made, by the cluster's clock.
-        has_ended: Whether this is only the memory of it.
+        size: Number of members of the new cluster.
+        created_ms: When it was created, by the cluster's clock.
+        has_ended: Whether it has expired.
     """
 
     size: int
@@ -50,7 +50,7 @@ class TokenRecord(Struct, array_like=True):
 
 
 class MemberRecord(Struct, array_like=True):
-    """A member that has come: its name, its peer URLs, and when it first came."""
+    """A registered member: its name, its peer URLs, and when it first registered."""
 
     name: str
     peer_urls: list[str]
@@ -63,36 +63,36 @@ decode_member = msgspec.msgpack.Decoder(MemberRecord).decode
 
 
 def token_key(namespace: str, token: str) -> bytes:
-    """Give the key of a token."""
+    """Return the key of a token."""
     return systemkey.pack(namespace, DOMAIN, "token", token)
 
 
 def tokens(namespace: str) -> tuple[bytes, bytes]:
-    """Give the range of all tokens of a namespace."""
+    """Return the range of all tokens of a namespace."""
     return systemkey.children(namespace, DOMAIN, "token")
 
 
 def member_key(namespace: str, token: str, member: int) -> bytes:
-    """Give the key of a member that has come."""
+    """Return the key of a registered member."""
     return systemkey.pack(namespace, DOMAIN, "member", token, member)
 
 
 def members(namespace: str, token: str) -> tuple[bytes, bytes]:
-    """Give the range of the members that have come."""
+    """Return the range of a token's registered members."""
     return systemkey.children(namespace, DOMAIN, "member", token)
 
 
 def timer_key(namespace: str, token: str) -> bytes:
-    """Give the key of the timer that ends a token, and later forgets it."""
+    """Return the key of the timer that expires a token, and later deletes it."""
     return systemkey.pack(namespace, DOMAIN, "end", token)
 
 
 def find(records: Records, namespace: str, token: str) -> TokenRecord:
-    """Read a token that lives.
+    """Read a token that has not expired.
 
     Raises:
         NotFound: There is no such token.
-        Gone: It has ended.
+        Gone: It has expired.
     """
     record = records.get(token_key(namespace, token))
     if record is None:
@@ -101,18 +101,18 @@ def find(records: Records, namespace: str, token: str) -> TokenRecord:
             "`coordctl discovery new` makes one",
             token=token,
         )
-    content = decode_token(record.value)
-    if content.has_ended:
+    stored_token = decode_token(record.value)
+    if stored_token.has_ended:
         raise Gone(
             f"the discovery token {token} has expired: a token lives for a day, "
             "`coordctl discovery new` makes another one",
             token=token,
         )
-    return content
+    return stored_token
 
 
-def come(records: Records, namespace: str, token: str) -> list[DiscoveryMember]:
-    """Give the members that have come, in the order in which they came."""
+def registered_members(records: Records, namespace: str, token: str) -> list[DiscoveryMember]:
+    """Return the registered members, in the order of registration."""
     stored = records.scan(*members(namespace, token), limit=SIZE_MAX)
     return sorted(map(_member_view, stored), key=lambda member: member.revision)
 
@@ -127,20 +127,20 @@ def _member_view(record: KeyValue) -> DiscoveryMember:
 
 
 def token_view(records: Records, namespace: str, token: str) -> DiscoveryInfo:
-    """Show a token and who has come.
+    """Return a token with its registered members.
 
     Raises:
         NotFound: There is no such token.
-        Gone: It has ended.
+        Gone: It has expired.
     """
-    content = find(records, namespace, token)
-    present = come(records, namespace, token)
+    stored_token = find(records, namespace, token)
+    registered = registered_members(records, namespace, token)
     return DiscoveryInfo(
         namespace,
         token,
-        content.size,
-        present,
-        len(present) == content.size,
-        content.created_ms,
-        content.created_ms + LIFE_MS,
+        stored_token.size,
+        registered,
+        len(registered) == stored_token.size,
+        stored_token.created_ms,
+        stored_token.created_ms + LIFE_MS,
     )

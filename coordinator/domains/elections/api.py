@@ -1,4 +1,4 @@
-"""Elections at the edge: what is checked, and how requests are served."""
+"""The API of elections: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 

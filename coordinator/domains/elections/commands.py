@@ -1,6 +1,6 @@
-"""What changes an election, as the state machine applies it. Pure.
+"""The commands that change an election, as the state machine applies them. Pure.
 
-What each command does is `coordinator.replica.grants` and `coordinator.replica.handover`.
+The commands are implemented in `coordinator.replica.grants` and `coordinator.replica.handover`.
 """
 
 from __future__ import annotations

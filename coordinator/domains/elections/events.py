@@ -1,4 +1,4 @@
-"""What people want to hear of elections: who leads now, and who lost the leadership."""
+"""Monitoring events of elections: a new leader, and a leader whose session expired."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Event
 
 
-def _tell(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
+def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
     election = str(name[0])
     if event.type == EventType.PUT:
         if event.kv.version != 1:
@@ -30,5 +30,5 @@ def _tell(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | N
 
 EVENTS = DomainEvents(
     frozenset(f"elections.{verb}" for verb in ("campaign", "resign", "cancel", "hand_over")),
-    {"holder": _tell},
+    {"holder": _describe},
 )

@@ -1,7 +1,7 @@
-"""Elections as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of elections. Pure.
 
-Leadership is a grant with a value: `coordinator.replica.grants` has its records and what becomes of
-them. The holder is the leader, the waiters are the candidates.
+Leadership is a grant with a value: see `coordinator.replica.grants` for its records and rules. The
+holder is the leader, the waiters are the candidates.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ VIEW = GrantView(ELECTIONS, ElectionInfo, ElectionLeader, ElectionCandidate)
 
 
 def state_change(records: Records, revision: int, namespace: str, name: str) -> ElectionChange:
-    """Show the state at ``revision`` as a change, for an observer that begins."""
+    """Return the state at ``revision`` as a change: the first item of a new observer."""
     return _change(revision, records.get(ELECTIONS.holder_key(namespace, name)))
 
 
 def change(revision: int, events: Sequence[Event]) -> ElectionChange:
-    """Show what one revision did to the leader's record.
+    """Return what one revision did to the leader's record.
 
-    A leader that goes and its successor that comes are one change: the last event counts.
+    A leader's departure and its successor's election are one change: the last event counts.
     """
     last = events[-1]
     return _change(revision, last.kv if last.type == EventType.PUT else None)

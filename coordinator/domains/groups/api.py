@@ -1,4 +1,4 @@
-"""Groups at the edge: what is checked, and how requests are served."""
+"""The API of groups: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ from coordinator_sdk.protocol.groups import (
 if TYPE_CHECKING:
     from coordinator.api.connection import Connection
 
-TOLD_AT_ONCE_MAX = 100
-"""Up to so many members are told of each change by itself."""
-TOLD_PER_SECOND = 5000
-"""How many members of a larger group are told of changes in a second."""
+UNTHROTTLED_MEMBERS_MAX = 100
+"""Largest group whose members are notified of every single change."""
+NOTIFICATIONS_PER_SECOND = 5000
+"""Notifications per second for all members of a larger group together."""
 
 
 def _check_join(request: GroupJoin) -> None:
@@ -55,7 +55,7 @@ def _check_arrive(request: GroupArrive) -> None:
 
 
 def _follow(connection: Connection, id: int, request: GroupFollow) -> None:
-    """Tell a member how its group stands, and again after each change."""
+    """Stream a member's view of its group: now, and after each change."""
     namespace, name, ticket = request.namespace, request.name, request.ticket
 
     def read(view: View) -> GroupState:
@@ -72,12 +72,14 @@ def _follow(connection: Connection, id: int, request: GroupFollow) -> None:
 
     read(NowView(connection.node.keyspace))
     keys = model.group_key(namespace, name), model.ticket_key(namespace, name, ticket)
-    follow_state(connection, id, request, keys, read, _rest)
+    follow_state(connection, id, request, keys, read, _throttle_seconds)
 
 
-def _rest(state: GroupState) -> float:
-    """Give the seconds for which a member is told of no further change."""
-    return state.members / TOLD_PER_SECOND if state.members > TOLD_AT_ONCE_MAX else 0.0
+def _throttle_seconds(state: GroupState) -> float:
+    """Return how many seconds to hold back a member's next notification."""
+    return (
+        state.members / NOTIFICATIONS_PER_SECOND if state.members > UNTHROTTLED_MEMBERS_MAX else 0.0
+    )
 
 
 def _list_ranges(request: GroupList) -> list[KeyRange]:

@@ -1,6 +1,7 @@
-"""What changes a group, as the state machine applies it. Pure.
+"""The commands that change a group, as the state machine applies them. Pure.
 
-What each command does is `coordinator.domains.groups.membership`. Who may use locks may use groups.
+The commands are implemented in `coordinator.domains.groups.membership`. Groups use the permissions
+of locks.
 """
 
 from __future__ import annotations

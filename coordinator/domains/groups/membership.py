@@ -1,7 +1,8 @@
-"""Who is a member of a group, with which rank, and who has arrived at the barrier. Pure.
+"""Membership, ranks and barriers of groups. Pure.
 
-Ranks run from 0 without a gap. When a member goes, the first in reserve takes its rank, or else the
-member with the highest one: so every change writes a few records, however large the group is.
+Ranks run from 0 without a gap. When a member leaves, the first member in reserve takes its rank, or
+else the member with the highest rank: so every change writes only a few records, however large the
+group is.
 """
 
 from __future__ import annotations
@@ -39,21 +40,21 @@ if TYPE_CHECKING:
 
 
 class GroupQueue(GrantQueue):
-    """The members of all groups; takes requests as `GrantQueue` does."""
+    """The members of all groups, behind the interface of `GrantQueue`."""
 
     def __init__(self) -> None:
         super().__init__(model.DOMAIN, GroupResult)
 
     def grant_key(self, claim: Any) -> bytes:
-        """Give the key of the record of the member that a request names."""
+        """Return the key of the record of the member that a request names."""
         return permit_key(self.domain, claim)
 
     def followed_key(self, records: Records, request: Any) -> bytes:
-        """Give the key of a ticket, which changes when its member goes."""
+        """Return the key of a ticket, which changes when its member leaves."""
         return self.ticket_key(request.namespace, request.name, request.ticket)
 
     def ticket(self, records: Records, namespace: str, name: str, ticket: str) -> TicketState:
-        """Tell whether the member with a ticket still is one."""
+        """Return the state of a ticket: granted for as long as its owner is a member."""
         record = records.get(self.ticket_key(namespace, name, ticket))
         if record is None:
             return TicketState(ticket, RELEASED)
@@ -66,21 +67,21 @@ class GroupQueue(GrantQueue):
         return TicketState(ticket, GRANTED, token=model.member_token(place, held))
 
     def sessions(self, records: Any, request: Any) -> list[int]:
-        """Give the session that a request is about: its own, or that of its ticket."""
+        """Return the session of a request: the one that it names, or that of its ticket."""
         if hasattr(request, "session"):
             return [request.session]
         record = records.get(self.ticket_key(request.namespace, request.name, request.ticket))
         return [] if record is None else [_session_of(record)]
 
-    # ------------------------------------------------------------- what requests do
+    # ------------------------------------------------------------- commands
 
     def acquire(self, txn: DomainTxn, request: Any) -> TicketState:
-        """Make somebody a member; with a ticket that exists, tell its state.
+        """Add a member; if the ticket exists already, return its state.
 
         Raises:
             SessionNotFound: The session has ended.
             AlreadyExists: The ticket belongs to another session.
-            WouldDeadlock: This owner is a member.
+            WouldDeadlock: This owner is a member already.
             LimitDiffers: The group has another size, or another number of parts.
         """
         namespace, name, session = request.namespace, request.name, request.session
@@ -93,7 +94,7 @@ class GroupQueue(GrantQueue):
                 f"owner {request.owner!r} is a member of {name!r} already", name=name
             )
         roster = _Roster(txn, namespace, name, GroupRecord(request.size, parts=request.parts))
-        _check_same(roster.group, request)
+        _check_same_shape(roster.group, request)
         holder = Holder(
             request.owner,
             request.ticket,
@@ -113,7 +114,7 @@ class GroupQueue(GrantQueue):
         """Let a member leave.
 
         Raises:
-            NotHeld: It is none, or has joined again since it had the token.
+            NotHeld: The owner is no member, or has joined again since it got this token.
         """
         held = txn.get(self.grant_key(request))
         ticket = "" if held is None else decode_holder(held.value).ticket
@@ -125,28 +126,28 @@ class GroupQueue(GrantQueue):
                 name=request.name,
                 token=request.token,
             )
-        self._take_out(txn, request.namespace, request.name, ticket)
+        self._remove_member(txn, request.namespace, request.name, ticket)
         return GroupResult(txn.revision)
 
     def cancel(self, txn: DomainTxn, request: Any) -> Struct:
-        """Take a member out; with a reason, it can read that for a while, and has no parts."""
+        """Remove a member; if there is a reason, free its parts and keep the reason for a while."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
         if self.ticket(txn, namespace, name, ticket).state != GRANTED:
             return GroupResult(txn.revision - 1, changed=False)
         if request.reason:
-            _take_parts(txn, namespace, name, ticket, request.reason)
-        session = self._take_out(txn, namespace, name, ticket)
+            _release_parts(txn, namespace, name, ticket, request.reason)
+        session = self._remove_member(txn, namespace, name, ticket)
         if request.reason:
             self._end_ticket(txn, namespace, name, ticket, RELEASED, request.reason, session)
         return GroupResult(txn.revision)
 
     def arrive(self, txn: DomainTxn, request: GroupArrive) -> GroupState:
-        """Note that a member has arrived at a barrier, which passes with the last one.
+        """Record a member's arrival at a barrier, which passes when the last one arrives.
 
         Raises:
             NotHeld: The owner is no member.
-            GenerationChanged: The members are not those with whom it wanted to wait.
-            Conflict: The others wait at another barrier, or it has arrived at another one itself.
+            GenerationChanged: The members have changed since the generation that it names.
+            Conflict: The others wait at another barrier, or this member has arrived at another one.
         """
         namespace, name = request.namespace, request.name
         held = _member_of(txn, request)
@@ -205,28 +206,28 @@ class GroupQueue(GrantQueue):
                 barrier=count.barrier,
             )
 
-    # ------------------------------------------------------------- what sessions do
+    # ------------------------------------------------------------- sessions
 
     def on_lease_end(self, txn: DomainTxn, record: KeyValue) -> None:
-        """Take the members out whose session has ended."""
+        """Remove a member whose session has ended."""
         namespace, _, kind, name, *_ = map(str, systemkey.unpack(record.key))
         if kind == "ticket":
             txn.cancel_timer(record.key)
-        elif kind in ("holder", "standby"):  # Beside it may lie what the member was waiting for.
+        elif kind in ("holder", "standby"):  # Not the records of what the member was waiting for.
             ticket = decode_holder(record.value).ticket
             if txn.get(self.ticket_key(namespace, name, ticket)) is not None:
-                self._take_out(txn, namespace, name, ticket)
+                self._remove_member(txn, namespace, name, ticket)
 
-    def _take_out(self, txn: DomainTxn, namespace: str, name: str, ticket: str) -> int:
-        """Take a member out, and give its rank to another one; returns its session."""
+    def _remove_member(self, txn: DomainTxn, namespace: str, name: str, ticket: str) -> int:
+        """Remove a member and reassign its rank; return its session."""
         roster = _Roster(txn, namespace, name)
         place = roster.place(ticket)
         roster.remove(ticket, place)
         return place.session
 
 
-def _take_parts(txn: DomainTxn, namespace: str, name: str, ticket: str, reason: str) -> None:
-    """Free the parts of shared work that a member has or awaits; their locks tell it the reason."""
+def _release_parts(txn: DomainTxn, namespace: str, name: str, ticket: str, reason: str) -> None:
+    """Release the part locks that a member holds or waits for, with a reason that it can read."""
     roster = _Roster(txn, namespace, name)
     place = roster.place(ticket)
     owners = part_owner(place.owner)
@@ -234,8 +235,8 @@ def _take_parts(txn: DomainTxn, namespace: str, name: str, ticket: str, reason: 
         PARTS.take_from(txn, namespace, f"{name}/{number}", place.session, owners, reason)
 
 
-def _check_same(group: GroupRecord, request: Any) -> None:
-    """Refuse a member that takes the group for another one."""
+def _check_same_shape(group: GroupRecord, request: Any) -> None:
+    """Refuse a member that expects another size or another number of parts."""
     name = request.name
     if group.size != request.size:
         raise LimitDiffers(
@@ -254,7 +255,7 @@ def _check_same(group: GroupRecord, request: Any) -> None:
 
 
 def _member_of(txn: DomainTxn, request: Any) -> KeyValue | None:
-    """Give the record of the member that a request names, with a rank or in reserve."""
+    """Return the record of the member that a request names, with a rank or in reserve."""
     standby = Place(GRANTED, 0, "", request.session, request.owner)
     return txn.get(permit_key(model.DOMAIN, request)) or txn.get(
         model.member_key(request.namespace, request.name, standby)
@@ -262,7 +263,7 @@ def _member_of(txn: DomainTxn, request: Any) -> KeyValue | None:
 
 
 def _session_of(ticket: KeyValue) -> int:
-    """Give the session of a ticket; one that has ended hangs on it."""
+    """Return the session of a ticket; only an ended ticket has it as its lease."""
     return ticket.lease or decode_place(ticket.value).session
 
 
@@ -271,13 +272,13 @@ class _Roster:
 
     Args:
         txn: The entry.
-        namespace: Where the group is.
-        name: Its name.
-        new: What it is if nobody has joined it yet.
+        namespace: The group's namespace.
+        name: The group's name.
+        new: The record to start from if the group does not exist yet.
 
     Attributes:
-        group: What all members follow.
-        count: How many there are.
+        group: The record that all members watch.
+        count: The numbers of members and arrivals.
     """
 
     def __init__(
@@ -299,17 +300,17 @@ class _Roster:
         return decode_place(record.value)
 
     def add(self, ticket: str, place: Place) -> None:
-        """Give a new member the next rank, or let it stand in reserve."""
+        """Assign the next rank to a new member, or put it in reserve."""
         if self.group.size and self.count.members == self.group.size:
             self._txn.put(self._key("reserve", place.order), ticket.encode())
             self._txn.put(self._key("ticket", ticket), encode(place))
             return
-        self._seat(ticket, place, self.count.members)
+        self._assign_rank(ticket, place, self.count.members)
         self.count.members += 1
         self._begin_generation()
 
     def remove(self, ticket: str, place: Place) -> None:
-        """Take a member out, and give its rank to another one."""
+        """Remove a member, and reassign its rank."""
         txn = self._txn
         txn.delete(model.member_key(*self._group_name, place))
         txn.delete(self._key("ticket", ticket))
@@ -330,29 +331,29 @@ class _Roster:
         self._begin_generation()
 
     def _move(self, ticket: str, rank: int) -> None:
-        """Give a member another rank, and another token, as its guards were for the former one."""
+        """Move a member to another rank, with a new token: its guards were for the old rank."""
         place = self.place(ticket)
         held = self._txn.delete(model.member_key(*self._group_name, place))
-        self._seat(ticket, place, rank)
+        self._assign_rank(ticket, place, rank)
         if held is not None:  # Else its session has ended, and its hook is still to run.
             self._txn.put(model.member_key(*self._group_name, place), held.value, held.lease)
 
-    def _seat(self, ticket: str, place: Place, rank: int) -> None:
+    def _assign_rank(self, ticket: str, place: Place, rank: int) -> None:
         place.rank = rank
         self._txn.put(self._key("rank", rank), ticket.encode())
         self._txn.put(self._key("ticket", ticket), encode(place))
 
     def _begin_generation(self) -> None:
-        """Let the members begin anew, if they are as many as they are to be."""
+        """Start a new generation if the group is complete, and reset the barrier."""
         group, count = self.group, self.count
-        is_whole = group.size in (0, count.members)
-        group.generation = self._txn.revision if is_whole else 0
-        group.members = count.members if is_whole else 0
+        is_complete = group.size in (0, count.members)
+        group.generation = self._txn.revision if is_complete else 0
+        group.members = count.members if is_complete else 0
         count.arrived, count.barrier = 0, ""
         self.save()
 
     def save(self) -> None:
-        """Write what has changed; forget a group without members."""
+        """Write the records that have changed; delete those of a group without members."""
         for key, record in (("group", self.group), ("count", self.count)):
             if not self.count.members:
                 self._txn.delete(self._key(key))

@@ -1,18 +1,18 @@
-"""Groups as they lie in the keyspace. Pure.
+"""The records and keys of groups. Pure.
 
 ===========================================  ================================================
-``(ns, groups, group, name)``                 the generation; changes when members have to know
-``(ns, groups, count, name)``                 how many members there are, and wait at the barrier
-``(ns, groups, holder, name, s, owner)``      that an owner of session ``s`` is a member; its create
+``(ns, groups, group, name)``                 the generation; all members watch this record
+``(ns, groups, count, name)``                 the numbers of members and of barrier arrivals
+``(ns, groups, holder, name, s, owner)``      a member: an owner in session ``s``; its create
                                               revision is the fencing token of the member's rank
-``(ns, groups, standby, name, s, owner)``     the same of a member in reserve, which has no token
+``(ns, groups, standby, name, s, owner)``     the same for a member in reserve, which has no token
 ``(ns, groups, ticket, name, ticket)``        the rank of a member; for a while, why it was removed
 ``(ns, groups, rank, name, rank)``            the ticket of the member with that rank
-``(ns, groups, reserve, name, order)``        the ticket of a member without one, by arrival
+``(ns, groups, reserve, name, order)``        the ticket of a member in reserve, by arrival
 ===========================================  ================================================
 
-Only these two, ``holder`` and ``standby``, hang on the session, so that ranks stay whole when it
-ends: the hook for the record takes the member out, which may be some entries later.
+Only ``holder`` and ``standby`` are attached to the session, so that ranks have no gaps when it
+ends: the lease-end hook removes the member, possibly some entries later.
 """
 
 from __future__ import annotations
@@ -34,14 +34,15 @@ DOMAIN = "groups"
 
 
 class GroupRecord(Struct, array_like=True):
-    """What all members follow.
+    """The state of a group that all members watch.
 
     Attributes:
-        size: How many members the group is for; 0 for any number.
-        generation: The revision at which the present members got together; 0 if some are missing.
-        members: How many have a rank in it.
-        passed_generation: The generation in which the last barrier has passed. No member waits at a
-            barrier of an older one, as that barrier had to wait for all of them.
+        size: The required number of members; 0 for any number.
+        generation: The revision at which the present members became complete; 0 if some are
+            missing.
+        members: How many members have a rank in that generation.
+        passed_generation: The generation in which the last barrier passed. No member waits at a
+            barrier of an older one, as that last barrier had to wait for all of them.
         passed: How many barriers have passed in that generation.
         parts: Into how many parts the members divide their work; 0 if they do not.
     """
@@ -54,7 +55,7 @@ class GroupRecord(Struct, array_like=True):
     parts: int = 0
 
     def has_passed(self, generation: int, number: int) -> bool:
-        """Tell whether a barrier of a generation has passed."""
+        """Return whether a barrier of a generation has passed."""
         return self.passed_generation == generation and self.passed >= number
 
     @property
@@ -64,12 +65,12 @@ class GroupRecord(Struct, array_like=True):
 
 
 class GroupCount(Struct, array_like=True):
-    """How many members a group has, which changes without the members having to know.
+    """The counters of a group, kept apart so that their changes do not wake the members.
 
     Attributes:
-        members: How many have a rank, also while some are missing.
+        members: How many members have a rank, even while the group is incomplete.
         arrived: How many wait at the barrier.
-        barrier: Its name.
+        barrier: The name of that barrier.
     """
 
     members: int = 0
@@ -81,9 +82,9 @@ class Place(TicketRecord):
     """The record of a member's ticket; ``order`` is the revision at which it joined.
 
     Attributes:
-        arrived_generation: The generation in which it has arrived at a barrier last.
+        arrived_generation: The generation of the last barrier at which the member arrived.
         arrived: The number of that barrier.
-        barrier: Its name.
+        barrier: The name of that barrier.
     """
 
     session: int = 0
@@ -94,7 +95,7 @@ class Place(TicketRecord):
     barrier: str = ""
 
     def has_arrived(self, generation: int, number: int) -> bool:
-        """Tell whether the member has arrived at a barrier of a generation."""
+        """Return whether the member has arrived at a barrier of a generation."""
         return self.arrived_generation == generation and self.arrived >= number
 
 
@@ -104,38 +105,38 @@ decode_place = msgspec.msgpack.Decoder(Place).decode
 
 
 def group_key(namespace: str, name: str) -> bytes:
-    """Give the key of what all members follow."""
+    """Return the key of a group's `GroupRecord`."""
     return systemkey.pack(namespace, DOMAIN, "group", name)
 
 
 def count_key(namespace: str, name: str) -> bytes:
-    """Give the key of how many members there are."""
+    """Return the key of a group's `GroupCount`."""
     return systemkey.pack(namespace, DOMAIN, "count", name)
 
 
 def member_key(namespace: str, name: str, place: Place) -> bytes:
-    """Give the key of the record that lives as long as a member's session."""
+    """Return the key of the record that lives as long as a member's session."""
     kind = "standby" if place.rank == RESERVE else "holder"
     return systemkey.pack(namespace, DOMAIN, kind, name, place.session, place.owner)
 
 
 def member_token(place: Place, held: KeyValue) -> int:
-    """Give the fencing token of a member's rank; 0 in reserve."""
+    """Return the fencing token of a member's rank; 0 in reserve."""
     return 0 if place.rank == RESERVE else held.create_revision
 
 
 def ticket_key(namespace: str, name: str, ticket: str) -> bytes:
-    """Give the key of a member's place."""
+    """Return the key of a member's `Place`."""
     return systemkey.pack(namespace, DOMAIN, "ticket", name, ticket)
 
 
 def state(records: Records, namespace: str, name: str, ticket: str) -> GroupState | None:
-    """Tell a member how its group stands; None if it is no member."""
+    """Return a member's view of its group; None if the ticket is not a member's."""
     record = records.get(group_key(namespace, name))
-    placed = records.get(ticket_key(namespace, name, ticket))
-    if record is None or placed is None:
+    ticket_record = records.get(ticket_key(namespace, name, ticket))
+    if record is None or ticket_record is None:
         return None
-    group, place = decode_group(record.value), decode_place(placed.value)
+    group, place = decode_group(record.value), decode_place(ticket_record.value)
     held = records.get(member_key(namespace, name, place))
     if held is None:
         return None

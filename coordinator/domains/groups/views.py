@@ -1,4 +1,4 @@
-"""Shows groups and their members as clients know them. Pure."""
+"""The API's views of groups and their members. Pure."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class GroupView(GrantView[GroupInfo, GroupPlace]):
-    """Makes the structs that clients get of groups."""
+    """Builds the `GroupInfo` that clients get."""
 
     listed = "group"
 
@@ -26,12 +26,12 @@ class GroupView(GrantView[GroupInfo, GroupPlace]):
         self.queue = MEMBERS
 
     def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
-        """Give the ranges of the records that `show` reads."""
+        """Return the ranges of the records that `show` reads."""
         kinds = ("group", "count", "holder", "standby", "ticket", "rank", "reserve")
         return [systemkey.children(namespace, model.DOMAIN, kind, name) for kind in kinds]
 
     def show(self, records: Records, namespace: str, name: str) -> GroupInfo:
-        """Show a group with its members. One that nobody has joined has none."""
+        """Return a group with its members; it is empty if nobody has joined."""
         info = self._summary(records, namespace, name)
         record = records.get(model.group_key(namespace, name))
         if record is None:
@@ -47,15 +47,15 @@ class GroupView(GrantView[GroupInfo, GroupPlace]):
         return info
 
     def summary(self, records: Records, namespace: str, held: KeyValue) -> GroupInfo:
-        """Show a group, without its members."""
+        """Return a group without its members."""
         return self._summary(records, namespace, str(systemkey.unpack(held.key)[3]))
 
     def _summary(self, records: Records, namespace: str, name: str) -> GroupInfo:
         info = GroupInfo(namespace, name)
         record = records.get(model.group_key(namespace, name))
-        counted = records.get(model.count_key(namespace, name))
-        if record is not None and counted is not None:
-            group, count = model.decode_group(record.value), model.decode_count(counted.value)
+        count_record = records.get(model.count_key(namespace, name))
+        if record is not None and count_record is not None:
+            group, count = model.decode_group(record.value), model.decode_count(count_record.value)
             info.size, info.parts, info.generation = group.size, group.parts, group.generation
             info.members, info.barrier, info.arrived = count.members, count.barrier, count.arrived
         return info
@@ -64,10 +64,10 @@ class GroupView(GrantView[GroupInfo, GroupPlace]):
 def _member(
     records: Records, group: GroupRecord, namespace: str, name: str, ticket: str
 ) -> GroupPlace | None:
-    """Show a member; None if its session has just ended."""
-    placed = records.get(model.ticket_key(namespace, name, ticket))
-    assert placed is not None, "a rank is that of a ticket"
-    place = model.decode_place(placed.value)
+    """Return the view of a member; None if its session has just ended."""
+    ticket_record = records.get(model.ticket_key(namespace, name, ticket))
+    assert ticket_record is not None, "a rank is that of a ticket"
+    place = model.decode_place(ticket_record.value)
     held = records.get(model.member_key(namespace, name, place))
     if held is None:
         return None

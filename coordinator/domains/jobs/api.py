@@ -1,4 +1,4 @@
-"""Jobs at the edge: what is checked, and how requests are served."""
+"""The API of jobs: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def _get(view: View, request: JobGet) -> JobInfo:
 
 
 def _keys(request: JobGet | JobFollow) -> tuple[bytes, ...]:
-    """Give the keys of the records of a job."""
+    """Return the keys of the records of a job."""
     return (
         RUNNERS.holder_key(request.namespace, request.name),
         model.job_key(request.namespace, request.name),
@@ -77,7 +77,7 @@ def _get_ranges(request: JobGet) -> list[KeyRange]:
 
 
 def _follow(connection: Connection, id: int, request: JobFollow) -> None:
-    """Tell how a job stands, and again after each change."""
+    """Stream the state of a job: now, and after each change."""
 
     def read(view: View) -> JobInfo:
         return model.job_view(view, request.namespace, request.name)

@@ -1,4 +1,4 @@
-"""What changes a job, as the state machine applies it. Pure."""
+"""The commands that change a job, as the state machine applies them. Pure."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from coordinator_sdk.protocol.jobs import (
 
 
 class _Claim(Struct):
-    """The wish to run a job, as a grant queue takes it: it never waits."""
+    """A request to run a job, in the form that a grant queue takes; it never waits."""
 
     namespace: str
     name: str
@@ -53,7 +53,7 @@ def apply_start(txn: DomainTxn, command: JobStart) -> JobStartResult:
 
 
 def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
-    """End a run and keep what came of it; a run that was finished before stays as it is.
+    """End a run and store its outcome; finishing the same run again changes nothing.
 
     Raises:
         NotHeld: That run is not the live one.
@@ -79,7 +79,7 @@ def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
 
 
 def apply_abandon(txn: DomainTxn, command: JobAbandon) -> JobResult:
-    """End a run without an outcome, if it lives."""
+    """End a run without an outcome, if it is still the live one."""
     runner = txn.get(RUNNERS.holder_key(command.namespace, command.name))
     if (
         runner is None
@@ -96,8 +96,8 @@ def apply_forget(txn: DomainTxn, command: JobForget) -> JobResult:
     """Remove the record of the last run.
 
     Raises:
-        NotFound: There is none.
-        Conflict: The job runs, or has run again.
+        NotFound: No run has ended.
+        Conflict: The job is running, or has run again since the given token.
     """
     name = command.name
     key = model.job_key(command.namespace, name)

@@ -1,13 +1,13 @@
-"""Jobs as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of jobs. Pure.
 
 =============================  ================================================================
-``(ns, jobs, holder, name)``    who runs the job; its create revision is the fencing token
-``(ns, jobs, job, name)``       how the last run ended that left an outcome or an error
+``(ns, jobs, holder, name)``    the live run; its create revision is the fencing token
+``(ns, jobs, job, name)``       the last run that ended with an outcome or an error
 =============================  ================================================================
 
-A live run is a grant (`coordinator.replica.grants`) for which nobody queues: it hangs on the
-runner's session, and guards writes as a lock does. Whoever wants the outcome follows the records.
-The second record hangs on no session, and stays until somebody forgets the job.
+A live run is a grant (`coordinator.replica.grants`) without a queue: it is attached to the runner's
+session, and guards writes as a lock does. Clients that want the outcome watch the records. The
+``job`` record has no session, and stays until somebody forgets the job.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ RUNNERS = GrantQueue("jobs", JobResult)
 
 
 class RunRecord(Struct, array_like=True):
-    """How a run ended: with an outcome, or with an error if that is not empty."""
+    """An ended run: failed if ``error`` is not empty, else done with ``outcome``."""
 
     token: int
     started_ms: int
@@ -56,10 +56,10 @@ class RunRecord(Struct, array_like=True):
 
 
 def end_run(txn: DomainTxn, claim: JobFinish) -> KeyValue:
-    """End the live run of a job, if it is the one that a request claims; gives its record.
+    """End the live run of a job, and return its holder record.
 
     Raises:
-        NotHeld: It is not.
+        NotHeld: The request does not name the live run.
     """
     runner = txn.get(RUNNERS.holder_key(claim.namespace, claim.name))
     RUNNERS.release(txn, claim)
@@ -72,24 +72,24 @@ decode = msgspec.msgpack.Decoder(RunRecord).decode
 
 
 def job_key(namespace: str, name: str) -> bytes:
-    """Give the key of the record of a job's last run."""
+    """Return the key of the record of a job's last run."""
     return systemkey.pack(namespace, RUNNERS.domain, "job", name)
 
 
 def job_view(records: Records, namespace: str, name: str) -> JobInfo:
-    """Show a job, also one that nobody knows, which is pending."""
+    """Return the state of a job; an unknown job is pending."""
     runner = records.get(RUNNERS.holder_key(namespace, name))
     return _view(namespace, name, runner, records.get(job_key(namespace, name)))
 
 
 def job_list(records: ListableRecords, request: JobList) -> Iterator[list[JobInfo]]:
-    """Show all jobs whose names begin with a prefix, by name, without their outcomes."""
+    """Yield the jobs whose names begin with a prefix, by name, without their outcomes."""
     namespace, prefix, after = request.namespace, request.prefix, request.page
     running = _by_name(records, "holder", namespace, prefix, after)
     ended = _by_name(records, "job", namespace, prefix, after)
-    for name, records_found in groupby(merge(running, ended, key=itemgetter(0)), itemgetter(0)):
-        records_of = {kind: record for _, kind, record in records_found}
-        info = _view(namespace, name, records_of.get("holder"), records_of.get("job"))
+    for name, same_name in groupby(merge(running, ended, key=itemgetter(0)), itemgetter(0)):
+        by_kind = {kind: record for _, kind, record in same_name}
+        info = _view(namespace, name, by_kind.get("holder"), by_kind.get("job"))
         if info.last is not None:
             info.last.outcome = b""
         yield [info]

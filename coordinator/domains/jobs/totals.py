@@ -23,17 +23,17 @@ class JobTally(RunTally):
 
     def __init__(self) -> None:
         self.outcomes = dict.fromkeys((DONE, FAILED, LOST), 0)
-        self._ended = self._kept = 0
+        self._ended = self._with_outcome = 0
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that a run ended, or what came of it."""
+        """Count the end of a run, or its stored outcome."""
         if kind == "holder":
             self._ended += before is not None and after is None
         elif after is not None:
-            self._kept += 1
+            self._with_outcome += 1
             self.outcomes[FAILED if model.decode(after.value).error else DONE] += 1
 
     def end_revision(self) -> None:
-        """Count the runs of which nothing came."""
-        self.outcomes[LOST] += self._ended - self._kept
-        self._ended = self._kept = 0
+        """Count the runs that ended without an outcome as lost."""
+        self.outcomes[LOST] += self._ended - self._with_outcome
+        self._ended = self._with_outcome = 0

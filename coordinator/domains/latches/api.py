@@ -1,4 +1,4 @@
-"""Latches at the edge: what is checked, and how requests are served."""
+"""The API of latches: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def _check_follow(request: LatchFollow) -> None:
 
 
 def _follow(connection: Connection, id: int, request: LatchFollow) -> None:
-    """Tell whether a latch is open, and again after each change."""
+    """Stream whether a latch is open: now, and after each change."""
     namespace, name = request.namespace, request.name
 
     def read(view: View) -> LatchState:
@@ -99,7 +99,7 @@ API = DomainApi(
             ),
         ),
         LatchList: ListQuery(
-            model.listed,
+            model.latch_list,
             ranges=_list_ranges,
             route=Route("GET /latches", "List the latches at which somebody has arrived"),
         ),

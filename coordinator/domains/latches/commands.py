@@ -1,6 +1,6 @@
-"""What changes a latch, as the state machine applies it. Pure.
+"""The commands that change a latch, as the state machine applies them. Pure.
 
-Who may use locks may use latches.
+Latches use the permissions of locks.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 OPENING_KEPT_MS = 60_000
-"""How long a latch that was reset tells that it had opened: who waited then may hear of it late."""
+"""How long a reset latch remembers that it had opened, for waiters that learn of it late."""
 
 
 def apply_arrive(txn: DomainTxn, command: LatchArrive) -> LatchArriveResult:
-    """Note that somebody has arrived, and open the latch for the last one.
+    """Record an arrival, and open the latch if it is the last one.
 
     Raises:
-        LimitDiffers: The latch is for another number, or for others.
+        LimitDiffers: The latch has another count, or other parties.
     """
     namespace, name = command.namespace, command.name
     latch, arrived = model.find(txn, namespace, name), model.arrived(txn, namespace, name)
@@ -54,7 +54,7 @@ def apply_arrive(txn: DomainTxn, command: LatchArrive) -> LatchArriveResult:
 
 
 def apply_reset(txn: DomainTxn, command: LatchReset) -> LatchResult:
-    """Forget who has arrived."""
+    """Delete the arrivals, which closes the latch."""
     namespace, name = command.namespace, command.name
     latch = model.find(txn, namespace, name)
     if not latch.count:
@@ -68,7 +68,7 @@ def apply_reset(txn: DomainTxn, command: LatchReset) -> LatchResult:
     return LatchResult(txn.revision)
 
 
-def forget(txn: DomainTxn, key: bytes) -> None:
+def on_timer(txn: DomainTxn, key: bytes) -> None:
     """Delete the record of a latch that was reset, unless it is in use again."""
     record = txn.get(key)
     if record is not None and not model.decode_latch(record.value).count:
@@ -76,7 +76,7 @@ def forget(txn: DomainTxn, key: bytes) -> None:
 
 
 def on_return(txn: DomainTxn, record: KeyValue) -> None:
-    """Have a latch forgotten in time that was reset at an earlier revision."""
+    """Restart the deletion timer of a latch that a restore has brought back."""
     if systemkey.unpack(record.key)[2] == "latch":
         txn.set_timer(record.key, OPENING_KEPT_MS)
 
@@ -94,6 +94,6 @@ DOMAIN = Domain(
         LatchGet: allowed("lock:read"),
         LatchList: listing("lock:read", "latches"),
     },
-    on_timer=forget,
+    on_timer=on_timer,
     on_return=on_return,
 )

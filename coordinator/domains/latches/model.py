@@ -1,13 +1,13 @@
-"""Latches as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of latches. Pure.
 
 =========================================  =======================================================
-``(ns, latches, latch, name)``              for how many it is, and whether it is open; changes only
-                                            when it is made, opens or is reset
+``(ns, latches, latch, name)``              its count, and whether it is open; changes only
+                                            when it is created, opens or is reset
 ``(ns, latches, count, name)``              how many have arrived
-``(ns, latches, arrival, name, party)``     who has arrived
+``(ns, latches, arrival, name, party)``     one arrival
 =========================================  =======================================================
 
-Nothing hangs on a session: an arrival is a fact, and stays when its process ends.
+Nothing is attached to a session: an arrival is a fact, and stays when its process ends.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ class LatchRecord(Struct, array_like=True):
     """A latch, as it is stored.
 
     Attributes:
-        count: For how many arrivals it waits; 0 after a reset, until somebody arrives.
-        parties: Their names, sorted; empty for anybody.
+        count: How many arrivals open it; 0 after a reset, until somebody arrives.
+        parties: The names of those that have to arrive, sorted; empty if anybody may.
         is_open: Whether all have arrived.
-        opened: The revision at which it has opened last, also before a reset.
+        opened: The revision at which it last opened, even if it was reset since.
     """
 
     count: int = 0
@@ -45,7 +45,7 @@ class LatchRecord(Struct, array_like=True):
     opened: int = 0
 
     def made_anew(self) -> LatchRecord:
-        """Give what is kept when the arrivals are forgotten."""
+        """Return the record that is left after a reset."""
         return LatchRecord(opened=self.opened)
 
 
@@ -62,55 +62,55 @@ decode_arrival = msgspec.msgpack.Decoder(Arrival).decode
 
 
 def latch_key(namespace: str, name: str) -> bytes:
-    """Give the key of a latch."""
+    """Return the key of a latch."""
     return systemkey.pack(namespace, DOMAIN, "latch", name)
 
 
 def count_key(namespace: str, name: str) -> bytes:
-    """Give the key of how many have arrived."""
+    """Return the key of the number of arrivals."""
     return systemkey.pack(namespace, DOMAIN, "count", name)
 
 
 def arrival_key(namespace: str, name: str, party: str) -> bytes:
-    """Give the key of an arrival."""
+    """Return the key of an arrival."""
     return systemkey.pack(namespace, DOMAIN, "arrival", name, party)
 
 
 def arrivals(namespace: str, name: str) -> tuple[bytes, bytes]:
-    """Give the range of the arrivals at a latch."""
+    """Return the range of the arrivals at a latch."""
     return systemkey.children(namespace, DOMAIN, "arrival", name)
 
 
 def latches(kind: str, namespace: str, prefix: str, after: str = "") -> tuple[bytes, bytes]:
-    """Give the range of every ``latch`` or ``count`` whose name has a prefix.
+    """Return the range of every ``latch`` or ``count`` whose name has a prefix.
 
-    With ``after``, only of names that come later than that one.
+    With ``after``, only of names that sort after it.
     """
     return systemkey.text_prefix(namespace, DOMAIN, kind, prefix=prefix, after=after)
 
 
 def find(records: Records, namespace: str, name: str) -> LatchRecord:
-    """Read a latch; one at which nobody has arrived is for no number yet."""
+    """Read a latch; its count is 0 if nobody has arrived yet."""
     record = records.get(latch_key(namespace, name))
     return LatchRecord() if record is None else decode_latch(record.value)
 
 
 def arrived(records: Records, namespace: str, name: str) -> int:
-    """Tell how many have arrived."""
+    """Return the number of arrivals."""
     record = records.get(count_key(namespace, name))
     return 0 if record is None else decode_count(record.value)
 
 
 def has_arrived(records: Records, namespace: str, name: str, party: str) -> bool:
-    """Tell whether somebody has arrived."""
+    """Return whether a party has arrived."""
     return records.get(arrival_key(namespace, name, party)) is not None
 
 
 def check_same(latch: LatchRecord, name: str, count: int, parties: list[str]) -> None:
-    """Refuse whoever takes a latch for another one.
+    """Check that a request names the count and the parties that the latch has.
 
     Raises:
-        LimitDiffers: It is for another number, or for others.
+        LimitDiffers: It does not.
     """
     if latch.count != count:
         raise LimitDiffers(
@@ -131,10 +131,10 @@ def check_same(latch: LatchRecord, name: str, count: int, parties: list[str]) ->
 def state(
     records: Records, namespace: str, name: str, count: int, parties: list[str]
 ) -> LatchState:
-    """Tell whether a latch is open.
+    """Return whether a latch is open.
 
     Raises:
-        LimitDiffers: It is not the one that a ``count`` above 0 is for.
+        LimitDiffers: ``count`` is not 0, and the latch has another count or other parties.
     """
     latch = find(records, namespace, name)
     if count and latch.count:
@@ -143,7 +143,7 @@ def state(
 
 
 def show(records: Records, namespace: str, name: str) -> LatchInfo:
-    """Show a latch with those who have arrived. One at which nobody has is for no number."""
+    """Return a latch with its arrivals; its count is 0 if it has none."""
     latch = find(records, namespace, name)
     info = _summary(records, namespace, name, latch)
     for record in records.scan(*arrivals(namespace, name)):
@@ -155,8 +155,8 @@ def show(records: Records, namespace: str, name: str) -> LatchInfo:
     return info
 
 
-def listed(records: ListableRecords, request: LatchList) -> Iterator[list[LatchInfo]]:
-    """Show every latch at which somebody has arrived, by name, without who."""
+def latch_list(records: ListableRecords, request: LatchList) -> Iterator[list[LatchInfo]]:
+    """Yield every latch that has arrivals, by name, without the list of arrivals."""
     for chunk in records.chunks(*latches("latch", request.namespace, request.prefix, request.page)):
         infos = []
         for record in chunk:

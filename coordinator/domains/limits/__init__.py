@@ -1,1 +1,1 @@
-"""Rate limits: what all clients together may use of something in a while."""
+"""Rate limits: how much all clients together may use of something in a given time."""

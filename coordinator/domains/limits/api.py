@@ -1,4 +1,4 @@
-"""Rate limits at the edge: what is checked, and how requests are served."""
+"""The API of rate limits: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 

@@ -1,17 +1,17 @@
-"""Rate limits as the state machine applies them: permits that are used up, and come back with time.
+"""The rules of rate limits: permits that are used up, and refilled over time. Pure.
 
-A rate limit is a semaphore whose permits are called units. Whoever has a batch of them gives back
-what it has not used; the rest comes back at the rate of the limit. So tickets, waiters and their
-order are those of `coordinator.replica.permits`.
+A rate limit is a semaphore whose permits are called units. The holder of a batch returns the units
+that it has not used; used ones are refilled at the limit's rate. Tickets, waiters and their order
+are those of `coordinator.replica.permits`.
 
-No entry reads a clock. The leader tells what its own one says, now and then, and units come back
-for the time between two such entries of one term. The first one after an election only begins to
-count: what the leader before has not told is lost, and never given twice.
+No entry reads a clock. Now and then the leader proposes a reading of its own clock, and units are
+refilled for the time between two such entries of one term. The first entry of a term only sets the
+starting point: time that the previous leader has not reported is lost, and never counted twice.
 
 ====================================  ======================================================
 ``(ns, limits, limit, name)``          rate and burst, and what is left
-``("", limits, due, ns, name)``        that the leader has to look at it: somebody waits, or
-                                       much has been used since it last did
+``("", limits, due, ns, name)``        marks it for a refill: somebody waits, or
+                                       much has been used since the last refill
 ``(ns, limits, holder | waiter ...)``  batches, waiters and tickets, as with semaphores
 ====================================  ======================================================
 """
@@ -35,23 +35,22 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 BURST_PARTS = 4
-"""The leader looks once one of so many equal parts of the burst has been used; sooner if somebody
-waits."""
+"""A refill is due once 1 / `BURST_PARTS` of the burst is used; sooner if somebody waits."""
 
 
 class LimitRecord(Limit):
     """The record of a rate limit.
 
     Attributes:
-        named: Whether clients have to name this very rate; 0 once an operator has set it.
-        limit: How many units have not been used, those in batches among them.
-        taken: How many are in batches.
-        rate: How many come back in ``per_ms``.
-        burst: How many there are at most.
-        used: How many were used since the leader last told the time.
-        term: The term in which it did; 0 if never.
-        clock_ms: What its clock said.
-        rest: The part of a unit that has come back besides, in ``per_ms``-ths.
+        named: 1 if requests must name exactly this rate; 0 once an operator has set it.
+        limit: Units that have not been used, including those in batches.
+        taken: Units in batches.
+        rate: Units that are refilled in ``per_ms``.
+        burst: The most units that there can be.
+        used: Units used since the last refill.
+        term: The term of the last refill; 0 if there was none.
+        clock_ms: The leader's clock at the last refill.
+        rest: The fraction of a unit left over from the last refill, in 1 / ``per_ms`` units.
     """
 
     rate: int
@@ -64,39 +63,39 @@ class LimitRecord(Limit):
 
     @property
     def most(self) -> int:
-        """How many units somebody can get at a time."""
+        """The largest batch that can be granted."""
         return self.burst
 
     @property
     def free(self) -> int:
-        """How many units nobody has."""
+        """Units that are available for new batches."""
         return self.limit - self.taken
 
     @property
     def pace(self) -> tuple[int, int, int]:
-        """Rate, time and burst, as clients name them."""
+        """``rate``, ``per_ms`` and ``burst``, as requests name them."""
         return self.rate, self.per_ms, self.burst
 
     def refill(self, term: int, clock_ms: int) -> None:
-        """Let units come back for the time that the leader of a term has measured."""
+        """Add the units for the time that the leader of a term has measured."""
         if term != self.term:
             self.term, self.clock_ms, self.rest = term, clock_ms, 0
         elif clock_ms > self.clock_ms:
             parts = (clock_ms - self.clock_ms) * self.rate + self.rest
             units, self.rest = divmod(parts, self.per_ms)
             self.clock_ms = clock_ms
-            # As if all that was used since had been used just now: so it is never too much.
+            # Assume that all recent use happened just now, so that the refill is never too large.
             self.limit = min(self.burst, self.limit + self.used + units) - self.used
         self.used = 0
 
     def spend(self, units: int, used: int) -> None:
-        """End a batch."""
+        """End a batch of ``units``, of which ``used`` were used."""
         self.taken -= units
         self.limit -= used
         self.used += used
 
     def full_in_ms(self) -> int:
-        """Give how long it takes at most until all units are back, if no more are used."""
+        """Return an upper bound of the time until the limit is full, if no more is used."""
         return (self.burst - self.limit) * self.per_ms // self.rate + 1
 
 
@@ -104,12 +103,12 @@ decode_budget = msgspec.msgpack.Decoder(LimitRecord).decode
 
 
 def due_key(namespace: str, name: str) -> bytes:
-    """Give the key that tells the leader to look at a limit."""
+    """Return the key that marks a limit for a refill."""
     return systemkey.pack("", "limits", "due", namespace, name)
 
 
 def all_due() -> tuple[bytes, bytes]:
-    """Give the range of these keys."""
+    """Return the range of all `due_key` keys."""
     return systemkey.children("", "limits", "due")
 
 
@@ -119,7 +118,7 @@ class BudgetQueue(PermitQueue):
     noun = "limit"
 
     def acquire(self, txn: DomainTxn, request: Any) -> Any:
-        """End the batches that a request has done with, then grant or queue the next one."""
+        """End the batches that a request reports as ended, then grant or queue a new one."""
         for ended in request.ended:
             place = request.namespace, request.name, request.session
             claim = LimitSettle(*place, ended.owner, ended.token, ended.used)
@@ -128,10 +127,10 @@ class BudgetQueue(PermitQueue):
         return super().acquire(txn, request)
 
     def release(self, txn: DomainTxn, request: Any) -> Struct:
-        """End a batch, and grant those who can go on with what was not used.
+        """End a batch, and grant its unused units to waiters.
 
         Raises:
-            NotHeld: The caller does not have it with this token.
+            NotHeld: The caller holds no batch with this token.
         """
         held = self._held_by(txn, request)
         self._end_batch(txn, request.namespace, request.name, held, request.used)
@@ -148,12 +147,12 @@ class BudgetQueue(PermitQueue):
     def _take_back(
         self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str = ""
     ) -> Struct:
-        """End a batch that its owner has never begun to use."""
+        """End a batch of which nothing was used."""
         self._end_batch(txn, namespace, name, held, used=0)
         return self._result(txn.revision, True)
 
     def _serve(self, txn: DomainTxn, namespace: str, name: str, returned: int = 0) -> None:
-        """Serve the queue; what a session had when it ended counts as used."""
+        """Serve the queue; the units of a session that has ended count as used."""
         self._settle(txn, namespace, name, returned, returned)
 
     def _settle(self, txn: DomainTxn, namespace: str, name: str, units: int, used: int) -> None:
@@ -163,14 +162,14 @@ class BudgetQueue(PermitQueue):
             self._serve_within(txn, namespace, name, budget)
 
     def refill(self, txn: DomainTxn, request: Any) -> None:
-        """Let units come back, and grant those for whom there are enough now."""
+        """Refill a limit, and grant the waiters for which there are enough units now."""
         budget = self._limit(txn, request.namespace, request.name)
         if budget is not None and request.term == txn.meta.term:
             budget.refill(request.term, request.clock_ms)
             self._serve_within(txn, request.namespace, request.name, budget)
 
     def resize(self, txn: DomainTxn, request: Any) -> Struct:
-        """Set rate and burst, and grant those for whom there are enough units now."""
+        """Set rate and burst, and grant the waiters for which there are enough units now."""
         namespace, name = request.namespace, request.name
         pace = request.rate, request.per_ms, request.burst
         budget = self._limit(txn, namespace, name) or LimitRecord(1, request.burst, 0, *pace)
@@ -182,7 +181,7 @@ class BudgetQueue(PermitQueue):
         return self._result(txn.revision, True)
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
-        """End a wait whose deadline has passed, or forget a limit that nobody has used for long."""
+        """Expire a waiter, or delete an idle limit that is full again."""
         namespace, _, kind, name, *_ = map(str, systemkey.unpack(key))
         is_unused = kind == "limit" and self._is_nobody_waiting(txn, namespace, name)
         if not is_unused:
@@ -190,12 +189,12 @@ class BudgetQueue(PermitQueue):
         elif (budget := self._limit(txn, namespace, name)) and not budget.taken:
             txn.delete(due_key(namespace, name))
             if budget.named:
-                txn.delete(key)  # A new one is full, too.
+                txn.delete(key)  # Nothing is lost: a new limit starts full.
             else:
                 txn.put(key, encode(LimitRecord(0, budget.burst, 0, *budget.pace)))
 
     def on_return(self, txn: DomainTxn, record: KeyValue) -> None:
-        """Have a limit forgotten in time that has come back from an earlier revision."""
+        """Restart the idle timer of a limit that a restore has brought back."""
         if systemkey.unpack(record.key)[2] == "limit":
             txn.set_timer(record.key, decode_budget(record.value).full_in_ms())
 
@@ -204,50 +203,50 @@ class BudgetQueue(PermitQueue):
         return None if record is None else decode_budget(record.value)
 
     def _limit_of(self, txn: DomainTxn, request: Any) -> LimitRecord:
-        """Give the limit, if it has the rate that a request says."""
+        """Return the limit that a request names, or a new one; refuse another rate."""
         name, pace = request.name, (request.rate, request.per_ms, request.burst)
         budget = self._limit(txn, request.namespace, name)
         if budget is None:
             return LimitRecord(1, request.burst, 0, *pace)
-        facts = {
+        details = {
             "name": name,
-            "limit": budget.rate,  # As of whatever has a limit.
+            "limit": budget.rate,  # Every `LimitDiffers` has this detail.
             "rate": budget.rate,
             "per_ms": budget.per_ms,
             "burst": budget.burst,
         }
         if budget.named and budget.pace != pace:
             raise LimitDiffers(
-                f"limit {name!r} is {_words(*budget.pace)}, not {_words(*pace)}: "
+                f"limit {name!r} is {_describe_rate(*budget.pace)}, not {_describe_rate(*pace)}: "
                 "say the same everywhere, or change it with `resize`",
-                **facts,
+                **details,
             )
         if request.units > budget.burst:
             raise LimitDiffers(
                 f"limit {name!r} has a burst of {budget.burst} since it was resized: "
                 f"there will never be {request.units} at a time",
-                **facts,
+                **details,
             )
         return budget
 
     def _keep(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
-        """Write down what is left, and whether the leader has to look at it."""
+        """Write the limit, its refill mark and its idle timer."""
         assert isinstance(limit, LimitRecord)
         key, value = self.limit_key(namespace, name), encode(limit)
         before = txn.get(key)
         if before is None or before.value != value:
             txn.put(key, value)
-        is_awaited = not self._is_nobody_waiting(txn, namespace, name)
+        has_waiters = not self._is_nobody_waiting(txn, namespace, name)
         due = due_key(namespace, name)
-        if not is_awaited and limit.used * BURST_PARTS < limit.burst:
+        if not has_waiters and limit.used * BURST_PARTS < limit.burst:
             txn.delete(due)
         elif txn.get(due) is None:
             txn.put(due, b"")
-        if not is_awaited and not limit.taken:  # Else it begins when the last batch ends.
+        if not has_waiters and not limit.taken:  # Else it starts when the last batch ends.
             txn.set_timer(key, limit.full_in_ms())
 
 
-def _words(rate: int, per_ms: int, burst: int) -> str:
+def _describe_rate(rate: int, per_ms: int, burst: int) -> str:
     return f"{rate} per {per_ms / 1000:g} s with a burst of {burst}"
 
 

@@ -1,6 +1,6 @@
-"""What changes a rate limit, as the state machine applies it. Pure.
+"""The commands that change a rate limit, as the state machine applies them. Pure.
 
-What each command does is `coordinator.domains.limits.budgets`.
+The commands are implemented in `coordinator.domains.limits.budgets`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from coordinator_sdk.protocol.limits import (
 
 
 class LimitRefill(Struct, array_like=True, tag="limits.refill"):
-    """The leader of a term tells what its clock says, so that units come back."""
+    """A reading of the leader's clock, by which a limit is refilled."""
 
     namespace: str
     name: str

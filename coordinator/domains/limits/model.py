@@ -1,6 +1,6 @@
-"""Rate limits as the API shows them. Pure.
+"""The API's views of rate limits. Pure.
 
-`coordinator.domains.limits.budgets` has their records and what becomes of them.
+See `coordinator.domains.limits.budgets` for their records and rules.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from coordinator_sdk.protocol.limits import LimitHolder, LimitInfo, LimitWaiter
 
 
 class BatchHolder(PermitHolder):
-    """The record of who has a batch, in the words of limits."""
+    """The holder record of a batch, with its permits named ``units``."""
 
     @property
     def units(self) -> int:
-        """How many units it began with."""
+        """The size of the batch."""
         return self.permits
 
 
 class BatchWaiter(PermitWaiter):
-    """The record of who waits for a batch, in the words of limits."""
+    """The waiter record of a batch, with its permits named ``units``."""
 
     @property
     def units(self) -> int:
-        """How many units it is to have."""
+        """The size of the batch that it asks for."""
         return self.permits
 
 
@@ -39,7 +39,7 @@ decode_batch_waiter = msgspec.msgpack.Decoder(BatchWaiter).decode
 
 
 class LimitView(GrantView[LimitInfo, LimitHolder]):
-    """Makes the structs that clients get of rate limits."""
+    """Builds the `LimitInfo` that clients get."""
 
     listed = "limit"
 
@@ -47,13 +47,13 @@ class LimitView(GrantView[LimitInfo, LimitHolder]):
         self.queue = BUDGETS
 
     def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
-        """Give the ranges of the records that `show` reads."""
+        """Return the ranges of the records that `show` reads."""
         key = BUDGETS.limit_key(namespace, name)
         holders, waiters = BUDGETS.holders(namespace, name), BUDGETS.waiters(namespace, name)
         return [(key, key + b"\0"), holders, waiters]
 
     def show(self, records: Records, namespace: str, name: str) -> LimitInfo:
-        """Show a rate limit. One that is not in use has no rate."""
+        """Return a rate limit with its holders and waiters; one that is not in use has no rate."""
         info = self._summary(records, namespace, name)
         info.holders = [
             shown(LimitHolder, record, decode_batch(record.value))
@@ -66,7 +66,7 @@ class LimitView(GrantView[LimitInfo, LimitHolder]):
         return info
 
     def summary(self, records: Records, namespace: str, held: KeyValue) -> LimitInfo:
-        """Show one in use, without its holders and waiters."""
+        """Return a rate limit without its holders and waiters."""
         return self._summary(records, namespace, str(systemkey.unpack(held.key)[3]))
 
     def _summary(self, records: Records, namespace: str, name: str) -> LimitInfo:

@@ -1,4 +1,4 @@
-"""Locks at the edge: what is checked, and how requests are served."""
+"""The API of locks: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from coordinator_sdk.protocol.locks import (
 
 
 def _check_txn(request: LockTxn) -> None:
-    """Refuse what can never succeed, and what may take long."""
+    """Refuse a transaction that can never succeed, or that may take long."""
     for place, name in enumerate(request.also):
         check_name(f"also[{place}]", name)
     check_set([request.name, *request.also])

@@ -1,6 +1,6 @@
-"""What changes a lock, as the state machine applies it. Pure.
+"""The commands that change a lock, as the state machine applies them. Pure.
 
-What each command does is `coordinator.replica.lock_queue` and `coordinator.replica.handover`.
+The commands are implemented in `coordinator.replica.lock_queue` and `coordinator.replica.handover`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What people want to hear of locks: who lost one, and which one is stuck."""
+"""Monitoring events of locks: a holder that lost its lock, and a lock that is stuck."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Event
 
 
-def _tell(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
+def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
     if event.type == EventType.PUT or event.prev_kv is None or not event.prev_kv.lease:
         return None
     lock, holder = str(name[0]), decode_holder(event.prev_kv.value)
@@ -28,5 +28,5 @@ def _tell(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | N
 
 
 EVENTS = DomainEvents(
-    frozenset(("locks.force_release",)), {"holder": _tell}, lambda node: StuckLocks(node).find
+    frozenset(("locks.force_release",)), {"holder": _describe}, lambda node: StuckLocks(node).find
 )

@@ -1,7 +1,7 @@
-"""Locks as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of locks. Pure.
 
-A lock is a grant that several may share: `coordinator.replica.lock_queue` has its records and what
-becomes of them.
+A lock is a grant that several owners may share: see `coordinator.replica.lock_queue` for its
+records and rules.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ LOCKS = LockQueue("locks", LockReleaseResult)
 
 
 class LockView(GrantView[LockInfo, LockHolder]):
-    """Makes the structs that clients get of locks."""
+    """Builds the `LockInfo` that clients get."""
 
     def __init__(self) -> None:
         super().__init__(LOCKS, LockInfo, LockHolder, LockWaiter)
 
     def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
-        """Give the ranges of the records that `show` reads."""
+        """Return the ranges of the records that `show` reads."""
         return [
             systemkey.children(namespace, LOCKS.domain, "holder", name),
             LOCKS.waiters(namespace, name),
@@ -38,44 +38,44 @@ class LockView(GrantView[LockInfo, LockHolder]):
         ]
 
     def show(self, records: Records, namespace: str, name: str) -> LockInfo:
-        """Show a lock with its queue. One that nobody holds or awaits is free."""
+        """Return a lock with its holders and its queue; an unknown lock is free."""
         info = super().show(records, namespace, name)
-        if info.holder is not None and not info.holder.session:  # It only says that it is shared.
+        if info.holder is not None and not info.holder.session:  # The marker of a shared lock.
             info.holders = []
             sharers = self.ranges(namespace, name)[0]
             for record in records.scan(*sharers, limit=WAITERS_SHOWN_MAX + 1):
-                self._name_holder(info, record)
-            self._in_order(info)
+                self._add_holder(info, record)
+            self._sort_holders(info)
             tell_waits(records, LOCKS.domain, namespace, name, info.holders)
         return info
 
     def held(
         self, records: ListableRecords, namespace: str, prefix: str, after: str = ""
     ) -> Iterator[list[LockInfo]]:
-        """Show the locks that are held and by whom, with the length of each queue."""
+        """Yield the held locks with their holders, and the length of each queue."""
         last: LockInfo | None = None
         for chunk in records.chunks(*LOCKS.all_of("holder", namespace, prefix, after)):
-            shown = []
+            complete = []
             for record in chunk:
                 name = str(systemkey.unpack(record.key)[3])
                 if last is None or last.name != name:
                     if last is not None:
-                        shown.append(last)
+                        complete.append(last)
                     waiting = records.count(*LOCKS.waiters(namespace, name))
                     last = LockInfo(namespace, name, waiting=waiting)
-                self._name_holder(last, record)
-            yield [self._in_order(info) for info in shown if info.holders]
+                self._add_holder(last, record)
+            yield [self._sort_holders(info) for info in complete if info.holders]
         if last is not None and last.holders:
-            yield [self._in_order(last)]
+            yield [self._sort_holders(last)]
 
-    def _name_holder(self, info: LockInfo, record: KeyValue) -> None:
-        """Add who holds a lock; a record without a session says that it is shared."""
+    def _add_holder(self, info: LockInfo, record: KeyValue) -> None:
+        """Add a holder to ``info``; a record without a session marks the lock as shared."""
         if record.lease:
             info.holders.append(self.holder(record))
         else:
             info.shared = True
 
-    def _in_order(self, info: LockInfo) -> LockInfo:
+    def _sort_holders(self, info: LockInfo) -> LockInfo:
         info.holders.sort(key=lambda holder: holder.token)
         info.holder = info.holders[0] if info.holders else None
         return info

@@ -1,6 +1,6 @@
 """Finds locks that are held for far longer than usual while others wait for them.
 
-What is usual follows from the kept history of the lock: how long the holders before had it.
+The usual time is the median of the earlier holds that are still in the lock's history.
 """
 
 from __future__ import annotations
@@ -24,22 +24,22 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator_sdk.protocol.kv import KeyValue
 
-LOCKS_PER_LOOK: Final = 200
-"""Queues, and namespaces, that are looked at in one go; the next look goes on behind them."""
-FOUND_MAX: Final = 50
-SHORTEST_MS: Final = 30_000
-"""Nobody who has held a lock for a shorter time is called stuck."""
-UNUSUAL: Final = 10
-"""How many times as long as usual is too long."""
-UNKNOWN_MS: Final = 900_000
-"""What is too long for a lock of which nothing is known."""
-KNOWN_HOLDERS: Final = 3
-"""From so many holders before on it is known what is usual."""
+LOCKS_PER_SCAN: Final = 200
+"""Most queues and namespaces that one scan visits; the next scan continues after them."""
+FINDINGS_MAX: Final = 50
+STUCK_MIN_MS: Final = 30_000
+"""A lock is not stuck before it has been held, and waited for, this long."""
+STUCK_FACTOR: Final = 10
+"""A lock is stuck once it is held this many times as long as usual."""
+STUCK_WITHOUT_HISTORY_MS: Final = 900_000
+"""Threshold for a lock without enough history."""
+HISTORY_MIN: Final = 3
+"""Fewest earlier holds from which the usual time is computed."""
 VERSIONS_MAX: Final = 100
 
 
 class StuckLocks:
-    """Looks at the queues of all locks, some of them each time.
+    """Scans the queues of all locks, a part of them in each call.
 
     Args:
         node: The member.
@@ -47,52 +47,52 @@ class StuckLocks:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._at = b""
+        self._cursor = b""
         self._stuck: dict[bytes, ClusterFinding] = {}
 
     def find(self, now_ms: int) -> list[ClusterFinding]:
-        """Give the locks that are stuck, as far as they have been looked at."""
+        """Return the stuck locks among those scanned so far."""
         view = NowView(self._node.keyspace)
         for key in list(self._stuck):
-            self._judge(view, key, now_ms)
+            self._check_lock(view, key, now_ms)
         for key in self._next_queues(view):
-            self._judge(view, key, now_ms)
+            self._check_lock(view, key, now_ms)
         return list(self._stuck.values())
 
     def _next_queues(self, view: NowView) -> Iterator[bytes]:
-        """Give the first waiter's key of some queues, from where the last look ended."""
-        for _ in range(LOCKS_PER_LOOK):
-            first = view.scan(self._at, b"\xff", limit=1)
+        """Yield the first waiter's key of the next queues, and advance the cursor."""
+        for _ in range(LOCKS_PER_SCAN):
+            first = view.scan(self._cursor, b"\xff", limit=1)
             if not first:
-                self._at = b""
+                self._cursor = b""
                 return
             key = first[0].key
             namespace, domain, kind, *name = systemkey.unpack(key)
             start, end = systemkey.children(namespace, LOCKS.domain, "waiter")
             if start <= key < end:
                 yield key
-                self._at = systemkey.children(namespace, domain, kind, name[0])[1]
+                self._cursor = systemkey.children(namespace, domain, kind, name[0])[1]
             elif key < start:
-                self._at = start
+                self._cursor = start
             else:
-                self._at = systemkey.children(namespace)[1]
+                self._cursor = systemkey.children(namespace)[1]
 
-    def _judge(self, view: NowView, key: bytes, now_ms: int) -> None:
-        """Take a lock among the stuck ones, or out of them, by the key of a waiter."""
+    def _check_lock(self, view: NowView, key: bytes, now_ms: int) -> None:
+        """Update the finding for one lock, given the key of a waiter or of its queue."""
         namespace, _, _, name, *_ = map(str, systemkey.unpack(key))
         queue = systemkey.children(namespace, LOCKS.domain, "waiter", name)
         self._stuck.pop(queue[0], None)
         waiting = view.scan(*queue, limit=1)
         holders = systemkey.children(namespace, LOCKS.domain, "holder", name)
         held = [record for record in view.scan(*holders, limit=2) if record.lease]
-        if not waiting or not held or len(self._stuck) >= FOUND_MAX:
+        if not waiting or not held or len(self._stuck) >= FINDINGS_MAX:
             return
         holder = decode_holder(held[0].value)
         held_ms = now_ms - holder.since_ms
-        if min(held_ms, now_ms - decode_waiter(waiting[0].value).since_ms) < SHORTEST_MS:
+        if min(held_ms, now_ms - decode_waiter(waiting[0].value).since_ms) < STUCK_MIN_MS:
             return
         usual_ms = self._usual_ms(held[0])
-        if held_ms < (UNKNOWN_MS if usual_ms is None else UNUSUAL * usual_ms):
+        if held_ms < (STUCK_WITHOUT_HISTORY_MS if usual_ms is None else STUCK_FACTOR * usual_ms):
             return
         usually = "" if usual_ms is None else f", usually {span(usual_ms)}"
         count = view.count(*queue)
@@ -110,9 +110,9 @@ class StuckLocks:
         )
 
     def _usual_ms(self, held: KeyValue) -> int | None:
-        """Give how long the holders before had the lock; None if there were too few."""
+        """Return the median time of the earlier holds; None if there were too few."""
         keyspace = self._node.keyspace
-        spans: list[int] = []
+        durations: list[int] = []
         began = 0
         clock_of = keyspace.times.clock_of
         versions = keyspace.stores[SYSTEM].history.get(held.key, [])[-VERSIONS_MAX:]
@@ -120,8 +120,8 @@ class StuckLocks:
         for version in grants:
             # A grant ends with a tombstone, or in the very revision that begins the next one.
             if began and version.create_revision != began:
-                spans.append(max(0, clock_of(version.mod_revision) - clock_of(began)))
+                durations.append(max(0, clock_of(version.mod_revision) - clock_of(began)))
                 began = 0
             if version.version:
                 began = version.create_revision
-        return round(median(spans)) if len(spans) >= KNOWN_HOLDERS else None
+        return round(median(durations)) if len(durations) >= HISTORY_MIN else None

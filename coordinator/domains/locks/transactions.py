@@ -1,7 +1,7 @@
-"""Transactions that take locks for themselves: all in one revision, without a holder. Pure.
+"""Transactions that run under locks, in one revision and without a holder record. Pure.
 
-Nobody is asked to keep such a lock, so it needs no session, ticket or token: that nobody has it,
-or is to have it next, is seen in the very step in which the transaction writes.
+No client ever holds such a lock, so it needs no session, ticket or token: the entry that writes
+also checks that the lock has neither a holder nor a waiter.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _ACQUIRE = allowed("lock:acquire", also_on="also")
 
 
 def is_free(txn: DomainTxn, namespace: str, name: str) -> bool:
-    """Tell whether nobody has a lock, and nobody is to have it next."""
+    """Return whether a lock has neither a holder nor a waiter."""
     return txn.get(LOCKS.holder_key(namespace, name)) is None and not txn.scan(
         *LOCKS.waiters(namespace, name), limit=1
     )
@@ -33,7 +33,7 @@ def apply_txn(txn: DomainTxn, request: LockTxn) -> TxnResult:
     """Run a transaction, if its locks are free.
 
     Raises:
-        Conflict: Somebody has one of them, or waits for it.
+        Conflict: One of them has a holder or a waiter.
     """
     for name in (request.name, *request.also):
         if not is_free(txn, request.namespace, name):
@@ -45,9 +45,9 @@ def apply_txn(txn: DomainTxn, request: LockTxn) -> TxnResult:
     return result
 
 
-def _may(requester: Requester, request: Any) -> bool:
+def _is_allowed(requester: Requester, request: Any) -> bool:
     assert _ACQUIRE.allows is not None
     return _ACQUIRE.allows(requester, request) and may_run(requester, request.txn)
 
 
-RULE = Rule(f"{_ACQUIRE.needs}; and what the transaction needs", _may)
+RULE = Rule(f"{_ACQUIRE.needs}; and what the transaction needs", _is_allowed)

@@ -1,4 +1,4 @@
-"""Schedules at the edge: what is checked, and how requests are served."""
+"""The API of schedules: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def _get(view: View, request: ScheduleGet) -> ScheduleInfo:
 
 
 def _with_offsets(schedule: ScheduleInfo) -> ScheduleInfo:
-    """Tell of each run what the clocks of its zone showed; UTC if that is unknown here."""
+    """Add the zone's UTC offset to each run; it stays 0 if this member lacks the zone."""
     with suppress(InvalidRequest):
         timetable = timetable_of(schedule.every, schedule.zone)
         for run in schedule.runs:

@@ -1,8 +1,8 @@
-"""What changes a schedule, as the state machine applies it. Pure.
+"""The commands that change a schedule, as the state machine applies them. Pure.
 
-The leader tells which planned times have come, and which one is next: zone tables and clocks differ
-between members. What it tells counts only if it is about the planned time that stands in the
-record, so each planned time has one turn, whoever leads and however often it is told.
+The leader works out which planned times have come and which one is next, because zone tables and
+clocks differ between members. Its proposal counts only if it names the planned time that is in the
+record: so each planned time is handled once, whichever member leads and however often it proposes.
 """
 
 from __future__ import annotations
@@ -45,18 +45,18 @@ from coordinator_sdk.protocol.schedules import (
 from coordinator_sdk.protocol.tickets import GRANTED, TicketState
 
 OPEN_MAX: Final = 100
-"""So many runs may wait for the one before them; further planned times are skipped."""
+"""Most open runs of a schedule; further planned times are skipped."""
 
 FORGOTTEN_MAX: Final = 100
-"""So many past runs are forgotten at most when one more is noted."""
+"""Most past runs that are deleted when a new one is recorded."""
 
 
 class ScheduleDue(Struct, array_like=True, tag="schedules.due"):
-    """The leader tells that a planned time has come, or only which one is next.
+    """Proposed by the leader: a planned time has come, or only the next one is new.
 
     Attributes:
-        planned_since: That of the record which the leader has read.
-        planned_ms: The planned time that stands there.
+        planned_since: Of the record that the leader has read.
+        planned_ms: The next planned time in that record.
         run_ms: The latest planned time that has come; 0 if none has.
         is_late: Whether it came too long ago for a run.
         next_ms: The next planned time.
@@ -72,7 +72,7 @@ class ScheduleDue(Struct, array_like=True, tag="schedules.due"):
 
 
 class ScheduleMiss(Struct, array_like=True, tag="schedules.miss"):
-    """The leader tells that a run has waited for too long to begin."""
+    """Proposed by the leader: a run has waited too long to begin."""
 
     namespace: str
     name: str
@@ -80,10 +80,10 @@ class ScheduleMiss(Struct, array_like=True, tag="schedules.miss"):
 
 
 class OpenSchedule:
-    """A schedule, as one entry changes it; `save` writes what has become of it.
+    """A schedule while one entry changes it; `save` writes the changes.
 
     Raises:
-        NotFound: There is none of that name.
+        NotFound: There is no such schedule.
     """
 
     def __init__(self, txn: DomainTxn, namespace: str, name: str) -> None:
@@ -93,45 +93,45 @@ class OpenSchedule:
         self.txn, self.namespace, self.name = txn, namespace, name
         self.record = model.decode(stored.value)
         self._stored = stored.value
-        self._look_at_ms = self.record.look_at_ms()
+        self._due_ms = self.record.due_ms()
         if self.record.is_running and self.holder() is None:
             # The worker's session has ended; its hook may come in a later entry.
             self.end_run(STOPPED, "the worker was lost")
 
     def holder(self) -> KeyValue | None:
-        """Read who holds the schedule."""
+        """Read the holder record of the schedule."""
         return self.txn.get(WORKERS.holder_key(self.namespace, self.name))
 
     def save(self) -> None:
-        """Write the schedule if it has changed, and when the leader has to look at it."""
+        """Write the schedule and move its ``due`` key, if they have changed."""
         txn, record = self.txn, self.record
         if (value := model.encode(record)) != self._stored:
             txn.put(model.schedule_key(self.namespace, self.name), value)
-        look_at_ms = record.look_at_ms()
-        if look_at_ms != self._look_at_ms:
-            if self._look_at_ms is not None:
-                txn.delete(model.due_key(self._look_at_ms, self.namespace, self.name))
-            if look_at_ms is not None:
-                txn.put(model.due_key(look_at_ms, self.namespace, self.name), b"")
+        due_ms = record.due_ms()
+        if due_ms != self._due_ms:
+            if self._due_ms is not None:
+                txn.delete(model.due_key(self._due_ms, self.namespace, self.name))
+            if due_ms is not None:
+                txn.put(model.due_key(due_ms, self.namespace, self.name), b"")
 
     # ------------------------------------------------------------- planned times
 
     def plan_run(self, planned_ms: int) -> None:
-        """Open a run, unless it has to be skipped for the one before it."""
+        """Open a run, or record it as skipped because of earlier runs."""
         record = self.record
         if record.overlap == SKIP and record.is_running or len(record.open) >= OPEN_MAX:
-            self._note(ScheduledRunInfo(planned_ms, SKIPPED))
+            self._record_run(ScheduledRunInfo(planned_ms, SKIPPED))
             return
         if record.overlap == SKIP:
             for waiting_ms in record.open[:]:
                 self.miss(waiting_ms)
-        self._note(ScheduledRunInfo(planned_ms, WAITING))
+        self._record_run(ScheduledRunInfo(planned_ms, WAITING))
         record.open.append(planned_ms)
         if len(record.open) == 1:
             self._open_next()
 
     def miss(self, planned_ms: int) -> None:
-        """Give up a run that waits: it cannot begin in time any more."""
+        """Return up a waiting run that can no longer begin in time."""
         record, run = self.record, self._run(planned_ms)
         was_tried = record.tried > 0 and planned_ms == record.open[0]
         run.state = LOST if was_tried else MISSED
@@ -142,19 +142,19 @@ class OpenSchedule:
             record.tried = 0
         record.open.remove(planned_ms)
         if not record.open:
-            WORKERS.shut(self.txn, self.namespace, self.name)
+            WORKERS.close(self.txn, self.namespace, self.name)
 
-    def note_missed(self, planned_ms: int) -> None:
-        """Note a planned time that came while there was no leader, too long ago for a run."""
+    def record_missed(self, planned_ms: int) -> None:
+        """Record a planned time that passed without a leader, too long ago for a run."""
         text = "the cluster was away"
         run = ScheduledRunInfo(planned_ms, MISSED, text=text)
         run.ended_ms = self.txn.meta.clock_ms
-        self._note(run)
+        self._record_run(run)
 
     # ------------------------------------------------------------- runs
 
     def begin_run(self, held: KeyValue) -> None:
-        """Note that a worker has been granted the first open run."""
+        """Record that a worker has been granted the first open run."""
         record, holder = self.record, decode_holder(held.value)
         run = self._run(record.open[0])
         run.state, run.text, run.ended_ms = RUNNING, "", 0
@@ -166,12 +166,12 @@ class OpenSchedule:
         record.tried, record.is_running = run.tries, True
 
     def end_run(self, state: str, text: str, *, has_begun: bool = True) -> None:
-        """End the run that goes on, and begin the next one that is open.
+        """End the current run, and begin the next open one.
 
         Args:
-            state: How it ended; after ``stopped`` another worker goes on, if there is a try left.
+            state: How it ended; after ``stopped`` another worker takes over, if a try is left.
             text: Its error, or why it ended.
-            has_begun: Whether the worker has begun with it at all; else this was no try.
+            has_begun: Whether the worker started the work; if not, this does not count as a try.
         """
         record = self.record
         run = self._run(record.open[0])
@@ -191,13 +191,13 @@ class OpenSchedule:
 
     def _open_next(self) -> None:
         if not self.record.open:
-            WORKERS.shut(self.txn, self.namespace, self.name)
+            WORKERS.close(self.txn, self.namespace, self.name)
             return
         held = WORKERS.open(self.txn, self.namespace, self.name)
         if held is not None:
             self.begin_run(held)
 
-    # ------------------------------------------------------------- what is kept of them
+    # ------------------------------------------------------------- history
 
     def _run(self, planned_ms: int) -> ScheduledRunInfo:
         stored = self.txn.get(model.run_key(self.namespace, self.name, planned_ms))
@@ -208,10 +208,11 @@ class OpenSchedule:
         key = model.run_key(self.namespace, self.name, run.planned_ms)
         self.txn.put(key, model.encode(run))
 
-    def _note(self, run: ScheduledRunInfo) -> None:
-        """Write down a new planned time, and forget runs beyond what is kept.
+    def _record_run(self, run: ScheduledRunInfo) -> None:
+        """Record a new planned time, and delete the runs in excess of ``keep``.
 
-        First those that a clock which was ahead has left, then skipped ones, then the earliest.
+        Deleted first are runs in the future, left by a clock that was ahead; then skipped runs;
+        then the oldest.
         """
         record = self.record
         kept = [*record.open, run.planned_ms]
@@ -226,7 +227,7 @@ class OpenSchedule:
         self._put(run)
 
 
-# ----------------------------------------------------------------- what users ask for
+# ----------------------------------------------------------------- commands of users
 
 
 def apply_set(txn: DomainTxn, command: ScheduleSet) -> ScheduleResult:
@@ -244,7 +245,7 @@ def apply_set(txn: DomainTxn, command: ScheduleSet) -> ScheduleResult:
         )
         txn.put(model.schedule_key(namespace, name), model.encode(record))
         txn.put(model.due_key(0, namespace, name), b"")
-        WORKERS.shut(txn, namespace, name)
+        WORKERS.close(txn, namespace, name)
         return ScheduleResult(txn.revision)
     schedule = OpenSchedule(txn, namespace, name)
     record = schedule.record
@@ -254,12 +255,12 @@ def apply_set(txn: DomainTxn, command: ScheduleSet) -> ScheduleResult:
         changed = changed or getattr(record, field) != getattr(command, field)
         setattr(record, field, getattr(command, field))
     if is_replanned:
-        _plan_anew(schedule)
+        _replan(schedule)
     schedule.save()
     return ScheduleResult(txn.revision if changed else txn.revision - 1, changed)
 
 
-def _plan_anew(schedule: OpenSchedule) -> None:
+def _replan(schedule: OpenSchedule) -> None:
     """Have the leader work out the next planned time."""
     schedule.record.planned_since = schedule.txn.revision
     schedule.record.next_ms = 0
@@ -275,20 +276,20 @@ def apply_pause_or_resume(
     changed = schedule.record.is_paused != is_paused
     if changed:
         schedule.record.is_paused = is_paused
-        _plan_anew(schedule)
+        _replan(schedule)
     schedule.save()
     return ScheduleResult(txn.revision if changed else txn.revision - 1, changed)
 
 
 def apply_remove(txn: DomainTxn, command: ScheduleRemove) -> ScheduleResult:
-    """Remove a schedule; workers that stand ready stay, in case it is defined again."""
+    """Remove a schedule; its waiting workers stay, in case it is defined again."""
     namespace, name = command.namespace, command.name
     stored = txn.get(model.schedule_key(namespace, name))
     if stored is None:
         raise NotFound(f"there is no schedule {name!r}", name=name)
-    look_at_ms = model.decode(stored.value).look_at_ms()
-    if look_at_ms is not None:
-        txn.delete(model.due_key(look_at_ms, namespace, name))
+    due_ms = model.decode(stored.value).due_ms()
+    if due_ms is not None:
+        txn.delete(model.due_key(due_ms, namespace, name))
     for run in txn.scan(*model.runs(namespace, name)):
         txn.delete(run.key)
     txn.delete(stored.key)
@@ -300,14 +301,14 @@ def apply_run(txn: DomainTxn, command: ScheduleRun) -> ScheduleRunResult:
     """Open a run that was not planned.
 
     Raises:
-        AlreadyExists: One is open, and the schedule lets none wait.
+        AlreadyExists: A run is open, and the schedule skips overlapping runs.
     """
     schedule = OpenSchedule(txn, command.namespace, command.name)
     record = schedule.record
     if record.open and record.overlap == SKIP:
         doing = "goes on" if record.is_running else "waits for a worker"
         raise AlreadyExists(f"a run of {command.name!r} {doing} already", name=command.name)
-    planned_ms = txn.meta.clock_ms | 1  # Planned times are whole seconds: it is none of those.
+    planned_ms = txn.meta.clock_ms | 1  # Odd, so unlike any planned time: those are whole seconds.
     while txn.get(model.run_key(command.namespace, command.name, planned_ms)) is not None:
         planned_ms += 2
     schedule.plan_run(planned_ms)
@@ -315,11 +316,11 @@ def apply_run(txn: DomainTxn, command: ScheduleRun) -> ScheduleRunResult:
     return ScheduleRunResult(txn.revision, planned_ms)
 
 
-# ----------------------------------------------------------------- what workers ask for
+# ----------------------------------------------------------------- commands of workers
 
 
 def apply_join(txn: DomainTxn, command: ScheduleJoin) -> TicketState:
-    """Stand ready for the next run, or begin one that waits."""
+    """Queue a worker for the next run, or let it begin a run that is waiting."""
     schedule = OpenSchedule(txn, command.namespace, command.name)
     state = WORKERS.acquire(txn, command)
     held = schedule.holder()
@@ -335,7 +336,7 @@ def apply_finish(txn: DomainTxn, command: ScheduleFinish) -> ScheduleResult:
     Raises:
         NotHeld: The run is not this worker's any more.
     """
-    WORKERS.check_runs(txn, command)
+    WORKERS.check_holder(txn, command)
     schedule = OpenSchedule(txn, command.namespace, command.name)
     schedule.end_run(command.state, command.text)
     schedule.save()
@@ -343,7 +344,7 @@ def apply_finish(txn: DomainTxn, command: ScheduleFinish) -> ScheduleResult:
 
 
 def apply_cancel(txn: DomainTxn, command: ScheduleCancel) -> ScheduleResult:
-    """Stand ready no more."""
+    """Withdraw a worker; a run that it was just granted goes to the next one."""
     held = txn.get(WORKERS.holder_key(command.namespace, command.name))
     if held is None or decode_holder(held.value).ticket != command.ticket:
         result: ScheduleResult = WORKERS.cancel(txn, command)  # type: ignore[assignment]
@@ -355,7 +356,7 @@ def apply_cancel(txn: DomainTxn, command: ScheduleCancel) -> ScheduleResult:
 
 
 def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
-    """Let another worker go on, if the session that ended was that of the one which ran."""
+    """Remove a waiting worker whose session has ended, or stop the run of a running one."""
     namespace, _, kind, name, *_ = map(str, systemkey.unpack(record.key))
     if kind != "holder":
         WORKERS.on_lease_end(txn, record)
@@ -363,34 +364,34 @@ def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
         OpenSchedule(txn, namespace, name).save()
 
 
-# ----------------------------------------------------------------- what the leader tells
+# ----------------------------------------------------------------- commands of the leader
 
 
 def apply_due(txn: DomainTxn, command: ScheduleDue) -> None:
-    """Give a planned time its turn, if it is the one that stands in the record."""
+    """Handle a planned time, if it is still the one in the record."""
     if txn.get(model.schedule_key(command.namespace, command.name)) is None:
         return
     schedule = OpenSchedule(txn, command.namespace, command.name)
     if _is_current(schedule.record, command):
-        _give_turn(schedule, command)
+        _handle_due(schedule, command)
     schedule.save()
 
 
-def _give_turn(schedule: OpenSchedule, command: ScheduleDue) -> None:
+def _handle_due(schedule: OpenSchedule, command: ScheduleDue) -> None:
     record, run_ms = schedule.record, command.run_ms
     if run_ms != command.planned_ms:
-        record.begins_span = True  # What lies in between has had no turn.
+        record.begins_span = True  # The planned times in between were not handled.
     if run_ms and not record.turn_of(run_ms):
-        record.note_turn(run_ms)
+        record.mark_handled(run_ms)
         if command.is_late:
-            schedule.note_missed(run_ms)
+            schedule.record_missed(run_ms)
         else:
             schedule.plan_run(run_ms)
     record.next_ms = command.next_ms
 
 
 def _is_current(record: ScheduleRecord, command: ScheduleDue) -> bool:
-    """Tell whether the leader speaks of the schedule as it still is."""
+    """Return whether the schedule is unchanged since the leader read it."""
     return (
         not record.is_paused
         and record.planned_since == command.planned_since
@@ -399,11 +400,11 @@ def _is_current(record: ScheduleRecord, command: ScheduleDue) -> bool:
 
 
 def apply_miss(txn: DomainTxn, command: ScheduleMiss) -> None:
-    """Give up a run that has waited for too long, if it still does."""
+    """Return up a run that has waited too long, unless it has begun since."""
     if txn.get(model.schedule_key(command.namespace, command.name)) is None:
         return
     schedule = OpenSchedule(txn, command.namespace, command.name)
-    if command.planned_ms in schedule.record.unbegun:
+    if command.planned_ms in schedule.record.not_begun:
         schedule.miss(command.planned_ms)
     schedule.save()
 

@@ -1,8 +1,8 @@
-"""The leader's part in schedules: it tells the cluster which planned times have come.
+"""The leader's duty for schedules: it proposes the planned times that have come.
 
-It reads the keys of the schedules that are due, and proposes what follows. A leader whose clock is
-behind that of its predecessor, or is set back, plans all schedules anew: else they would be silent
-until the wrong time is reached.
+It finds them by their ``due`` keys. A new leader, or one whose clock is set back, also checks the
+next planned time of every schedule: one that was planned by a clock that was ahead would be silent
+until that wrong time is reached.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ CHECKED_PER_TICK: Final = 50
 
 
 class DueRuns:
-    """Proposes what is due, while its member leads.
+    """Proposes due and missed runs while its member leads.
 
     Args:
         node: The member.
@@ -39,25 +39,25 @@ class DueRuns:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._proposed: dict[tuple[bytes, int], int] = {}
-        """When each key, as of a revision, was acted upon that was due at the last look."""
-        self._unplanned: set[tuple[str, str]] = set()
+        """When each key that was due in the last tick was proposed, by key and revision."""
+        self._unplannable: set[tuple[str, str]] = set()
         """Schedules that this member cannot plan, by namespace and name."""
         self._term = 0
         self._wall_clock = WallClockMonitor()
         self._check_at_ms: int | None = None
-        """When to see whether planned times are too far away; None if there is no reason to."""
+        """When to check for planned times that are too far away; None if no check is needed."""
         self._check_scan = RangeScan(CHECKED_PER_TICK)
         self._has_planned_earlier = False
 
     def tick(self) -> None:
-        """Look at what is due; to be called often."""
+        """Propose what is due; to be called often."""
         node, replica = self._node, self._node.replica
         if not is_on_duty(node):
             self._term = 0
             return
         is_new_term = node.term != self._term
         if is_new_term:
-            self._term, self._proposed, self._unplanned = node.term, {}, set()
+            self._term, self._proposed, self._unplannable = node.term, {}, set()
         if self._wall_clock.may_be_behind(replica.now_ms, replica.wall_ms, is_new_term=is_new_term):
             self._check_at_ms = replica.now_ms
         self._propose_due(replica.now_ms, replica.wall_ms)
@@ -66,7 +66,7 @@ class DueRuns:
 
     def _propose_due(self, now_ms: int, wall_ms: int) -> None:
         view = NowView(self._node.keyspace)
-        due = view.scan(*model.due_until(wall_ms), limit=DUE_PER_TICK + len(self._unplanned))
+        due = view.scan(*model.due_until(wall_ms), limit=DUE_PER_TICK + len(self._unplannable))
         if not due and not self._proposed:
             return
         before, self._proposed = self._proposed, {}
@@ -79,9 +79,9 @@ class DueRuns:
             self._proposed[record.key, record.mod_revision] = at_ms
 
     def _propose(self, namespace: str, name: str, schedule: ScheduleRecord, wall_ms: int) -> None:
-        """Propose what follows from the time for one schedule."""
+        """Propose the missed runs and the due planned time of one schedule."""
         propose = self._node.replica.propose_internal
-        for planned_ms in schedule.unbegun:
+        for planned_ms in schedule.not_begun:
             if planned_ms + schedule.late_ms <= wall_ms:
                 propose(ScheduleMiss(namespace, name, planned_ms), "late")
         if schedule.is_paused or schedule.next_ms > wall_ms:
@@ -105,7 +105,7 @@ class DueRuns:
         propose(command, "schedule")
 
     def _check_next(self, now_ms: int, wall_ms: int) -> None:
-        """Plan some schedules anew that a clock which was ahead has planned too far away."""
+        """Check the next page of schedules for times planned by a clock that was ahead."""
         view = NowView(self._node.keyspace)
         _, start = model.due_until(wall_ms)
         for record in self._check_scan.next_page(view, start, model.all_due()[1]):
@@ -140,12 +140,12 @@ class DueRuns:
     ) -> Timetable | None:
         try:
             timetable = timetable_of(schedule.every, schedule.zone)
-        except InvalidRequest as error:  # Another member has accepted it, with other zone tables.
-            if (namespace, name) not in self._unplanned:
-                self._unplanned.add((namespace, name))
+        except InvalidRequest as error:  # Accepted by a member with other zone tables.
+            if (namespace, name) not in self._unplannable:
+                self._unplannable.add((namespace, name))
                 _log.warning("schedule %r will not run while this member leads: %s", name, error)
             return None
-        self._unplanned.discard((namespace, name))
+        self._unplannable.discard((namespace, name))
         return timetable
 
 
@@ -157,7 +157,7 @@ def _schedule_of(view: NowView, due: KeyValue) -> tuple[str, str, ScheduleRecord
 
 
 def next_after(timetable: Timetable, schedule: ScheduleRecord, at_ms: int) -> int:
-    """Give the first planned time after some time that has not had its turn."""
+    """Return the first planned time after ``at_ms`` that has not been handled yet."""
     next_ms = timetable.after(at_ms)
     while last_ms := schedule.turn_of(next_ms):
         next_ms = timetable.after(last_ms)

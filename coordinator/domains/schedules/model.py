@@ -1,16 +1,16 @@
-"""Schedules as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of schedules. Pure.
 
 ==========================================  ====================================================
-``(ns, schedules, schedule, name)``         a schedule, and where it stands
-``(ns, schedules, run, name, planned)``     a planned time, and what came of it
-``("", schedules, due, at, ns, name)``      when the leader has to look at a schedule, the soonest
-                                            first: so it reads one key at a time, not all schedules
-``(ns, schedules, holder, name)``           who runs it, as with a lock; between runs the cluster
-``(ns, schedules, waiter | ticket | …)``    the workers that stand ready, as with a lock
+``(ns, schedules, schedule, name)``         a schedule and its state
+``(ns, schedules, run, name, planned)``     a planned time and its run
+``("", schedules, due, at, ns, name)``      index of the schedules by when they are next due,
+                                            so that the leader need not read all schedules
+``(ns, schedules, holder, name)``           the running worker; between runs, the cluster
+``(ns, schedules, waiter | ticket | …)``    the waiting workers, as with a lock
 ==========================================  ====================================================
 
 A schedule is a lock that the cluster itself holds between runs. When a planned time has come, the
-cluster gives it to the worker that has waited for the longest time, and takes it back at the end.
+cluster grants it to the worker that has waited longest, and takes it back when the run ends.
 """
 
 from __future__ import annotations
@@ -38,20 +38,21 @@ from coordinator_sdk.protocol.schedules import (
 
 DOMAIN: Final = "schedules"
 SPANS_MAX: Final = 8
-"""Above that many spans of planned times that had their turn, the two closest become one."""
+"""Most spans of handled planned times; above that, the two closest are merged."""
 
 
 class ScheduleRecord(Struct, array_like=True):
     """A schedule, as it is stored.
 
     Attributes:
-        planned_since: The revision from which on it is planned as it is now.
+        planned_since: The revision at which it was created, paused, resumed or given other times,
+            whichever was last.
         next_ms: The next planned time; 0 if the leader still has to work it out.
         open: Planned times whose runs have not ended, in order; only the first may have begun.
         tried: How often the first of them has begun.
-        is_running: Whether it is running.
-        spans: Planned times that had their turn, as first and last of spans without a gap. The
-            clock of a leader may have been ahead: they have no second turn when it is right again.
+        is_running: Whether the first of them is running.
+        spans: The planned times that were handled, as first and last of spans without a gap. If a
+            leader's clock was ahead, they are not handled again once the clock is right.
         begins_span: Whether the next planned time begins a span of its own.
     """
 
@@ -71,23 +72,23 @@ class ScheduleRecord(Struct, array_like=True):
     begins_span: bool = True
 
     @property
-    def unbegun(self) -> list[int]:
+    def not_begun(self) -> list[int]:
         """Open planned times whose runs have never begun."""
         return self.open[1:] if self.tried else self.open
 
-    def look_at_ms(self) -> int | None:
-        """Give when the leader has to look at it next; None if nothing will come by itself."""
-        times = [planned_ms + self.late_ms for planned_ms in self.unbegun]
+    def due_ms(self) -> int | None:
+        """Return when the leader has to act on it next; None if nothing is pending."""
+        times = [planned_ms + self.late_ms for planned_ms in self.not_begun]
         if not self.is_paused:
             times.append(self.next_ms)
         return min(times, default=None)
 
     def turn_of(self, planned_ms: int) -> int:
-        """Give the end of the span in which a planned time had its turn; 0 if it had none."""
+        """Return the end of the span that contains a planned time; 0 if it was not handled."""
         return max((last for first, last in self.spans if first <= planned_ms <= last), default=0)
 
-    def note_turn(self, planned_ms: int) -> None:
-        """Note that a planned time has its turn."""
+    def mark_handled(self, planned_ms: int) -> None:
+        """Add a planned time to the spans of handled times."""
         if self.begins_span or not self.spans:
             self.spans.append((planned_ms, planned_ms))
             self.begins_span = False
@@ -108,24 +109,24 @@ decode_run = msgspec.msgpack.Decoder(ScheduledRunInfo).decode
 
 
 class WorkerQueue(GrantQueue):
-    """The workers of schedules, each in the queue for a lock that is theirs while they run."""
+    """The workers of schedules: each waits for a lock, which it holds while it runs."""
 
-    def shut(self, txn: DomainTxn, namespace: str, name: str) -> None:
-        """Let the cluster hold it: whoever comes waits for the next planned time."""
+    def close(self, txn: DomainTxn, namespace: str, name: str) -> None:
+        """Let the cluster hold the lock, so that workers wait for the next planned time."""
         key = self.holder_key(namespace, name)
         txn.delete(key)
         txn.put(key, encode(Holder("", "", txn.meta.clock_ms, "", "", "", 0, b"")))
 
     def open(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
-        """Give it to the first worker, or to the next one that comes; gives the holder's record."""
+        """Free the lock; return the holder record of the first worker, if one was waiting."""
         txn.delete(self.holder_key(namespace, name))
         return self._grant_next(txn, namespace, name)
 
-    def check_runs(self, txn: DomainTxn, claim: object) -> None:
-        """Let only the worker pass that runs the schedule, which its fencing token proves.
+    def check_holder(self, txn: DomainTxn, claim: object) -> None:
+        """Check by its fencing token that a request is from the running worker.
 
         Raises:
-            NotHeld: It is another one.
+            NotHeld: It is not.
         """
         self._held_by(txn, claim)
 
@@ -140,40 +141,40 @@ WORKERS_VIEW: GrantView[tuple[list[ScheduleWorker], int], ScheduleWorker] = Gran
 
 
 def schedule_key(namespace: str, name: str) -> bytes:
-    """Give the key of a schedule."""
+    """Return the key of a schedule."""
     return systemkey.pack(namespace, DOMAIN, "schedule", name)
 
 
 def run_key(namespace: str, name: str, planned_ms: int) -> bytes:
-    """Give the key of a planned time."""
+    """Return the key of a planned time."""
     return systemkey.pack(namespace, DOMAIN, "run", name, planned_ms)
 
 
 def runs(namespace: str, name: str) -> tuple[bytes, bytes]:
-    """Give the range of the planned times of a schedule."""
+    """Return the range of the planned times of a schedule."""
     return systemkey.children(namespace, DOMAIN, "run", name)
 
 
 def due_key(at_ms: int, namespace: str, name: str) -> bytes:
-    """Give the key that tells when to look at a schedule."""
+    """Return the key that marks a schedule as due at some time."""
     return systemkey.pack("", DOMAIN, "due", at_ms, namespace, name)
 
 
 def due_until(at_ms: int) -> tuple[bytes, bytes]:
-    """Give the range of the schedules to look at by some time."""
+    """Return the range of the ``due`` keys up to and including some time."""
     return all_due()[0], systemkey.pack("", DOMAIN, "due", at_ms + 1)
 
 
 def all_due() -> tuple[bytes, bytes]:
-    """Give the range of the keys that tell when to look at each schedule."""
+    """Return the range of all ``due`` keys."""
     return systemkey.children("", DOMAIN, "due")
 
 
 def schedule_view(records: Records, namespace: str, name: str) -> ScheduleInfo:
-    """Show a schedule with its workers and runs.
+    """Return a schedule with its workers and runs.
 
     Raises:
-        NotFound: There is none of that name.
+        NotFound: There is no such schedule.
     """
     record = records.get(schedule_key(namespace, name))
     if record is None:
@@ -187,7 +188,7 @@ def schedule_view(records: Records, namespace: str, name: str) -> ScheduleInfo:
 def schedule_list(
     records: ListableRecords, namespace: str, prefix: str, after: str = ""
 ) -> Iterator[list[ScheduleInfo]]:
-    """Show the schedules whose names begin with a prefix, by name, each with its last run."""
+    """Yield the schedules whose names begin with a prefix, by name, each with its last run."""
     for chunk in records.chunks(*WORKERS.all_of("schedule", namespace, prefix, after)):
         yield [_summary(records, namespace, record) for record in chunk]
 

@@ -1,7 +1,7 @@
-"""When a schedule runs: works out planned times from what users wrote.
+"""Computes the planned times of a schedule from its cron expression or interval.
 
-Only for a member that is asked to check a schedule, and for the leader, which tells the others:
-zone tables differ between members.
+Used only to validate a request, to show a run's UTC offset, and by the leader, which proposes the
+results. Never used in ``apply``: zone tables differ between members.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ INTERVAL_SECONDS_MAX: Final = 366 * 86_400
 class Timetable:
     """The planned times of a schedule; all in milliseconds of Unix time, and whole seconds.
 
-    * What is planned for a time that the clocks of the zone skip comes at the next one that exists.
-    * What is planned for a time that they show twice comes once, at the first.
+    * A local time that the zone skips is replaced by the next one that exists.
+    * A local time that occurs twice is planned once, at its first occurrence.
     * A minute or hour that begins with ``*`` means real time: every 10 minutes is every 10 minutes.
-    * Intervals count from midnight UTC of 1 January 1970, so they do not depend on who began when.
+    * Intervals count from midnight UTC of 1 January 1970, whenever the schedule was defined.
 
     Raises:
         InvalidRequest: It names the field and the rule.
@@ -57,17 +57,17 @@ class Timetable:
             raise invalid("every", f"{self._every!r} never comes") from None
 
     def after(self, at_ms: int) -> int:
-        """Give the first planned time after some time."""
+        """Return the first planned time after some time."""
         if self._interval_ms:
             return (at_ms // self._interval_ms + 1) * self._interval_ms
         for moment in CronSim(self._every, _moment(at_ms, self._zone)):
             planned_ms = int(moment.timestamp()) * 1000
-            if planned_ms > at_ms:  # Else the clocks show this time for the second time.
+            if planned_ms > at_ms:  # Else this local time is occurring for the second time.
                 return planned_ms
         raise AssertionError("a plan that has a time has a next one")
 
     def latest(self, planned_ms: int, now_ms: int) -> int:
-        """Give the last planned time that has come by now; ``planned_ms`` is one of them."""
+        """Return the last planned time that has come by now; ``planned_ms`` is one of them."""
         if self._interval_ms:
             return now_ms // self._interval_ms * self._interval_ms
         none_since_ms = now_ms
@@ -81,7 +81,7 @@ class Timetable:
         return planned_ms
 
     def offset_s(self, at_ms: int) -> int:
-        """Give how far the zone is ahead of UTC at some time."""
+        """Return the zone's offset from UTC at some time, in seconds."""
         offset = _moment(at_ms, self._zone).utcoffset()
         assert offset is not None
         return round(offset / timedelta(seconds=1))
@@ -89,7 +89,7 @@ class Timetable:
 
 @lru_cache(maxsize=4096)
 def timetable_of(every: str, zone: str) -> Timetable:
-    """Read what a user wrote; see `Timetable`."""
+    """Return the cached `Timetable` of a cron expression or interval."""
     return Timetable(every, zone)
 
 
@@ -98,7 +98,7 @@ def _moment(at_ms: int, zone: tzinfo) -> datetime:
 
 
 def _interval_ms(every: str) -> int:
-    """Read an interval; 0 if it is none."""
+    """Parse an interval; 0 if the text is not one."""
     matched = INTERVAL.fullmatch(every)
     if matched is None or not every:
         return 0
@@ -118,5 +118,5 @@ def _zone_of(name: str) -> tzinfo:
         return UTC
     try:
         return ZoneInfo(name)
-    except (ValueError, OSError, KeyError):  # no name, a folder, not found
+    except (ValueError, OSError, KeyError):  # malformed name, a folder, not found
         raise invalid("zone", f"{name!r} is unknown here; zones look like Europe/Berlin") from None

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class ScheduleTally(RunTally):
-    """Counts planned times by what came of them."""
+    """Counts planned times by the final state of their run."""
 
     domain = model.DOMAIN
     followed = ("run",)
@@ -22,7 +22,7 @@ class ScheduleTally(RunTally):
         self.outcomes = dict.fromkeys((DONE, FAILED, LOST, MISSED, SKIPPED), 0)
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that a run ended, or never began."""
+        """Count a run that has ended, or was missed or skipped."""
         if after is None:
             return
         state = model.decode_run(after.value).state

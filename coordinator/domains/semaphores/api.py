@@ -1,4 +1,4 @@
-"""Semaphores at the edge: what is checked, and how requests are served."""
+"""The API of semaphores: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 

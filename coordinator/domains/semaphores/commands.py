@@ -1,6 +1,7 @@
-"""What changes a semaphore, as the state machine applies it. Pure.
+"""The commands that change a semaphore, as the state machine applies them. Pure.
 
-What each command does is `coordinator.replica.permits`. Who may use locks may use semaphores.
+The commands are implemented in `coordinator.replica.permits`. Semaphores use the permissions of
+locks.
 """
 
 from __future__ import annotations

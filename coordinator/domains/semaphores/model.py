@@ -1,6 +1,6 @@
-"""Semaphores as they lie in the keyspace, and as the API shows them. Pure.
+"""The API's views of semaphores. Pure.
 
-`coordinator.replica.permits` has their records and what becomes of them.
+See `coordinator.replica.permits` for their records and rules.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ SEMAPHORES = PermitQueue("semaphores", SemaphoreResult)
 
 
 class SemaphoreView(GrantView[SemaphoreInfo, SemaphoreHolder]):
-    """Makes the structs that clients get of semaphores."""
+    """Builds the `SemaphoreInfo` that clients get."""
 
     listed = "limit"
 
@@ -35,14 +35,14 @@ class SemaphoreView(GrantView[SemaphoreInfo, SemaphoreHolder]):
         self.queue = SEMAPHORES
 
     def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
-        """Give the ranges of the records that `show` reads."""
+        """Return the ranges of the records that `show` reads."""
         key = SEMAPHORES.limit_key(namespace, name)
         holders, waiters = SEMAPHORES.holders(namespace, name), SEMAPHORES.waiters(namespace, name)
-        beside = blocked(SEMAPHORES.domain, namespace, name)
-        return [(key, key + b"\0"), holders, waiters, beside]
+        holders_waits = blocked(SEMAPHORES.domain, namespace, name)
+        return [(key, key + b"\0"), holders, waiters, holders_waits]
 
     def show(self, records: Records, namespace: str, name: str) -> SemaphoreInfo:
-        """Show a semaphore. One that nobody has permits of, or awaits, has none."""
+        """Return a semaphore with its holders and waiters; one that is not in use has limit 0."""
         info = self._summary(records, namespace, name)
         info.holders = [
             shown(SemaphoreHolder, record, decode_permit_holder(record.value))
@@ -60,7 +60,7 @@ class SemaphoreView(GrantView[SemaphoreInfo, SemaphoreHolder]):
         return info
 
     def summary(self, records: Records, namespace: str, held: KeyValue) -> SemaphoreInfo:
-        """Show one in use, without its holders and waiters."""
+        """Return a semaphore without its holders and waiters."""
         return self._summary(records, namespace, str(systemkey.unpack(held.key)[3]))
 
     def _summary(self, records: Records, namespace: str, name: str) -> SemaphoreInfo:

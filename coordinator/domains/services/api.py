@@ -1,4 +1,4 @@
-"""Services at the edge: what is checked, and how requests are served."""
+"""The API of services: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -54,13 +54,13 @@ WEIGHT_MAX = 65_535
 TAGS_MAX = 64
 METADATA_MAX = 64
 LABEL_BYTES_MAX = 256
-"""Of a tag, and of each text in `LABELS`."""
+"""Longest tag, and longest value of a field in `LABELS`."""
 LABELS = [
     field.name
     for field in msgspec.structs.fields(ServiceRegister)
     if field.type is str and field.name not in (*NAMES, "status")
 ]
-"""What an instance says of itself in any words, such as its zone."""
+"""The free-text fields of a registration, such as its zone."""
 METADATA_VALUE_BYTES_MAX = 1024
 PROBE_TARGET_BYTES_MAX = 120
 PROBE_EVERY_MS = range(1000, 86_400_001)
@@ -108,7 +108,7 @@ def _check_probe(request: ServiceRegister, probe: Probe) -> None:
 
 
 def _admit_register(connection: Connection, id: int, request: ServiceRegister) -> None:
-    """Check that the cluster may ask the instance, and that the user may have one more.
+    """Check that the probe is allowed, and that the user may have one more instance.
 
     Raises:
         InvalidRequest: The operator does not allow the probe.
@@ -116,7 +116,7 @@ def _admit_register(connection: Connection, id: int, request: ServiceRegister) -
     """
     if request.probe is not None:
         networks = networks_of(connection.node.config.probe_networks)
-        is_name = bool(networks) and not is_ip(request.address)  # It is resolved for each probe.
+        is_name = bool(networks) and not is_ip(request.address)  # Checked at every probe.
         if not is_name and (refusal := networks.refusal(request.address)):
             raise invalid("probe", refusal)
     admit_record(connection, id, request)
@@ -131,7 +131,7 @@ def _check_label(field: str, label: str, may_be_empty: bool = False) -> None:
 
 
 def _check_address(address: str) -> None:
-    """Refuse what leads nowhere. A URL, a path or a host with a port are the caller's to read."""
+    """Refuse an address that names no host; URLs, paths and host:port are accepted as they are."""
     if address.isdigit() or address.startswith(":") and not is_ip(address) or " " in address:
         raise invalid(
             "address", f"{address!r} names no host; it looks like 10.0.0.5, with the port beside it"

@@ -1,4 +1,4 @@
-"""What changes service instances, as the state machine applies it. Pure."""
+"""The commands that change service instances, as the state machine applies them. Pure."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ from coordinator_sdk.protocol.services import (
 )
 
 _REGISTERED = {*ServiceRegister.__struct_fields__} & {*Instance.__struct_fields__} - {"session"}
-"""What an instance says of itself: the fields that it has in common with its registration."""
+"""The fields that an instance copies from its registration."""
 
 
 class ServiceProbed(Struct, array_like=True, tag="services.probed"):
-    """The leader tells that an instance fails its probe, or passes it again.
+    """Proposed by the leader: an instance fails its probe, or passes it again.
 
     Attributes:
-        revision: That of the record of the instance that was probed.
+        revision: The mod revision of the instance that was probed.
         reason: Why it fails; empty if it passes.
     """
 
@@ -46,10 +46,11 @@ class ServiceProbed(Struct, array_like=True, tag="services.probed"):
 
 
 def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterResult:
-    """Write the instance, tied to its session; an instance of the same id is replaced.
+    """Write the instance, attached to its session; an instance of the same id is replaced.
 
-    What is replaced keeps its time of registration and its maintenance; that of an operator
-    waits for an instance that comes back. Registering the same again changes nothing.
+    A replacement keeps the time of registration and a maintenance status. Maintenance that an
+    operator has set also applies to an instance that was gone in between. Registering the same
+    again changes nothing.
 
     Raises:
         SessionNotFound: The session has ended.
@@ -60,20 +61,20 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
     old = txn.get(key)
     if txn.format >= 2 and command.renews and old is not None:
         _check_owner(old, command, command.renews, command.session)
-    facts = {name: getattr(command, name) for name in _REGISTERED}
-    instance = Instance(session=0, registered_ms=txn.meta.clock_ms, **facts)
+    fields = {name: getattr(command, name) for name in _REGISTERED}
+    instance = Instance(session=0, registered_ms=txn.meta.clock_ms, **fields)
     if old is not None:
         earlier = model.instance_view(old)
         instance.registered_ms = earlier.registered_ms
         if earlier.status == MAINTENANCE:
             instance.status, instance.status_reason = earlier.status, earlier.status_reason
-    ordered = _ordered_maintenance(txn, command)
-    if ordered is not None:
-        instance.status, instance.status_reason = MAINTENANCE, ordered
+    maintenance_reason = _maintenance_reason(txn, command)
+    if maintenance_reason is not None:
+        instance.status, instance.status_reason = MAINTENANCE, maintenance_reason
     if command.probe is not None:
         if instance.status == CRITICAL:
             instance.status_after_probe = PASSING
-        elif old is not None and earlier.status_after_probe and _is_same_place(earlier, instance):
+        elif old is not None and earlier.status_after_probe and _has_same_probe(earlier, instance):
             model.take_in_probe(instance, earlier.status_reason)
     value = model.encode_instance(instance)
     if old is not None and old.lease == command.session and old.value == value:
@@ -87,8 +88,8 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
     return ServiceRegisterResult(txn.revision, command.instance, created=old is None)
 
 
-def _is_same_place(before: Instance, now: Instance) -> bool:
-    """Tell whether two registrations are probed in the same way at the same place."""
+def _has_same_probe(before: Instance, now: Instance) -> bool:
+    """Return whether two registrations have the same address, port and probe."""
     return (before.address, before.port, before.probe) == (now.address, now.port, now.probe)
 
 
@@ -96,7 +97,7 @@ def apply_deregister(txn: DomainTxn, command: ServiceDeregister) -> ServiceResul
     """Remove an instance, if there is one.
 
     Raises:
-        NotHeld: It does not hang on the session that wants it removed.
+        NotHeld: It belongs to another session than the one in the request.
     """
     key = model.instance_key(command.namespace, command.service, command.instance)
     if txn.format >= 2 and command.session:
@@ -110,18 +111,18 @@ def apply_deregister(txn: DomainTxn, command: ServiceDeregister) -> ServiceResul
 
 
 def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult:
-    """Set the status of an instance; what hangs on its session stays there.
+    """Set the status of an instance, which stays attached to its session.
 
     Raises:
         NotFound: There is no such instance.
-        NotHeld: It does not hang on the session that speaks for it.
+        NotHeld: It belongs to another session than the one in the request.
     """
     key = model.instance_key(command.namespace, command.service, command.instance)
     record = txn.get(key)
-    is_noted = False
+    has_maintenance_changed = False
     if txn.format >= 2 and not command.session:
-        is_noted = _note_order(txn, command, record is not None)
-        if is_noted and record is None:
+        has_maintenance_changed = _update_maintenance(txn, command, record is not None)
+        if has_maintenance_changed and record is None:
             return ServiceResult(txn.revision)
     if record is None:
         raise NotFound(
@@ -133,9 +134,12 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
     is_set = (instance.status, instance.status_reason) == (command.status, command.reason)
     if txn.format >= 2 and command.session:
         _check_owner(record, command, command.session)
-        is_set = is_set or _ordered_maintenance(txn, command) is not None
+        is_set = is_set or _maintenance_reason(txn, command) is not None
     if is_set:
-        return ServiceResult(txn.revision if is_noted else txn.revision - 1, changed=is_noted)
+        return ServiceResult(
+            txn.revision if has_maintenance_changed else txn.revision - 1,
+            changed=has_maintenance_changed,
+        )
     instance.status, instance.status_reason = command.status, command.reason
     instance.status_after_probe = ""
     txn.put(key, model.encode_instance(instance), record.lease)
@@ -159,10 +163,10 @@ def probed_record(txn: DomainTxn, command: ServiceProbed) -> KeyValue | None:
     return record if record is not None and record.mod_revision == command.revision else None
 
 
-Naming = ServiceRegister | ServiceDeregister | ServiceSetStatus
+InstanceCommand = ServiceRegister | ServiceDeregister | ServiceSetStatus
 
 
-def _check_owner(record: KeyValue, command: Naming, *sessions: int) -> None:
+def _check_owner(record: KeyValue, command: InstanceCommand, *sessions: int) -> None:
     if record.lease not in sessions:
         raise NotHeld(
             f"instance {command.instance!r} of service {command.service!r} has been registered by "
@@ -173,29 +177,29 @@ def _check_owner(record: KeyValue, command: Naming, *sessions: int) -> None:
         )
 
 
-def _ordered_maintenance(txn: DomainTxn, command: Naming) -> str | None:
-    """Give the reason why an operator wants an instance in maintenance; None if nobody does."""
+def _maintenance_reason(txn: DomainTxn, command: InstanceCommand) -> str | None:
+    """Return the reason of an operator's maintenance of an instance; None if there is none."""
     if txn.format < 2:
         return None
     key = model.maintenance_key(command.namespace, command.service, command.instance)
-    order = txn.get(key)
-    return None if order is None else order.value.decode()
+    stored = txn.get(key)
+    return None if stored is None else stored.value.decode()
 
 
-def _note_order(txn: DomainTxn, command: ServiceSetStatus, is_there: bool) -> bool:
-    """Note what an operator wants to last beyond the registration; returns whether it is new."""
+def _update_maintenance(txn: DomainTxn, command: ServiceSetStatus, is_registered: bool) -> bool:
+    """Store or delete an operator's maintenance record; return whether it has changed."""
     key = model.maintenance_key(command.namespace, command.service, command.instance)
     if command.status != MAINTENANCE:
         return txn.delete(key) is not None
-    reason, order = command.reason.encode(), txn.get(key)
-    if not is_there or (order is not None and order.value == reason):
+    reason, stored = command.reason.encode(), txn.get(key)
+    if not is_registered or (stored is not None and stored.value == reason):
         return False
     txn.put(key, reason)
     return True
 
 
 def _owners(requester: Requester, request: Any) -> list[int]:
-    """Give the sessions of an instance: that of its record, and that of the request."""
+    """Return the sessions of an instance: that of its record, and that of the request."""
     key = model.instance_key(request.namespace, request.service, request.instance)
     record = requester.get(key)
     sessions = [] if record is None else [record.lease]

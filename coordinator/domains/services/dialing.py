@@ -1,7 +1,7 @@
-"""Asks instances over HTTP, TCP and gRPC whether they work, where the operator allows it.
+"""Probes instances over HTTP, TCP and gRPC, within the networks that the operator allows.
 
-A name is resolved first, then the address is checked, and that address is dialled: nothing that a
-name server or an instance says leads anywhere else. Redirects are answers like others.
+A name is resolved first, then the address is checked, and exactly that address is dialled: neither
+a name server nor an instance can send the probe elsewhere. Redirects are not followed.
 """
 
 from __future__ import annotations
@@ -28,39 +28,39 @@ from coordinator.domains.services.probing import REASON_CHARACTERS
 from coordinator_sdk.protocol.services import GRPC, HTTP, Instance, Probe
 
 READ_BYTES: Final = 4096
-"""Of an answer, at the most."""
-NAMES_AT_ONCE: Final = 8
-"""Name servers that don't answer hold up other names, and nothing else."""
+"""Reading a response stops after this many bytes."""
+RESOLVER_THREADS: Final = 8
+"""Threads that resolve names; a silent name server delays other names, and nothing else."""
 SERVING: Final = b"\x08\x01"
 """The beginning of a `grpc.health.v1.HealthCheckResponse` whose status is SERVING."""
 
 Resolve = Callable[[str, int], Awaitable[list[str]]]
-"""Gives the addresses of a name."""
+"""Returns the addresses of a name."""
 
 
 class Dialer:
-    """Asks instances whether they work.
+    """Probes instances.
 
     Args:
-        networks: Where it may dial.
-        resolve: Gives the addresses of a name; the system does unless given.
+        networks: The networks that it may dial.
+        resolve: Returns the addresses of a name; by default, the system's resolver.
     """
 
     def __init__(self, networks: Networks, resolve: Resolve | None = None) -> None:
         self._networks = networks
-        self._resolve = resolve or self._ask_system
+        self._resolve = resolve or self._resolve_in_thread
         self._threads: ThreadPoolExecutor | None = None
 
     async def ask(self, instance: Instance) -> str:
-        """Ask an instance; returns why it does not work, or nothing if it does."""
+        """Probe an instance; return why it fails, or an empty string if it passes."""
         assert instance.probe is not None
         try:
             async with self._connected(instance) as (reader, writer):
-                return await _answer(instance, instance.probe, reader, writer)
+                return await _probe(instance, instance.probe, reader, writer)
         except (ProtocolError, httptools.HttpParserError):
             return f"the answer is not {instance.probe.kind}"
         except OSError as error:
-            number = error.errno or 0  # Those of name servers are negative.
+            number = error.errno or 0  # Resolver errors have negative numbers.
             return os.strerror(number) if number > 0 else error.strerror or str(error)
 
     @asynccontextmanager
@@ -80,7 +80,7 @@ class Dialer:
                 continue
             try:
                 if writer.get_extra_info("sockname") == writer.get_extra_info("peername"):
-                    # A closed port of the own host may be given to the caller itself.
+                    # Dialling a closed local port can connect the socket to itself.
                     raise ConnectionRefusedError("Connection refused")
                 yield reader, writer
             finally:
@@ -94,59 +94,59 @@ class Dialer:
         except ValueError:
             return await self._resolve(instance.address, instance.port)
 
-    async def _ask_system(self, name: str, port: int) -> list[str]:
+    async def _resolve_in_thread(self, name: str, port: int) -> list[str]:
         if self._threads is None:
-            self._threads = ThreadPoolExecutor(NAMES_AT_ONCE, "probed-names")
-        places = await asyncio.get_running_loop().run_in_executor(
+            self._threads = ThreadPoolExecutor(RESOLVER_THREADS, "probed-names")
+        infos = await asyncio.get_running_loop().run_in_executor(
             self._threads, lambda: socket.getaddrinfo(name, port, type=socket.SOCK_STREAM)
         )
-        return [str(place[0]) for *_, place in places]
+        return [str(address[0]) for *_, address in infos]
 
 
-async def _answer(
+async def _probe(
     instance: Instance, probe: Probe, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> str:
     authority = host_and_port(instance.address, instance.port)
     if probe.kind == HTTP:
-        return await _ask_http(authority, probe.target, reader, writer)
+        return await _probe_http(authority, probe.target, reader, writer)
     if probe.kind == GRPC:
-        return await _ask_grpc(authority, probe.target, reader, writer)
+        return await _probe_grpc(authority, probe.target, reader, writer)
     return ""
 
 
 class _Response:
-    """What `httptools` finds in an answer."""
+    """Collects the parts of an HTTP response that `httptools` parses."""
 
     def __init__(self) -> None:
         self.parser = httptools.HttpResponseParser(self)
         self.status = 0
         self.text = b""
-        self.is_for_browsers = False
-        self.is_whole = False
+        self.is_html = False
+        self.is_complete = False
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if name.lower() == b"content-type":
-            self.is_for_browsers = value.lower().startswith(b"text/html")
+            self.is_html = value.lower().startswith(b"text/html")
 
     def on_headers_complete(self) -> None:
         self.status = self.parser.get_status_code()
 
     def on_body(self, part: bytes) -> None:
-        if not self.is_for_browsers:  # Nobody wants to read the tags of an error page.
+        if not self.is_html:  # The markup of an error page is no useful reason.
             self.text += part
 
     def on_message_complete(self) -> None:
-        self.is_whole = self.status >= 200  # What comes before the answer does not count.
+        self.is_complete = self.status >= 200  # A 1xx response is not the final one.
 
 
-async def _ask_http(
+async def _probe_http(
     authority: str, path: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> str:
-    """Ask for a page; only an answer from 200 to 299 passes."""
+    """Send a GET request; only a status from 200 to 299 passes."""
     lines = f"GET {path} HTTP/1.1", f"host: {authority}", "user-agent: coordinator"
     writer.write("\r\n".join((*lines, "connection: close", "", "")).encode())
     response, read = _Response(), 0
-    while not response.is_whole and read < READ_BYTES:
+    while not response.is_complete and read < READ_BYTES:
         data = await reader.read(READ_BYTES - read)
         if not data:
             break
@@ -156,12 +156,12 @@ async def _ask_http(
             return ""
     if not response.status:
         return "the connection ended without an answer"
-    text = readable(response.text)
+    text = _printable(response.text)
     title = f"{response.status} {responses.get(response.status, '')}".strip()
     return f"{title}: {text}" if text else title
 
 
-async def _ask_grpc(
+async def _probe_grpc(
     authority: str, service: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> str:
     """Call ``grpc.health.v1.Health/Check``."""
@@ -201,11 +201,11 @@ async def _ask_grpc(
         return ""
     if status in ("", "0"):
         return "it is not serving" if status else "the connection ended without an answer"
-    text = readable(unquote_to_bytes(answer.get("grpc-message", "")))
+    text = _printable(unquote_to_bytes(answer.get("grpc-message", "")))
     return f"gRPC status {status}" + (f": {text}" if text else "")
 
 
-def readable(output: bytes) -> str:
-    """Show what an instance has said in one line for people."""
+def _printable(output: bytes) -> str:
+    """Turn an instance's output into one short, printable line."""
     text = " ".join(output.decode("utf-8", "replace").split())
     return "".join(c if c.isprintable() else "?" for c in text)[:REASON_CHARACTERS]

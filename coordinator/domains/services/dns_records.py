@@ -1,9 +1,9 @@
-"""Service instances as records of DNS, in the form in which SkyDNS keeps them in etcd. Pure.
+"""Service instances as DNS records, in the form in which SkyDNS keeps them in etcd. Pure.
 
 A name server that reads its zones from etcd looks for ``orders.svc.example`` below the key
-``/skydns/example/svc/orders/``. An instance has a record there of where it is, and one of what it
-tells of itself: below its name, and at that very name, where CoreDNS up to 1.9.1 looks for text.
-Each has its own ``ttl`` and no lease, whose id some take for seconds.
+``/skydns/example/svc/orders/``. There an instance has a host record and a text record below its
+name, and the text record again at the name itself, where CoreDNS up to 1.9.1 looks for it. Each has
+its own ``ttl`` and no lease, as some name servers read a lease id as seconds.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.services import Instance
 
 TTL_SECONDS: Final = 5
-"""How long an answer may be kept: about as long as it takes to notice that an instance is gone."""
+"""How long an answer may be cached: about the time it takes to notice that an instance is gone."""
 TEXT_BYTES_MAX: Final = 1000
 """Larger answers don't fit into a packet."""
-REMEMBERED: Final = 10_000
-"""Instances whose records are kept for the next question."""
+CACHED_MAX: Final = 10_000
+"""Most instances whose records are cached."""
 ROOT: Final = "/skydns"
 """Where SkyDNS, and CoreDNS unless told otherwise, look for records."""
-_WHERE, _WHAT, _OLD_WHAT = b"/host", b"/text", b""
-"""What follows the name of an instance in the keys of its records."""
+_HOST, _TEXT, _OLD_TEXT = b"/host", b"/text", b""
+"""The suffixes of the keys of an instance's records."""
 _LABEL: Final = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
-_MADE: Final = re.compile(r"(?:\A|-)[0-9a-f]{10}\Z")
-"""Ends the names of instances whose id can't be one: see `label_of`."""
+_GENERATED: Final = re.compile(r"(?:\A|-)[0-9a-f]{10}\Z")
+"""Matches the end of a label that `label_of` generated for an id that is no valid label."""
 _HOST_NAME: Final = re.compile(r"(?:[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?(?:\.|\Z))+")
 _WITH_PORT: Final = re.compile(r"([^:\[\]]+|\[[^\[\]]+\]):([0-9]{1,5})")
 _encode = msgspec.json.Encoder().encode
@@ -50,9 +50,9 @@ class Zone:
     """A domain below which the services of a namespace have names.
 
     Attributes:
-        prefix: What the keys of its records begin with.
+        prefix: The prefix of the keys of its DNS records.
         end: The end of their range.
-        instances: The range of the instances that they are made of.
+        instances: The range of the instances that the records are derived from.
     """
 
     def __init__(self, domain: str, namespace: str) -> None:
@@ -62,11 +62,11 @@ class Zone:
         self._namespace = namespace
 
     def instances_for(self, key: bytes, end: bytes | None) -> tuple[bytes, bytes]:
-        """Give the range of the instances that can have records in a range of keys.
+        """Return the range of the instances that can have records in a range of keys.
 
         Args:
-            key: Where it begins.
-            end: Where it ends; None if there is no end.
+            key: The start of the range.
+            end: Its end; None if it is unbounded.
         """
         if end == key + b"\0" and b"/" not in key[len(self.prefix) :]:
             return b"", b""  # No record has such a key.
@@ -80,64 +80,64 @@ class Zone:
             return b"", b""
         instance, slash, _ = rest.partition(b"/")
         below = self.prefix + service + b"/" + instance + b"/"
-        is_of_one = end == key + b"\0" or (slash and end <= prefix_end(below))
+        is_one_instance = end == key + b"\0" or (slash and end <= prefix_end(below))
         label = instance.decode("latin-1")
-        if is_of_one and _LABEL.fullmatch(label) and not _MADE.search(label):
+        if is_one_instance and _LABEL.fullmatch(label) and not _GENERATED.search(label):
             return model.instances(self._namespace, name, label)
         return model.instances(self._namespace, name)
 
     def records(self, stored: KeyValue) -> list[KeyValue]:
-        """Give the records of a stored instance; none if it takes no traffic or has no name.
+        """Return the DNS records of an instance; none without traffic or a valid service label.
 
-        They have the revisions of what they are made of.
+        They have the revisions of the instance's record.
         """
-        place, values = _shown(stored.value)
+        path, values = _encoded_records(stored.value)
         revisions = (stored.create_revision, stored.mod_revision, stored.version)
         return [
-            KeyValue(self.prefix + place + end, *revisions, value=value) for end, value in values
+            KeyValue(self.prefix + path + end, *revisions, value=value) for end, value in values
         ]
 
     def changes(self, event: Event) -> list[Event]:
-        """Give what a change of a stored instance does to its records."""
+        """Translate an event of an instance into the events of its DNS records."""
         stored, before = event.kv, event.prev_kv
-        was = {} if before is None else _by_key(self.records(before))
-        now = _by_key(self.records(stored)) if event.type == EventType.PUT else {}
-        gone: Iterable[bytes] = was.keys() - now.keys()
+        old = {} if before is None else _by_key(self.records(before))
+        new = _by_key(self.records(stored)) if event.type == EventType.PUT else {}
+        gone: Iterable[bytes] = old.keys() - new.keys()
         if before is None and stored.version != 1:
-            # What it was is compacted, so any of its records may have been there.
+            # The previous value is compacted, so any of its records may have existed.
             service, instance = systemkey.unpack(stored.key)[-2:]
-            place = self.prefix + _place(str(service), str(instance))
-            gone = {place + end for end in (_OLD_WHAT, _WHERE, _WHAT)} - now.keys()
+            path = self.prefix + _path_of(str(service), str(instance))
+            gone = {path + end for end in (_OLD_TEXT, _HOST, _TEXT)} - new.keys()
         revision = stored.mod_revision
         return [
-            *(Event(EventType.PUT, record, was.get(key)) for key, record in now.items()),
+            *(Event(EventType.PUT, record, old.get(key)) for key, record in new.items()),
             *(
-                Event(EventType.DELETE, KeyValue(key, 0, revision), was.get(key))
+                Event(EventType.DELETE, KeyValue(key, 0, revision), old.get(key))
                 for key in sorted(gone)
             ),
         ]
 
 
-def _place(service: str, instance: str) -> bytes:
+def _path_of(service: str, instance: str) -> bytes:
     return f"{service}/{label_of(instance)}".encode()
 
 
-@lru_cache(maxsize=REMEMBERED)
-def _shown(value: bytes) -> tuple[bytes, tuple[tuple[bytes, bytes], ...]]:
-    """Give the name of a stored instance within a zone, and its records: ends of keys, and values.
+@lru_cache(maxsize=CACHED_MAX)
+def _encoded_records(value: bytes) -> tuple[bytes, tuple[tuple[bytes, bytes], ...]]:
+    """Return an instance's path within a zone, and its records as pairs of key suffix and value.
 
-    Name servers ask for the same ones again and again.
+    Cached, as name servers ask for the same instances again and again.
     """
     instance = model.decode_instance(value)
     is_named = _LABEL.fullmatch(instance.service) is not None
     if not is_named or instance.status not in model.DEFAULT_STATUSES or not instance.weight:
         return b"", ()
     text = {"text": _text_of(instance)}
-    records = ((_OLD_WHAT, text), (_WHERE, _where(instance)), (_WHAT, text))
+    records = ((_OLD_TEXT, text), (_HOST, _host_record(instance)), (_TEXT, text))
     encoded = tuple(
         (end, _encode(record | {"ttl": TTL_SECONDS})) for end, record in records if record
     )
-    return _place(instance.service, instance.instance), encoded
+    return _path_of(instance.service, instance.instance), encoded
 
 
 def _by_key(records: list[KeyValue]) -> dict[bytes, KeyValue]:
@@ -145,9 +145,9 @@ def _by_key(records: list[KeyValue]) -> dict[bytes, KeyValue]:
 
 
 def label_of(instance: str) -> str:
-    """Give the name of an instance in DNS: its id, if that can be one.
+    """Return the DNS label of an instance: its id, if that is a valid label.
 
-    What DNS does not have becomes a hyphen, and digits follow that tell it from others.
+    Otherwise invalid characters become hyphens, and a hash is appended to keep it unique.
     """
     if _LABEL.fullmatch(instance):
         return instance
@@ -156,28 +156,28 @@ def label_of(instance: str) -> str:
     return f"{readable}-{digits}" if readable else digits
 
 
-def _where(instance: Instance) -> dict[str, Any]:
-    """Give host, port and weight; nothing if the address is no host, but a URL or a path."""
+def _host_record(instance: Instance) -> dict[str, Any]:
+    """Return host, port and weight; empty if the address is not a host, but a URL or a path."""
     host, port = instance.address, instance.port
     if not port and (match := _WITH_PORT.fullmatch(host)) and int(match[2]) < 1 << 16:
         host, port = match[1], int(match[2])
     host = host.removeprefix("[").removesuffix("]")
-    place: dict[str, Any] = {"host": host, "port": port, "weight": instance.weight}
+    record: dict[str, Any] = {"host": host, "port": port, "weight": instance.weight}
     if is_ip(host) and "%" not in host:
         # SRV records have a name as their target: that of the key, or of the instance above it.
-        return place | {"targetstrip": 1}
-    return place if _is_name(host) else {}
+        return record | {"targetstrip": 1}
+    return record if _is_host_name(host) else {}
 
 
-def _is_name(host: str) -> bool:
-    """Tell whether this is the name of a host, and not a URL or something like an address."""
+def _is_host_name(host: str) -> bool:
+    """Return whether this is a host name, and not a URL or a malformed IP address."""
     is_name = len(host) <= 253 and _HOST_NAME.fullmatch(host) is not None
     return is_name and not host.removesuffix(".").rpartition(".")[2].isdigit()
 
 
 def _text_of(instance: Instance) -> str:
-    """Give id, version, zone, tags and metadata as ``NAME=VALUE``, quoted as in a shell."""
-    facts = [
+    """Return id, version, zone, tags and metadata as ``NAME=VALUE``, quoted as in a shell."""
+    fields = [
         ("instance", instance.instance),
         ("version", instance.version),
         ("zone", instance.zone),
@@ -186,8 +186,8 @@ def _text_of(instance: Instance) -> str:
     ]
     pairs: list[str] = []
     left = TEXT_BYTES_MAX
-    for name, value in facts:
-        # In the text of a record a backslash says something of what follows it.
+    for name, value in fields:
+        # In a text record, a backslash is an escape character.
         pair = shlex.quote(f"{name}={value}").replace("\\", "\\\\")
         size = len(pair.encode("utf-8", "surrogatepass")) + 1
         if value and size <= left:

@@ -1,4 +1,4 @@
-"""What people want to hear of instances: which ones are gone or take no traffic, and why."""
+"""Monitoring events of instances: one is gone, has become critical, or has recovered."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Event
 
 
-def _tell(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
+def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
     service, instance = str(name[0]), str(name[1])
     if event.type == EventType.DELETE:
         if operation == EXPIRY:
@@ -24,21 +24,21 @@ def _tell(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | N
         return Happening(
             "instance_left", INFO, service, f"Instance {instance} of {service} has left"
         )
-    status = instance_view(event.kv)
+    after = instance_view(event.kv)
     before = None if event.prev_kv is None else instance_view(event.prev_kv).status
-    if status.status == before:
+    if after.status == before:
         return None
-    if status.status == CRITICAL:
-        reason = f": {status.status_reason}" if status.status_reason else ""
+    if after.status == CRITICAL:
+        reason = f": {after.status_reason}" if after.status_reason else ""
         what = f"Instance {instance} of {service} is critical{reason}"
         return Happening("instance_critical", WARNING, service, what)
     if before == CRITICAL:
-        what = f"Instance {instance} of {service} is {status.status} again"
+        what = f"Instance {instance} of {service} is {after.status} again"
         return Happening("instance_well", INFO, service, what)
     return None
 
 
 EVENTS = DomainEvents(
     frozenset(("services.deregister", "services.probed", "services.set_status")),
-    {"instance": _tell},
+    {"instance": _describe},
 )

@@ -1,14 +1,14 @@
-"""Service instances as they lie in the keyspace, and the filters of discovery. Pure.
+"""The records and keys of service instances, and the filters of discovery. Pure.
 
-One record per instance, ``(namespace, services, instance, service, instance)``, tied to its
+One record per instance, ``(namespace, services, instance, service, instance)``, attached to its
 session. The value is the `Instance` itself, with ``session`` and ``revision`` left 0: those
 are the lease and the mod_revision of the record.
 
-The maintenance that an operator has ordered is a record of its own, ``(namespace, services,
-maintenance, service, instance)``, tied to nothing: its value is the reason.
+Maintenance that an operator has set is a record of its own, without a session: ``(namespace,
+services, maintenance, service, instance)``. Its value is the reason.
 
-An instance that the cluster probes has an empty record, tied to its session as well, among those of
-all namespaces: ``("", services, probe, namespace, service, instance)``.
+An instance that the cluster probes also has an empty record, attached to its session, in an index
+of all namespaces: ``("", services, probe, namespace, service, instance)``.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from coordinator_sdk.protocol.services import (
 
 DOMAIN = "services"
 DEFAULT_STATUSES = (PASSING, WARNING)
-"""The statuses that take traffic, which `discover` gives unless asked for others."""
+"""The statuses that take traffic; `discover` returns these by default."""
 ANY_STATUS = "*"
 
 encode_instance = record_encoder(Instance, fields=15)
@@ -45,27 +45,27 @@ decode_instance = msgspec.msgpack.Decoder(Instance).decode
 
 
 def instance_key(namespace: str, service: str, instance: str) -> bytes:
-    """Give the key of an instance."""
+    """Return the key of an instance."""
     return systemkey.pack(namespace, DOMAIN, "instance", service, instance)
 
 
 def maintenance_key(namespace: str, service: str, instance: str) -> bytes:
-    """Give the key of an operator's order that an instance be in maintenance."""
+    """Return the key of an operator's maintenance of an instance."""
     return systemkey.pack(namespace, DOMAIN, "maintenance", service, instance)
 
 
 def probe_key(namespace: str, service: str, instance: str) -> bytes:
-    """Give the key that says that an instance is probed."""
+    """Return the key that marks an instance as probed."""
     return systemkey.pack("", DOMAIN, "probe", namespace, service, instance)
 
 
 def all_probes() -> tuple[bytes, bytes]:
-    """Give the range of the keys that say which instances are probed."""
+    """Return the range of all `probe_key` keys."""
     return systemkey.children("", DOMAIN, "probe")
 
 
 def instances(namespace: str, service: str = "", instance: str = "") -> tuple[bytes, bytes]:
-    """Give the range of one instance, of those of a service, or of all of the namespace."""
+    """Return the range of one instance, of those of a service, or of all of the namespace."""
     if service and instance:
         key = instance_key(namespace, service, instance)
         return key, key + b"\0"
@@ -75,15 +75,15 @@ def instances(namespace: str, service: str = "", instance: str = "") -> tuple[by
 
 
 def instances_by_prefix(namespace: str, prefix: str, after: str = "") -> tuple[bytes, bytes]:
-    """Give the range of the instances of the services whose name starts with ``prefix``.
+    """Return the range of the instances of the services whose name starts with ``prefix``.
 
-    With ``after``, only of services whose names come later than that one.
+    With ``after``, only of services whose names sort after it.
     """
     return systemkey.text_prefix(namespace, DOMAIN, "instance", prefix=prefix, after=after)
 
 
 def instance_view(record: KeyValue) -> Instance:
-    """Show an instance."""
+    """Decode an instance, with its session and revision."""
     shown = decode_instance(record.value)
     shown.session = record.lease
     shown.revision = record.mod_revision
@@ -91,13 +91,13 @@ def instance_view(record: KeyValue) -> Instance:
 
 
 def take_in_probe(instance: Instance, reason: str) -> bool:
-    """Give an instance the status that follows from its probe; returns whether that is another one.
+    """Apply the result of a probe to an instance; return whether its status has changed.
 
     Args:
         instance: The instance, which is changed in place.
         reason: Why the probe fails; empty if it passes.
 
-    What somebody has set that takes no traffic stays as it is.
+    A status that takes no traffic stays as it is, unless a probe has set it.
     """
     if reason and instance.status in DEFAULT_STATUSES:
         instance.status_after_probe, instance.status = instance.status, CRITICAL
@@ -110,7 +110,7 @@ def take_in_probe(instance: Instance, reason: str) -> bool:
 
 
 def discover(records: ListableRecords, query: ServiceDiscover) -> Iterator[list[Instance]]:
-    """Give the instances that a query asks for, by instance id."""
+    """Yield the instances that match a query, by instance id."""
     accepts = instance_filter(query)
     start, end = instances(query.namespace, query.service)
     if query.page:
@@ -139,13 +139,13 @@ def summaries(records: ListableRecords, request: ServiceList) -> Iterator[list[S
 
 
 def snapshot(records: ListableRecords, request: ServiceWatch) -> Iterator[list[Instance]]:
-    """Show all instances, for a watch that begins."""
+    """Yield the current instances, for a new watch."""
     for chunk in records.chunks(*instances(request.namespace, request.service, request.instance)):
         yield list(map(instance_view, chunk))
 
 
 def change(revision: int, events: Sequence[Event]) -> ServiceChange:
-    """Show what one revision did to instances; the last event of each counts."""
+    """Return what one revision did to instances; the last event of each counts."""
     last: dict[bytes, Event] = {event.kv.key: event for event in events}
     shown = ServiceChange(revision, [], [])
     for event in last.values():
@@ -157,7 +157,7 @@ def change(revision: int, events: Sequence[Event]) -> ServiceChange:
 
 
 def _removed(event: Event) -> Instance:
-    """Show an instance as it was; by its names alone where its last state is not at hand."""
+    """Return a removed instance as it was; only its names if the event has no previous value."""
     if event.prev_kv is not None:
         return instance_view(event.prev_kv)
     namespace, _, _, service, instance = systemkey.unpack(event.kv.key)
@@ -170,7 +170,7 @@ Filter = Callable[[Instance], bool]
 
 
 def instance_filter(query: ServiceDiscover) -> Filter:
-    """Build the test that decides which instances a query gives.
+    """Build the predicate that selects the instances of a query.
 
     Raises:
         ValueError: The version filter is malformed.
@@ -192,7 +192,7 @@ def instance_filter(query: ServiceDiscover) -> Filter:
     if query.version:
         version = version_filter(query.version)
         tests.append(lambda instance: version(instance.version))
-    # Most ask for no more than the status, of a thousand instances at a time.
+    # Fast path: most queries filter by status alone, and may test a thousand instances.
     return tests[0] if len(tests) == 1 else lambda instance: all(test(instance) for test in tests)
 
 
@@ -212,10 +212,10 @@ Version = tuple[tuple[int, ...], int, int, int]
 
 
 def parse_version(text: str) -> Version | None:
-    """Read a version such as ``1.4``, ``v2.0.1``, ``2.0rc1`` or ``1.0.post2``.
+    """Parse a version such as ``1.4``, ``v2.0.1``, ``2.0rc1`` or ``1.0.post2``.
 
     Returns:
-        What compares as the versions do: trailing zeros do not count, a dev, alpha, beta or
+        A tuple that sorts in version order: trailing zeros do not count, a dev, alpha, beta or
         candidate release comes before the final one, a post release after it, and what
         follows ``+`` is ignored. None if the text is no such version.
     """
@@ -230,7 +230,7 @@ def parse_version(text: str) -> Version | None:
 
 
 def version_filter(text: str) -> Callable[[str], bool]:
-    """Build the test for a version filter.
+    """Build the predicate of a version filter.
 
     Args:
         text: Empty for any version; a list of comparisons such as ``>=2,<3`` that must all

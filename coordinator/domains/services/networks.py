@@ -1,4 +1,4 @@
-"""The networks in which the cluster may ask instances whether they work."""
+"""The networks in which the cluster may probe instances, and functions on addresses."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 
 class Networks:
-    """The networks in which instances may be asked.
+    """The networks in which instances may be probed.
 
     Args:
-        names: Such as ``10.0.0.0/8``; none if nothing may be asked.
+        names: Such as ``10.0.0.0/8``; empty if no probes are allowed.
     """
 
     def __init__(self, names: Sequence[str]) -> None:
@@ -26,7 +26,7 @@ class Networks:
         return bool(self._networks)
 
     def refusal(self, address: str) -> str:
-        """Say why an address must not be dialled; empty if it may be."""
+        """Return why an address must not be dialled; empty if it may be."""
         if not self._networks:
             return "the cluster asks no instances unless its operator sets --probe-networks"
         with suppress(ValueError):
@@ -38,7 +38,7 @@ class Networks:
 
 @lru_cache(maxsize=1)
 def networks_of(names: tuple[str, ...]) -> Networks:
-    """Give the networks of a configuration."""
+    """Return the networks of a configuration."""
     return Networks(names)
 
 
@@ -57,7 +57,7 @@ def host_and_port(host: str, port: int) -> str:
 
 
 def unmapped(address: str) -> str:
-    """Give the IPv4 address that one such as ``::ffff:10.0.0.7`` stands for; others stay."""
+    """Unwrap an IPv4-mapped address such as ``::ffff:10.0.0.7``; return others as they are."""
     try:
         parsed = ip_address(address)
     except ValueError:

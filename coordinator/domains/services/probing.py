@@ -1,7 +1,7 @@
-"""The leader's part in services: it asks the instances that are to be probed.
+"""The leader's duty for services: it probes the instances that have a probe.
 
-The leader does it, as it alone can tell the cluster what follows, and there is another one within
-seconds if it goes. Only changes reach the log.
+The leader does it because only it can propose the results, and because it is replaced within
+seconds if it fails. Only changes of status reach the log.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("coordinator.services")
 
-AT_ONCE: Final = 64
-"""So many instances are asked at a time, and as many more that did not answer the last time."""
-FOUND_PER_TICK: Final = 500
+PROBES_PER_LANE: Final = 64
+"""Most probes in flight in each of the two lanes."""
+KEYS_PER_TICK: Final = 500
 REASON_CHARACTERS: Final = 200
 
 Ask = Callable[["Instance"], Awaitable[str]]
-"""Asks an instance; gives why it does not work, or nothing if it does."""
+"""Probes an instance; returns why it fails, or an empty string if it passes."""
 
 
 @dataclass(slots=True, eq=False)
 class _Lane:
-    """Instances that wait for their turn, and those that are being asked.
+    """A heap of instances by the time of their next probe, and the probes in flight.
 
-    Those that hang have a lane of their own, so that they hold up nobody else.
+    Instances whose last probe timed out have a lane of their own, so that they delay no others.
     """
 
     due: list[tuple[int, bytes]] = field(default_factory=list)
@@ -50,57 +50,57 @@ class _Lane:
 
 @dataclass(slots=True)
 class _ProbeFailures:
-    """How often an instance has failed in a row, at one place."""
+    """The consecutive failures of an instance, with the same address, port and probe."""
 
-    place: object = None
+    target: object = None
     count: int = 0
 
 
 class Prober:
-    """Asks instances whether they work, while its member leads, and proposes what follows.
+    """Probes instances while its member leads, and proposes their changes of status.
 
     Args:
         node: The member.
-        ask: How it asks; None if its operator allows no probes.
+        ask: Probes one instance; None if the operator allows no probes.
     """
 
     def __init__(self, node: Node, ask: Ask | None) -> None:
         self._node = node
         self._ask = ask
         self._failures: dict[bytes, _ProbeFailures] = {}
-        """Of every instance that is probed, by the key that says so."""
+        """Has every instance that is probed, by its probe key."""
         self._lanes = _Lane(), _Lane()
-        self._leads = False
-        self._scan = RangeScan(FOUND_PER_TICK)
+        self._is_leading = False
+        self._scan = RangeScan(KEYS_PER_TICK)
         self._has_found_all = False
         self._has_warned = False
 
     def tick(self) -> None:
-        """Begin with what is due; to be called often."""
+        """Start the probes that are due; to be called often."""
         leads = is_on_duty(self._node)
-        if leads != self._leads:
-            self._leads = leads
-            self._forget()
+        if leads != self._is_leading:
+            self._is_leading = leads
+            self._reset()
         if not leads:
             return
         if self._ask is None:
-            self._warn()
+            self._warn_if_needed()
             return
-        self._find(self._node.replica.now_ms)
+        self._find_new(self._node.replica.now_ms)
         for lane in self._lanes:
-            self._begin_due(lane)
+            self._start_due(lane)
 
-    def _forget(self) -> None:
-        """Begin anew, or leave it to another member."""
+    def _reset(self) -> None:
+        """Cancel all probes and drop all state, as this member has gained or lost leadership."""
         for lane in self._lanes:
             for task in lane.tasks:
                 task.cancel()
         self._lanes = _Lane(), _Lane()
         self._failures = {}
-        self._scan = RangeScan(FOUND_PER_TICK)
+        self._scan = RangeScan(KEYS_PER_TICK)
         self._has_found_all = self._has_warned = False
 
-    def _warn(self) -> None:
+    def _warn_if_needed(self) -> None:
         if not self._has_warned and NowView(self._node.keyspace).scan(*model.all_probes(), limit=1):
             self._has_warned = True
             _log.warning(
@@ -108,19 +108,19 @@ class Prober:
                 "their status stays as it is"
             )
 
-    def _find(self, now_ms: int) -> None:
-        """Look for instances that have come, some of all at a time."""
+    def _find_new(self, now_ms: int) -> None:
+        """Scan the next page of probe keys, and schedule the new instances."""
         for record in self._scan.next_page(NowView(self._node.keyspace), *model.all_probes()):
             if record.key not in self._failures:
                 self._failures[record.key] = _ProbeFailures()
-                # Whoever begins to lead has all of them at once.
+                # A new leader finds all instances at once, so it spreads their first probes.
                 stored = None if self._has_found_all else self._read(record.key)
                 at_ms = now_ms if stored is None else _next_ms(record.key, stored[1], now_ms)
                 heappush(self._lanes[0].due, (at_ms, record.key))
         self._has_found_all |= self._scan.is_complete
 
     def _read(self, key: bytes) -> tuple[KeyValue, Instance] | None:
-        """Read the instance that a key is about, if it is still to be probed."""
+        """Read the instance of a probe key; None if it is gone or has no probe any more."""
         names = [str(part) for part in systemkey.unpack(key)[3:]]
         record = NowView(self._node.keyspace).get(model.instance_key(*names))
         instance = None if record is None else model.instance_view(record)
@@ -128,10 +128,10 @@ class Prober:
             return None
         return record, instance
 
-    def _begin_due(self, lane: _Lane) -> None:
-        """Ask those whose time has come, as many as may be asked at once."""
+    def _start_due(self, lane: _Lane) -> None:
+        """Start the probes that are due, as many as the lane has room for."""
         now_ms = self._node.replica.now_ms
-        while lane.due and lane.due[0][0] <= now_ms and len(lane.tasks) < AT_ONCE:
+        while lane.due and lane.due[0][0] <= now_ms and len(lane.tasks) < PROBES_PER_LANE:
             key = heappop(lane.due)[1]
             stored = self._read(key)
             if stored is None:
@@ -139,31 +139,31 @@ class Prober:
                 continue
             task = asyncio.create_task(self._probe(key, *stored), name="probe")
             lane.tasks.add(task)
-            task.add_done_callback(partial(self._ended, lane))
+            task.add_done_callback(partial(self._on_probe_done, lane))
 
-    def _ended(self, lane: _Lane, task: asyncio.Task[None]) -> None:
+    def _on_probe_done(self, lane: _Lane, task: asyncio.Task[None]) -> None:
         lane.tasks.discard(task)
         if lane in self._lanes and not self._node.is_stopping:
-            self._begin_due(lane)
+            self._start_due(lane)
 
     async def _probe(self, key: bytes, record: KeyValue, instance: Instance) -> None:
         probe, failures, replica = instance.probe, self._failures[key], self._node.replica
         assert probe is not None
         assert self._ask is not None
         next_ms, hangs = _next_ms(key, instance, replica.now_ms), False
-        patience_s = probe.every_ms / 2000
+        timeout_s = probe.every_ms / 2000
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 reason = await self._ask(instance)
         except TimeoutError:
-            reason, hangs = f"no answer within {patience_s:g} s", True
-        except Exception as error:  # Whatever an instance sends, it is asked again.
+            reason, hangs = f"no answer within {timeout_s:g} s", True
+        except Exception as error:  # No response may end the probing of an instance.
             reason = f"{type(error).__name__}: {error}"[:REASON_CHARACTERS]
-        if self._failures.get(key) is not failures:  # Another member leads, or has done so.
+        if self._failures.get(key) is not failures:  # Leadership has changed meanwhile.
             return
-        place = instance.address, instance.port, probe
-        if not reason or failures.place != place:
-            failures.place, failures.count = place, 0
+        target = instance.address, instance.port, probe
+        if not reason or failures.target != target:
+            failures.target, failures.count = target, 0
         failures.count += bool(reason)
         if not reason or failures.count >= probe.failures:
             if model.take_in_probe(instance, reason):
@@ -171,13 +171,13 @@ class Prober:
                 replica.propose_internal(
                     ServiceProbed(*names, record.mod_revision, reason), "probe"
                 )
-        elif hangs:  # It is noticed as soon as one that refuses to answer.
+        elif hangs:  # Retry at once, to detect a hang as quickly as a refused connection.
             next_ms = replica.now_ms
         heappush(self._lanes[hangs].due, (next_ms, key))
 
 
 def _next_ms(key: bytes, instance: Instance, now_ms: int) -> int:
-    """Give the next time of an instance: each has its own, so that they are spread."""
+    """Return the next probe time; each instance has its own phase, to spread the load."""
     assert instance.probe is not None
     every_ms = instance.probe.every_ms
     return now_ms + every_ms - (now_ms - crc32(key)) % every_ms

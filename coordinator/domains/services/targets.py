@@ -1,7 +1,7 @@
 """Instances as targets of Prometheus, in the format of its HTTP service discovery.
 
-Prometheus takes the whole list, and keeps the one that it has when it gets an error: so there is
-never half a list, and an empty one only if there is no instance.
+Prometheus replaces its whole list on success, and keeps the old one on an error. So the answer is
+never a partial list, and is empty only if there is no instance.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _EXAMPLE = [
 
 
 def target_of(instance: Instance) -> str:
-    """Give where an instance is, as Prometheus writes it; empty if it tells no host and port."""
+    """Return an instance's ``host:port``; empty if its address has no host and port."""
     address, port = instance.address, instance.port
     if not port:
         return address if _HOST_AND_PORT.fullmatch(address) else ""
@@ -70,8 +70,8 @@ def target_of(instance: Instance) -> str:
 
 
 def labels_of(instance: Instance) -> dict[str, str]:
-    """Give what relabelling may use of an instance; tags stand between commas."""
-    facts = {
+    """Return an instance's labels for relabelling; every tag has a comma on both sides."""
+    labels = {
         "namespace": instance.namespace,
         "service": instance.service,
         "instance": instance.instance,
@@ -81,8 +81,8 @@ def labels_of(instance: Instance) -> dict[str, str]:
         "tags": f",{','.join(instance.tags)}," if instance.tags else "",
     }
     for name, text in instance.metadata.items():
-        facts[f"metadata_{_NO_LABEL.sub('_', name)}"] = text
-    return {_META + name: text for name, text in facts.items()}
+        labels[f"metadata_{_NO_LABEL.sub('_', name)}"] = text
+    return {_META + name: text for name, text in labels.items()}
 
 
 def _groups(instances: Iterable[Instance]) -> list[dict[str, Any]]:

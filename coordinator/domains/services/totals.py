@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class _Head(Struct, array_like=True, gc=False):
-    """What an instance's record begins with, up to its status."""
+    """The leading fields of an instance's record, up to its status."""
 
     namespace: str
     service: str
@@ -57,13 +57,13 @@ class ServiceTally(NamedTally):
         self.clear()
 
     def clear(self) -> None:
-        """Forget the instances."""
+        """Reset the counts."""
         self.statuses: dict[str, int] = dict.fromkeys(STATUSES, 0)
         self.unserved = 0
         self._instances: Counter[bytes] = Counter()
-        """How many a service has, by what the keys of its instances begin with."""
+        """The number of instances of each service, by the prefix of their keys."""
         self._idle: Counter[bytes] = Counter()
-        """How many of these take no traffic."""
+        """The same for instances that take no traffic."""
 
     def register(self, metrics: Metrics, node: Node) -> None:
         """Register the metrics of services."""
@@ -87,7 +87,7 @@ class ServiceTally(NamedTally):
         self._count(record, 1)
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that an instance came, changed or went."""
+        """Count an instance that was added, changed or removed."""
         if before is not None:
             self._count(before, -1)
         if after is not None:
@@ -113,5 +113,5 @@ class ServiceTally(NamedTally):
         return idle > 0 and idle == self._instances[service]
 
     def largest(self, count: int) -> list[Named]:
-        """Give the services with most instances that take no traffic."""
+        """Return the services with the most instances that take no traffic."""
         return [(*name_of(service), idle) for service, idle in self._idle.most_common(count)]

@@ -1,4 +1,4 @@
-"""Topics at the edge: what is checked, and how requests are served."""
+"""The API of topics: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ from coordinator_sdk.protocol.topics import (
 
 READ_MAX = 1000
 READ_BYTES_MAX = 1 << 20
-"""Payload bytes after which a read gives no further message."""
+"""Payload bytes after which a read returns no further message."""
 STARTS = (LATEST, EARLIEST, SEQUENCE, REVISION, TIME, LAST)
 
 
@@ -109,9 +109,11 @@ def _read(view: View, request: TopicRead) -> TopicReadResult:
     if request.since_ms:
         is_wanted = selection.is_since(request.since_ms)
         begin = selection.first_where(view, namespace, topic, begin, is_wanted)
-    chosen, following = selection.selected(view, namespace, topic, begin, request.headers, limit)
-    result = TopicReadResult(first, last, [], following)
-    for stored in chosen:
+    stored_messages, next_sequence = selection.selected(
+        view, namespace, topic, begin, request.headers, limit
+    )
+    result = TopicReadResult(first, last, [], next_sequence)
+    for stored in stored_messages:
         message = model.message_view(topic, stored)
         result.messages.append(message)
         size += len(message.payload)
@@ -126,24 +128,24 @@ def _payload_bytes(message: TopicMessage) -> int:
 
 
 class _TopicPosition(StreamPosition):
-    """A subscription goes on behind the last message, wherever it began."""
+    """Resumes a subscription after the last message sent, whatever its original start."""
 
     def __init__(self, body: TopicSubscribe) -> None:
         super().__init__(body)
         self._first_sequence = body.position if body.start == SEQUENCE else 0
 
     def resume(self, last: int, compacted: int) -> None:
-        """Have the subscription go on behind a revision; messages need no history."""
+        """Continue the subscription after a revision; compaction does not affect messages."""
         self.body.start, self.body.position = REVISION, last
 
     def id_of(self, item: Any) -> int | None:
-        """Give the revision; none of a beginning that older messages may follow."""
+        """Return an item's revision; None for a `TopicReady` that older messages may follow."""
         if isinstance(item, TopicReady) and self.body.start != LATEST:
             return None
         return super().id_of(item)
 
     def wanted(self, item: Any) -> Any:
-        """Leave out what lies before the first sequence wanted."""
+        """Drop the messages before the first requested sequence."""
         if self._first_sequence and isinstance(item, TopicMessages):
             first = self._first_sequence
             item.messages = [message for message in item.messages if message.sequence >= first]

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def apply_publish_many(txn: DomainTxn, command: TopicPublishMany) -> TopicPublishManyResult:
-    """Append messages in their order; if one is refused, all are.
+    """Append messages in order; if one is refused, all are.
 
     Raises:
         AlreadyExists: Another message has the id of one of them.
@@ -74,4 +74,4 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
         since=5,
     )
 }
-"""It belongs to the domain of topics."""
+"""Part of the commands of the topics domain."""

@@ -1,13 +1,13 @@
-"""What changes topics, as the state machine applies it. Pure.
+"""The commands that change topics, as the state machine applies them. Pure.
 
-Retention deletes in bounded slices. Publishing deletes a few messages beyond the limits, so
-that it keeps up with itself; what it cannot keep up with, and what a deleted topic leaves
-behind, goes slice by slice on the timer ``trim``.
+Retention deletes in bounded slices. A publish deletes a few messages that exceed the limits, which
+normally keeps the topic within them. Any backlog, and the messages of a deleted topic, are deleted
+slice by slice on the timer ``trim``.
 
-Age never looks at a clock. While a topic holds messages the timer ``age`` ticks
-`AGE_TICKS` times per maximum age, and each tick notes the last sequence. What was noted
-that many ticks ago is older than the maximum age, whatever clocks say, and at most one tick
-older, plus one tick for each change of leader, which starts the running tick anew.
+Age is measured without a clock. While a topic has messages, the timer ``age`` ticks `AGE_TICKS`
+times per maximum age, and each tick records the last sequence. Messages up to the sequence recorded
+that many ticks ago are older than the maximum age, whatever clocks say. They are at most one tick
+older, plus one tick for each change of leader, which restarts the running tick.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 AGE_TICKS = 8
 AGE_TICK_MIN_MS = 1000
 SLICE_MAX = 250
-"""Messages that one other entry deletes at most: so they go faster than anybody publishes."""
+"""Most messages that an entry other than a publish deletes; enough to outrun any publisher."""
 SLICE_MAX_BEFORE_4 = 100
 """The same before format 4."""
 DELETED_KEPT_MS = 86_400_000
@@ -61,8 +61,8 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
     namespace, topic = command.namespace, command.topic
     record = read_topic(txn, namespace, topic)
     if record is None or record.is_deleted:
-        record = _new(txn, namespace, topic, record, command.retention or Retention())
-        _write(txn, namespace, topic, record)
+        record = _new_topic(txn, namespace, topic, record, command.retention or Retention())
+        _write_topic(txn, namespace, topic, record)
         return TopicResult(txn.revision)
     if command.retention is None or command.retention == record.retention:
         return TopicResult(txn.revision - 1, changed=False)
@@ -71,12 +71,12 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
         record.marks, record.aged = [], 0
         _start_aging(txn, namespace, topic, record)
     _trim(txn, namespace, topic, record)
-    _write(txn, namespace, topic, record)
+    _write_topic(txn, namespace, topic, record)
     return TopicResult(txn.revision)
 
 
 def apply_delete(txn: DomainTxn, command: TopicDelete) -> TopicResult:
-    """Delete a topic. Its messages count as gone at once; they go in slices."""
+    """Delete a topic. Its messages count as gone at once, and are deleted in slices."""
     namespace, topic = command.namespace, command.topic
     record = read_topic(txn, namespace, topic)
     if record is None or record.is_deleted:
@@ -87,7 +87,7 @@ def apply_delete(txn: DomainTxn, command: TopicDelete) -> TopicResult:
     leftovers.remove(txn, namespace, topic, LEFTOVERS)
     _drop_up_to(txn, namespace, topic, record, sequence=None)
     txn.cancel_timer(model.timer_key("age", namespace, topic))
-    _write(txn, namespace, topic, record)
+    _write_topic(txn, namespace, topic, record)
     txn.set_timer(model.timer_key("forget", namespace, topic), DELETED_KEPT_MS)
     return TopicResult(txn.revision)
 
@@ -101,7 +101,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         SequenceDiffers: The last message is not the expected one.
         TopicFull: A consumer group holds the messages that this one would push out.
     """
-    if command.id and (earlier := _earlier(txn, command)) is not None:
+    if command.id and (earlier := _earlier_result(txn, command)) is not None:
         return earlier
     if command.guard is not None:
         check_guard(txn, command.guard)
@@ -110,8 +110,8 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     if command.expected_sequence is not None:
         _check_expected(txn, command, record)
     if record is None or record.is_deleted:
-        record = _new(txn, namespace, topic, record, Retention())
-        _write(txn, namespace, topic, record)
+        record = _new_topic(txn, namespace, topic, record, Retention())
+        _write_topic(txn, namespace, topic, record)
     if (command.delay_ms or command.at_ms) and (later := planned.plan(txn, command)) is not None:
         return later
     last = model.last_message(txn, namespace, topic, record.first_sequence)
@@ -122,14 +122,14 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         before = model.decode_head(last.value).cumulative
     has_leapt = sequence < txn.life
     if has_leapt:
-        # Consumers may keep higher positions, of messages that a restore has taken back.
+        # Skip sequences that consumers may have seen before a restore rolled them back.
         leaps = [leap for leap in record.leaps if leap[1] >= record.first_sequence]
         record.leaps = [*leaps, (sequence - 1, txn.life)]
         sequence = txn.life
     cumulative = before + model.message_bytes(command.payload, command.headers)
     pushed_out = [] if last is None else _pushed_out(txn, command, record, sequence, cumulative)
     if has_leapt:
-        _write(txn, namespace, topic, record)
+        _write_topic(txn, namespace, topic, record)
     message = MessageRecord(
         txn.meta.clock_ms, cumulative, before, revision, command.payload, command.headers
     )
@@ -146,13 +146,13 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     return TopicPublishResult(txn.revision, sequence, command.id)
 
 
-def _earlier(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
-    """Give what has become of the message with this id; None if there is none."""
+def _earlier_result(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
+    """Return the result of an earlier publish with this id; None if there was none."""
     return message_ids.published_before(txn, command) or planned.planned_before(txn, command)
 
 
 def _check_expected(txn: DomainTxn, command: TopicPublish, record: TopicRecord | None) -> None:
-    """Refuse a message that does not follow the one which its publisher knows."""
+    """Refuse a message if the topic's last sequence is not the expected one."""
     last, is_new = 0, True
     if record is not None and not record.is_deleted:
         _, last = model.bounds(txn, command.namespace, command.topic, record)
@@ -167,7 +167,7 @@ def _check_expected(txn: DomainTxn, command: TopicPublish, record: TopicRecord |
 
 
 def on_timer(txn: DomainTxn, key: bytes) -> None:
-    """A tick of the age of messages, the next slice, or the end of a deleted topic's memory."""
+    """Handle a timer: age messages, delete the next slice, or forget a deleted topic."""
     kind = systemkey.unpack(key)[2]
     if kind in consumers.TIMERS:
         consumers.on_timer(txn, key)
@@ -183,10 +183,10 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     if record is None:
         return
     if kind == "age":
-        _tick(txn, namespace, topic, record)
+        _age_tick(txn, namespace, topic, record)
     elif kind == "trim":
         _trim(txn, namespace, topic, record)
-        _write(txn, namespace, topic, record)
+        _write_topic(txn, namespace, topic, record)
     elif kind == "forget" and record.is_deleted:
         if record.is_trimming:
             txn.set_timer(key, DELETED_KEPT_MS)
@@ -195,7 +195,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
 
 
 def on_return(txn: DomainTxn, record: KeyValue) -> None:
-    """Time a topic anew that has come back from an earlier revision."""
+    """Restart the timers of a record that a restore has brought back."""
     namespace, _, kind, *names = map(str, systemkey.unpack(record.key))
     if kind in consumers.KINDS:
         consumers.on_return(txn, record)
@@ -213,7 +213,7 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
         txn.set_timer(model.timer_key("forget", namespace, topic), DELETED_KEPT_MS)
 
 
-def _write(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
+def _write_topic(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
     """Write a topic's record if it differs."""
     key, value = model.topic_key(namespace, topic), model.encode_topic(record)
     old = txn.get(key)
@@ -221,10 +221,10 @@ def _write(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> N
         txn.put(key, value)
 
 
-def _new(
+def _new_topic(
     txn: DomainTxn, namespace: str, topic: str, old: TopicRecord | None, retention: Retention
 ) -> TopicRecord:
-    """Make a topic; one that was deleted goes on where it ended."""
+    """Return the record of a new topic; a deleted one continues with its next sequence."""
     record = TopicRecord(retention, txn.meta.clock_ms)
     if old is not None:
         record.first_sequence, record.last_revision = old.first_sequence, old.last_revision
@@ -238,7 +238,7 @@ def _new(
 
 
 def _forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Forget a deleted topic; should it be created again, it begins above what it has used."""
+    """Delete the record of a deleted topic, and raise the floor above its sequences."""
     txn.delete(model.topic_key(namespace, topic))
     key, used = model.floor_key(namespace), record.first_sequence - 1
     floor = txn.get(key)
@@ -249,7 +249,7 @@ def _forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> 
 def _drop_up_to(
     txn: DomainTxn, namespace: str, topic: str, record: TopicRecord, sequence: int | None
 ) -> None:
-    """Let messages count as gone up to a sequence, or all of them, and delete a slice."""
+    """Mark the messages up to a sequence as gone (None: all), and delete a slice."""
     last = model.last_message(txn, namespace, topic, record.first_sequence)
     if last is not None:
         end = model.sequence_of(last.key)
@@ -267,7 +267,7 @@ def _tick_ms(retention: Retention) -> int:
 
 
 def _start_aging(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Start the ticks, of a topic that has got its first message or another maximum age."""
+    """Start the age timer, after a topic's first message or a change of its maximum age."""
     key = model.timer_key("age", namespace, topic)
     if record.retention.max_age_ms <= 0:
         txn.cancel_timer(key)
@@ -275,7 +275,7 @@ def _start_aging(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord
         txn.set_timer(key, _tick_ms(record.retention))
 
 
-def _tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
+def _age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
     _, last = model.bounds(txn, namespace, topic, record)
     tick_ms = _tick_ms(record.retention)
     record.marks.append(last)
@@ -291,7 +291,7 @@ def _tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> No
         record.marks = []
     else:
         txn.set_timer(model.timer_key("age", namespace, topic), tick_ms)
-    _write(txn, namespace, topic, record)
+    _write_topic(txn, namespace, topic, record)
 
 
 # ---------------------------------------------------------------- slices
@@ -300,15 +300,15 @@ def _tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> No
 def _pushed_out(
     txn: DomainTxn, command: TopicPublish, record: TopicRecord, sequence: int, cumulative: int
 ) -> list[KeyValue]:
-    """Give what one more message pushes out, up to one more than it may delete.
+    """Return the messages that a new one pushes out, at most `PUBLISH_TRIM_MAX` + 1.
 
     Raises:
-        TopicFull: A consumer group holds it. Nothing has been changed yet.
+        TopicFull: A consumer group holds one of them. Nothing has been changed yet.
     """
     namespace, topic, retention = command.namespace, command.topic, record.retention
     if not (record.is_trimming or retention.max_bytes):
-        most = retention.max_messages
-        if not most or record.distance(record.first_sequence, sequence) < most:
+        limit = retention.max_messages
+        if not limit or record.distance(record.first_sequence, sequence) < limit:
             return []
 
     def is_over(message: KeyValue) -> bool:
@@ -318,7 +318,7 @@ def _pushed_out(
     if oldest is None or not is_over(oldest):
         return []
     pushed_out = txn.scan(*model.messages(namespace, topic), limit=2)
-    if is_over(pushed_out[-1]):  # as hardly ever
+    if is_over(pushed_out[-1]):  # Rare: more than one.
         pushed_out = txn.scan(*model.messages(namespace, topic), limit=model.PUBLISH_TRIM_MAX + 1)
     pushed_out = [message for message in pushed_out if is_over(message)]
     if groups := holding_groups(txn, namespace, topic, record.first_sequence):
@@ -332,13 +332,13 @@ def _start_trimming(txn: DomainTxn, namespace: str, topic: str, record: TopicRec
     if not record.is_trimming:
         record.is_trimming = True
         txn.set_timer(model.timer_key("trim", namespace, topic), SLICE_PAUSE_MS)
-        _write(txn, namespace, topic, record)
+        _write_topic(txn, namespace, topic, record)
 
 
 def _is_over(record: TopicRecord, key: bytes, value: bytes, last: int, cumulative: int) -> bool:
-    """Tell whether a message is to go: it is gone already, or beyond a limit.
+    """Return whether to delete a message: it is marked as gone, or exceeds a limit.
 
-    The newest message is never beyond a limit.
+    The newest message never exceeds a limit.
     """
     sequence, retention = model.sequence_of(key), record.retention
     if sequence < record.first_sequence:
@@ -353,7 +353,7 @@ def _is_over(record: TopicRecord, key: bytes, value: bytes, last: int, cumulativ
 
 
 def _trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Delete a slice of what is to go, and have the timer come back if there is more.
+    """Delete a slice of the excess messages, and set the timer if there are more.
 
     Changes ``first_sequence`` and ``is_trimming`` of the record; the caller writes it.
     """
@@ -368,8 +368,8 @@ def _trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> No
         is_over = _is_over(record, message.key, message.value, last, cumulative)
         if not is_over and sequence > record.aged:
             break
-        is_there = sequence >= record.first_sequence
-        if is_there and any(group.holds(message) for group in groups):
+        is_retained = sequence >= record.first_sequence
+        if is_retained and any(group.holds(message) for group in groups):
             break
         over += 1
     for message in oldest[:slice_max][:over]:
@@ -388,7 +388,7 @@ def _trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> No
 
 
 LEFTOVERS: Final = {"planned": planned.remove, "recent": message_ids.forget}
-"""What a deleted topic leaves behind, by the kinds of the records, and what removes each."""
+"""The function that deletes each kind of record that a deleted topic leaves behind."""
 
 
 def _session(requester: Requester, request: TopicSubscribe) -> list[int]:

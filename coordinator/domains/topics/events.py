@@ -20,20 +20,20 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 HANGING_MS: Final = 30_000
-"""For how long a subscriber must have taken nothing."""
-FOUND_MAX: Final = 20
-LOOKED_AT_MAX: Final = 500
-"""So many subscriptions of a namespace are looked at: those that have been behind for longest."""
+"""How long a blocked subscriber must have taken nothing to be reported."""
+FINDINGS_MAX: Final = 20
+CHECKED_MAX: Final = 500
+"""Most subscriptions of a namespace that are checked: those that have been behind longest."""
 DASHBOARD: Final = "dashboard"
-"""The name of the subscription of a page, which rests while nobody looks at it."""
+"""The name of the dashboard's subscriptions, which pause while their page is not visible."""
 
-_Place = tuple[int, int | None]
-"""How far a subscription has come: its revision, and what it may still be sent."""
-_Places = WeakKeyDictionary["LiveSubscription", tuple[_Place, int]]
+_Progress = tuple[int, int | None]
+"""A subscription's progress: its revision and its remaining credit."""
+_ProgressSince = WeakKeyDictionary["LiveSubscription", tuple[_Progress, int]]
 
 
 class HangingSubscribers:
-    """Looks at the subscriptions of a member that are not up to date.
+    """Checks the subscriptions of a member that are behind.
 
     Args:
         node: The member.
@@ -41,23 +41,23 @@ class HangingSubscribers:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._places: _Places = WeakKeyDictionary()
+        self._progress: _ProgressSince = WeakKeyDictionary()
 
     def find(self, now_ms: int) -> Iterator[ClusterFinding]:
-        """Give the subscribers that hang."""
+        """Return the subscribers that hang."""
         count = 0
-        places, self._places = self._places, WeakKeyDictionary()
+        previous, self._progress = self._progress, WeakKeyDictionary()
         for feed in list(feeds(self._node).values()):
-            for subscription in list(islice(feed.fanout.behind, LOOKED_AT_MAX)):
+            for subscription in list(islice(feed.fanout.behind, CHECKED_MAX)):
                 if subscription.request.name == DASHBOARD:
                     continue
-                place = subscription.replay.revision, subscription.budget
-                before, since_ms = places.get(subscription, (None, now_ms))
-                if place != before:
+                progress = subscription.replay.revision, subscription.budget
+                before, since_ms = previous.get(subscription, (None, now_ms))
+                if progress != before:
                     since_ms = now_ms
-                self._places[subscription] = place, since_ms
+                self._progress[subscription] = progress, since_ms
                 is_blocked = subscription.budget == 0 or subscription.outlet.is_full
-                if is_blocked and now_ms - since_ms >= HANGING_MS and count < FOUND_MAX:
+                if is_blocked and now_ms - since_ms >= HANGING_MS and count < FINDINGS_MAX:
                     count += 1
                     yield self._finding(feed.fanout, subscription, since_ms, now_ms)
 
@@ -69,7 +69,7 @@ class HangingSubscribers:
         waiting = ""
         if not model.is_wildcard(request.pattern):
             outstanding = Outstanding(fanout.namespace)
-            for _ in outstanding.look_at(fanout.records(), request.pattern):
+            for _ in outstanding.scan(fanout.records(), request.pattern):
                 pass
             waiting = f"; {subscription.lag(outstanding):,} wait"
         return ClusterFinding(

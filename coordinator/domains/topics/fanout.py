@@ -1,20 +1,19 @@
-"""Subscriptions: from replay to live and, for those that cannot keep up, back again.
+"""Delivers messages to subscriptions: by replay until they have caught up, then live.
 
-One `Fanout` carries the messages of a namespace. It sees every message once, as it is
-published, makes it ready once for all subscriptions that want the same, encodes each
-batch once per codec, and sends each connection one item with the ids of all its
-subscriptions that get it. A batch is what one turn of the loop published.
+One `Fanout` carries the messages of a namespace. It decodes each published message once for all
+subscriptions, encodes each batch once per group and codec, and sends each connection one item with
+the ids of all its subscriptions that get it. A batch is what one turn of the loop published.
 
 A subscription is *live*, and gets these batches, or it *replays* at its own pace:
 
 1. It begins with `TopicReady`, and replays until nothing is left to read (`Replay`).
-2. In that very moment it joins its group. Batches may still hold messages that it has read
-   already: those are not above its revision, and are left out.
+2. In the same step it joins its group. Pending batches may still have messages that it has
+   replayed: those are not above its revision, and are skipped.
 3. Without credit, or with a connection that is full, it leaves the group before the batch
-   that it cannot take, and replays from its positions once it can go on. Nothing is
+   that it cannot take, and replays from its positions once it can continue. Nothing is
    buffered for it.
 
-No clock, no I/O: the state, the loop's next turn and the connections are handed in.
+No clock, no I/O: the state, the scheduling and the connections are passed in.
 """
 
 from __future__ import annotations
@@ -47,27 +46,27 @@ if TYPE_CHECKING:
     from msgspec import Struct
 
 BATCH_MESSAGES_MAX = 500
-"""Messages of one item."""
+"""Most messages in one item, unless a single revision has more."""
 BATCH_BYTES_MAX = 256 << 10
-"""Payload bytes of one item, unless it is a single message."""
+"""Most payload bytes in one item, unless a single revision has more."""
 ROUTES_MAX = 10_000
-"""Topics whose groups are remembered."""
+"""Most topics whose groups are cached."""
 POSITIONS_SHOWN_MAX = 1000
-"""Positions of one subscription that are shown."""
+"""Most positions that are listed for one subscription."""
 SUBSCRIPTIONS_SHOWN_MAX = 1000
 _NAME_END = -10
 """Where the topic's name ends in the key of a message: a zero byte and the sequence follow."""
 GROUP_MEMBERS_MAX = 500
-"""Subscriptions that are sent something in one turn; if there are more, others follow later."""
+"""Most subscriptions in a group; once a turn has served this many, other groups may wait."""
 
 
 class Encoder(Protocol):
-    """What a connection's items are encoded with."""
+    """The codec of a connection."""
 
     name: str
 
     def encode_value(self, value: Struct) -> bytes:
-        """Encode what a stream carries."""
+        """Encode an item of a stream."""
 
 
 class Outlet(Protocol):
@@ -77,7 +76,7 @@ class Outlet(Protocol):
 
     @property
     def codec(self) -> Encoder:
-        """What its items are encoded with."""
+        """The codec of its items."""
 
     def send(self, ids: Sequence[int], item: Struct) -> None:
         """Send an item to the streams ``ids``."""
@@ -93,7 +92,7 @@ class Outlet(Protocol):
         """
 
 
-_Place = tuple[int, str, tuple[tuple[str, str], ...]]
+_GroupKey = tuple[int, str, tuple[tuple[str, str], ...]]
 """Identifies a group: number, pattern and sorted header filter. The first `GROUP_MEMBERS_MAX`
 subscriptions with a pattern and filter are group number 0, the next ones group 1."""
 
@@ -105,22 +104,22 @@ class _PatternGroup:
     Attributes:
         revision: Everything up to this revision was sent to the members.
         positions: The last sequence of each topic that was sent while the group has existed.
-        left_out: Messages filtered out since the members were last sent their progress.
+        filtered_out: Messages filtered out since the members were last sent their progress.
         turns_waited: Turns in which it had something to send, but other groups went first.
     """
 
     headers: Mapping[str, str]
-    place: _Place
+    key: _GroupKey
     revision: int
     members: dict[LiveSubscription, None] = field(default_factory=dict)
     pending: list[TopicMessage] = field(default_factory=list)
     positions: dict[str, int] = field(default_factory=dict)
-    left_out: int = 0
+    filtered_out: int = 0
     turns_waited: int = 0
 
 
 class LiveSubscription:
-    """One subscription; the connection steers it with `credit` and `cancel`."""
+    """One subscription; the connection controls it with `credit` and `cancel`."""
 
     def __init__(
         self, fanout: Fanout, outlet: Outlet, id: int, request: TopicSubscribe, peer: str
@@ -134,7 +133,7 @@ class LiveSubscription:
         self.budget: int | None = request.credit or None
         """Messages that may be sent; None for any number."""
         self.first_sequence = request.position if request.start == SEQUENCE else 0
-        """Messages of topics that were not seen before come from this sequence on."""
+        """The first sequence wanted of topics for which the client sent no position."""
         self.group: _PatternGroup | None = None
         """Set while it is live."""
         self._fanout = fanout
@@ -147,20 +146,20 @@ class LiveSubscription:
         self.schedule()
 
     def credit(self, amount: int) -> None:
-        """Take that many messages more."""
+        """Allow ``amount`` more messages."""
         if self.budget is not None:
             self.budget += amount
             if self.group is None:
                 self.schedule()
 
     def cancel(self) -> None:
-        """End it."""
+        """End the subscription."""
         if not self.is_closed:
             self.is_closed = True
             self._fanout.leave(self)
 
     def schedule(self) -> None:
-        """Replay some of it, in turns with everything else that reads much."""
+        """Schedule the next step of the replay, in turns with other long reads."""
         if not self._is_scheduled and not self.is_closed:
             self._is_scheduled = True
             self._fanout.in_turn(self._step)
@@ -187,26 +186,26 @@ class LiveSubscription:
         self.outlet.send([self.id], item)
 
     def fall_behind(self) -> None:
-        """Leave the live messages, before those that are still to be sent."""
+        """Switch from live to replay, from the last batch that was sent."""
         assert self.group is not None
         self.replay.resume(self.group.revision, self.group.positions)
         self.group = None
-        self._fanout.note_behind(self)
+        self._fanout.mark_behind(self)
         self.schedule()
 
     def wanted(self, batch: list[TopicMessage], skip: int) -> list[TopicMessage] | None:
-        """Give the part of a batch that is wanted; None if it is all behind ``skip``."""
+        """Filter ``batch[skip:]`` by `first_sequence`; None if all of it is wanted."""
         first, after = self.first_sequence, self.request.after
         wanted = [m for m in batch[skip:] if m.sequence >= first or m.topic in after]
         return None if len(wanted) == len(batch) - skip else wanted
 
     def positions(self, limit: int) -> dict[str, int]:
-        """Give the last sequence of each topic that was sent or told as gone, of some topics."""
+        """Return the last sequence sent or reported as gone, for at most ``limit`` topics."""
         later = self.group.positions if self.group is not None else {}
         return self.replay.positions_with(later, limit)
 
     def lag(self, outstanding: Outstanding) -> int:
-        """Count the messages that are still to be sent; a live one has none but for this turn's."""
+        """Count the messages that are still to be sent; if it is live, only this turn's."""
         replay = self.replay
         if self.group is None:
             return outstanding.count(self.request.pattern, replay.revision, replay.positions)
@@ -215,7 +214,7 @@ class LiveSubscription:
         return len(pending if wanted is None else wanted)
 
     def info(self, outstanding: Outstanding) -> SubscriptionInfo:
-        """Show it; ``outstanding`` has looked at its topics, unless it is live."""
+        """Return its view; unless it is live, ``outstanding`` must have scanned its topics."""
         request = self.request
         shown = self.positions(POSITIONS_SHOWN_MAX)
         lag = self.lag(outstanding)
@@ -232,16 +231,16 @@ class LiveSubscription:
 
 
 class Fanout:
-    """The live messages of one namespace, and everybody who subscribes to them.
+    """The subscriptions of one namespace, and the live delivery to them.
 
     Attributes:
-        records: Gives the published state.
+        records: Returns the published state.
         call_soon: Calls a function in the loop's next turn.
-        in_turn: Does so when other long reads have had their turn.
-        subscriptions: All of them, in the order in which they came.
-        behind: Those that are not live, with the time since when, in Unix milliseconds; the first
-            one has been so for longest.
-        clock_ms: Gives the time.
+        in_turn: Calls a function once other long reads have had their turn.
+        subscriptions: All subscriptions, oldest first.
+        behind: The subscriptions that are not live, each with the Unix time in milliseconds since
+            when; the earliest first.
+        clock_ms: Returns the Unix time in milliseconds.
     """
 
     def __init__(
@@ -260,10 +259,10 @@ class Fanout:
         self.behind: dict[LiveSubscription, int] = {}
         self.clock_ms = clock_ms
         self._name_at = len(systemkey.pack(namespace, model.DOMAIN, "message")) + 1
-        self._groups: dict[_Place, _PatternGroup] = {}
+        self._groups: dict[_GroupKey, _PatternGroup] = {}
         self._patterns: Patterns[_PatternGroup] = Patterns()
         self._routes: dict[bytes, tuple[str, list[_PatternGroup]]] = {}
-        """By the bytes of a topic's name in keys: the name, and the groups it belongs to."""
+        """Cache of a topic's name and its matching groups, by the name's bytes in keys."""
         self._pending: list[_PatternGroup] = []
         """The groups that have messages to send."""
         self._revision = 0
@@ -271,20 +270,20 @@ class Fanout:
     def subscribe(
         self, request: TopicSubscribe, outlet: Outlet, id: int, peer: str = ""
     ) -> LiveSubscription:
-        """Make a subscription; `LiveSubscription.start` sets it going."""
+        """Create a subscription; `LiveSubscription.start` starts it."""
         subscription = LiveSubscription(self, outlet, id, request, peer)
         self.subscriptions[subscription] = None
-        self.note_behind(subscription)
+        self.mark_behind(subscription)
         return subscription
 
-    def note_behind(self, subscription: LiveSubscription) -> None:
-        """Note that a subscription is not live from now on."""
+    def mark_behind(self, subscription: LiveSubscription) -> None:
+        """Record that a subscription is not live from now on."""
         self.behind[subscription] = self.clock_ms()
 
     def infos(self, topic: str = "") -> Iterator[SubscriptionInfo | None]:
-        """Show the first subscriptions, or those that match a topic, one after the other.
+        """Yield the views of the first subscriptions, or of those that match a topic.
 
-        None comes in between, now and then: the caller may let others go on, and changes happen.
+        Now and then it yields None: the caller may pause there, and the state may change.
         """
         outstanding = Outstanding(self.namespace)
         shown = 0
@@ -294,7 +293,7 @@ class Fanout:
                 yield None
                 continue
             if subscription.group is None:
-                for _ in outstanding.look_at(self.records(), pattern):
+                for _ in outstanding.scan(self.records(), pattern):
                     yield None
             yield subscription.info(outstanding)
             shown += 1
@@ -302,13 +301,13 @@ class Fanout:
                 return
 
     def join(self, subscription: LiveSubscription) -> None:
-        """Take in a subscription that has read everything that there is."""
+        """Make a subscription live that has replayed everything."""
         request = subscription.request
-        place = _place_with_room(self._groups, request)
-        group = self._groups.get(place)
+        key = _key_with_room(self._groups, request)
+        group = self._groups.get(key)
         if group is None:
-            group = _PatternGroup(request.headers, place, subscription.replay.revision)
-            self._groups[place] = group
+            group = _PatternGroup(request.headers, key, subscription.replay.revision)
+            self._groups[key] = group
             self._patterns.add(request.pattern, group)
             self._routes.clear()
         group.members[subscription] = None
@@ -316,7 +315,7 @@ class Fanout:
         self.behind.pop(subscription, None)
 
     def leave(self, subscription: LiveSubscription) -> None:
-        """Forget a subscription."""
+        """Remove a subscription."""
         self.subscriptions.pop(subscription, None)
         self.behind.pop(subscription, None)
         if subscription.group is not None:
@@ -325,12 +324,12 @@ class Fanout:
     def _remove(self, subscription: LiveSubscription, group: _PatternGroup) -> None:
         del group.members[subscription]
         if not group.members:
-            del self._groups[group.place]
+            del self._groups[group.key]
             self._patterns.remove(subscription.request.pattern, group)
             self._routes.clear()
 
     def lose_track(self) -> None:
-        """Have everybody read on from where it is, as events may have been missed."""
+        """Switch all subscriptions to replay, as events may have been missed."""
         self._pending = []
         for group in list(self._groups.values()):
             group.pending = []
@@ -339,7 +338,7 @@ class Fanout:
                 member.fall_behind()
 
     def on_events(self, revision: int, events: Sequence[Event]) -> None:
-        """Take in what one revision did to the namespace's messages."""
+        """Queue the messages that one revision published for the groups that want them."""
         self._revision = revision
         for event in events:
             if event.type != EventType.PUT:
@@ -353,8 +352,8 @@ class Fanout:
                 message = model.message_view(topic, event.kv)
                 for group in groups:
                     if group.headers and not group.headers.items() <= message.headers.items():
-                        group.left_out += 1
-                        if group.left_out == LOOKED_AT_MAX:
+                        group.filtered_out += 1
+                        if group.filtered_out == LOOKED_AT_MAX:
                             self._flush_soon(group)
                         continue
                     if not group.pending:
@@ -375,14 +374,14 @@ class Fanout:
         return topic, groups
 
     def flush(self) -> None:
-        """Send what this turn published; if very many want it, to the others in the next ones."""
+        """Send the pending messages; with very many subscriptions, some groups wait a turn."""
         groups, self._pending = self._pending, []
         later: list[_PatternGroup] = []
         sent_to = 0
         longest_wait = max([group.turns_waited for group in groups], default=0)
-        for group in sorted(groups, key=_size_of):
+        for group in sorted(groups, key=_send_order):
             is_next = longest_wait and group.turns_waited == longest_wait
-            # What has to wait grows, unless it is sent in larger batches.
+            # A group with a full batch does not wait, or its backlog would keep growing.
             if (
                 sent_to >= GROUP_MEMBERS_MAX
                 and len(group.pending) < BATCH_MESSAGES_MAX
@@ -392,7 +391,7 @@ class Fanout:
                 later.append(group)
                 continue
             if is_next:
-                longest_wait = 0  # One in each turn, whatever else there is.
+                longest_wait = 0  # Only one group per turn jumps the queue.
             group.turns_waited = 0
             sent_to += len(group.members)
             pending, group.pending = group.pending, []
@@ -401,21 +400,21 @@ class Fanout:
                 for message in batch:
                     group.positions[message.topic] = message.sequence
                 group.revision = batch[-1].revision
-            if group.left_out >= LOOKED_AT_MAX:
-                self._tell_place(group)
+            if group.filtered_out >= LOOKED_AT_MAX:
+                self._send_progress(group)
         if later:
             self._pending += later
             self.call_soon(self.flush)
 
-    def _tell_place(self, group: _PatternGroup) -> None:
-        """Tell the members how far they have come, as there was much that they don't want."""
-        group.left_out, group.revision = 0, self._revision
+    def _send_progress(self, group: _PatternGroup) -> None:
+        """Send the members their progress, as many messages were filtered out."""
+        group.filtered_out, group.revision = 0, self._revision
         for member in group.members:
             if not member.outlet.is_full:
                 member.outlet.send([member.id], TopicMessages([], self._revision))
 
     def _send(self, group: _PatternGroup, batch: list[TopicMessage]) -> None:
-        """Send a batch to those who can take it; the others fall behind."""
+        """Send a batch to the members that can take it; the others fall behind."""
         ids: dict[tuple[Outlet, int], list[int]] = {}
         first, last, count = batch[0].revision, batch[-1].revision, len(batch)
         group.revision = max(group.revision, first - 1)
@@ -448,7 +447,7 @@ class Fanout:
             outlet.deliver(members, last, value)
 
 
-def _place_with_room(groups: Mapping[_Place, _PatternGroup], request: TopicSubscribe) -> _Place:
+def _key_with_room(groups: Mapping[_GroupKey, _PatternGroup], request: TopicSubscribe) -> _GroupKey:
     selection = request.pattern, tuple(sorted(request.headers.items()))
     number = 0
     while (group := groups.get((number, *selection))) and len(group.members) >= GROUP_MEMBERS_MAX:
@@ -456,13 +455,13 @@ def _place_with_room(groups: Mapping[_Place, _PatternGroup], request: TopicSubsc
     return number, *selection
 
 
-def _size_of(group: _PatternGroup) -> tuple[int, int]:
-    """Order groups so that nobody waits for those who have very many beside them."""
-    return group.place[0], len(group.members)
+def _send_order(group: _PatternGroup) -> tuple[int, int]:
+    """Sort key that serves the first group of each pattern first, and small before large."""
+    return group.key[0], len(group.members)
 
 
 def _batches(messages: list[TopicMessage]) -> list[list[TopicMessage]]:
-    """Split messages into batches of a bounded size, but none of the revisions."""
+    """Split messages into batches of a bounded size, never within a revision."""
     if len(messages) <= BATCH_MESSAGES_MAX:
         size = sum([len(message.payload) for message in messages])
         if size <= BATCH_BYTES_MAX:
@@ -472,7 +471,7 @@ def _batches(messages: list[TopicMessage]) -> list[list[TopicMessage]]:
     for message in messages:
         size += len(message.payload)
         is_full = size > BATCH_BYTES_MAX or len(batches[-1]) >= BATCH_MESSAGES_MAX
-        # Whoever falls behind after a batch goes on with the next revision.
+        # A subscription that falls behind after a batch resumes at the next revision.
         if is_full and message.revision != revision and batches[-1]:
             batches.append([])
             size = len(message.payload)

@@ -1,7 +1,7 @@
-"""What a topic leaves behind beside its messages when it is deleted goes in slices. Pure.
+"""Deletes, in slices, the records other than messages that a deleted topic leaves behind. Pure.
 
-These are messages that were planned, and the ids of those that were published. They count as gone
-at once: `find` gives nothing that is older than the last deletion of its topic.
+These are its planned messages and the ids of its published ones. They count as gone at once: `find`
+returns nothing that is older than the last deletion of its topic.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ if TYPE_CHECKING:
     """Deletes a record, and what belongs to it."""
 
 KIND: Final = "leftovers"
-"""The kind of the record, and of the timer, of a topic that leaves something behind."""
+"""The kind of the record, and of the timer, that tracks the removal of a topic's leftovers."""
 SLICE_MAX: Final = 250
-"""Records that go in one entry."""
+"""Most records that one entry scans and deletes."""
 
 
 class LeftoversRecord(Struct, array_like=True):
     """How far the leftovers of a topic have been removed.
 
     Attributes:
-        revision: Of the deletion; what came later stays.
+        revision: The revision of the topic's deletion; later records stay.
         kind: The kind of records that is being removed.
-        after: The last key of that kind that was looked at.
+        after: The last key of that kind that was scanned.
     """
 
     revision: int
@@ -54,18 +54,18 @@ def _key(namespace: str, topic: str) -> bytes:
 def find(records: Records, namespace: str, topic: str, key: bytes) -> KeyValue | None:
     """Read a record of a topic, unless it is left from before the topic was deleted."""
     stored = records.get(key)
-    return None if stored is None or is_left(records, namespace, topic, stored) else stored
+    return None if stored is None or is_leftover(records, namespace, topic, stored) else stored
 
 
-def is_left(records: Records, namespace: str, topic: str, stored: KeyValue) -> bool:
-    """Tell whether a record of a topic is left from before the topic was deleted."""
+def is_leftover(records: Records, namespace: str, topic: str, stored: KeyValue) -> bool:
+    """Return whether a record of a topic is left from before the topic was deleted."""
     left = records.get(_key(namespace, topic))
     return left is not None and stored.create_revision <= _decode(left.value).revision
 
 
 def remove(txn: DomainTxn, namespace: str, topic: str, kinds: Mapping[str, Remove]) -> None:
-    """Remove what a topic leaves behind, by the kinds of its records, or a slice of it."""
-    _go_on(txn, namespace, topic, LeftoversRecord(txn.revision, next(iter(kinds))), kinds)
+    """Start removing a topic's leftovers; ``kinds`` has the function for each kind of record."""
+    _remove_slice(txn, namespace, topic, LeftoversRecord(txn.revision, next(iter(kinds))), kinds)
 
 
 def on_timer(txn: DomainTxn, key: bytes, kinds: Mapping[str, Remove]) -> None:
@@ -73,10 +73,10 @@ def on_timer(txn: DomainTxn, key: bytes, kinds: Mapping[str, Remove]) -> None:
     stored = txn.get(key)
     if stored is not None:
         namespace, _, _, topic = map(str, systemkey.unpack(key))
-        _go_on(txn, namespace, topic, _decode(stored.value), kinds)
+        _remove_slice(txn, namespace, topic, _decode(stored.value), kinds)
 
 
-def _go_on(
+def _remove_slice(
     txn: DomainTxn,
     namespace: str,
     topic: str,

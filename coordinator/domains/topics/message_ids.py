@@ -1,13 +1,13 @@
-"""Ids of messages: whoever publishes one again is told of the message that is there. Pure.
+"""Message ids: publishing an id again returns the message that has it already. Pure.
 
 ====================================  ==============================================================
 ``(ns, topics, id, topic, id)``       the message that was published with an id
-``(ns, topics, recent, topic, n)``    the same ids in the order in which they came
+``(ns, topics, recent, topic, n)``    the same ids, numbered in order of publishing
 ``(ns, topics, ids, topic)``          how old they are; also the key of the timer
 ====================================  ==============================================================
 
-A topic remembers a limited number of ids, for a limited time. That is measured as the age of
-messages is: `TICKS` ticks of a timer, whatever clocks say.
+A topic remembers a limited number of ids, for a limited time. As with the age of messages, that
+time is measured without a clock, as `TICKS` ticks of a timer.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.topics import TopicPublish
 
 IDS_MAX: Final = 10_000
-"""Ids that a topic remembers; the oldest give way."""
+"""Most ids that a topic remembers; the oldest are dropped first."""
 KEPT_MS: Final = 86_400_000
-"""For how long it does so at least, if there are not too many."""
+"""Shortest time for which an id is remembered, unless there are too many."""
 TICKS: Final = 8
 TICK_MS: Final = KEPT_MS // TICKS
 SLICE_MAX: Final = 125
-"""Ids that are forgotten in one entry."""
+"""Most ids that one entry forgets."""
 KIND: Final = "ids"
-"""The kind of the record that tells how old a topic's ids are, and of its timer."""
+"""The kind of a topic's `AgesRecord`, and of its timer."""
 
 
 class IdRecord(Struct, array_like=True, gc=False):
@@ -45,8 +45,8 @@ class IdRecord(Struct, array_like=True, gc=False):
 
     Attributes:
         sequence: Its number in the topic.
-        number: The place of its id among those of the topic.
-        digest: Tells its payload from others.
+        number: The number of its id among the topic's ids.
+        digest: The hash of its payload.
     """
 
     sequence: int
@@ -58,8 +58,8 @@ class AgesRecord(Struct, array_like=True):
     """How old the ids of a topic are.
 
     Attributes:
-        marks: The place of the last one at each of the latest ticks.
-        forgotten: Those up to this place are being forgotten.
+        marks: The number of the newest id at each of the latest ticks.
+        forgotten: The ids up to this number are being deleted.
     """
 
     marks: list[int] = []
@@ -76,14 +76,14 @@ def _key(kind: str, namespace: str, topic: str, *rest: str | int) -> bytes:
     return systemkey.pack(namespace, model.DOMAIN, kind, topic, *rest)
 
 
-def _last(txn: DomainTxn, namespace: str, topic: str) -> int:
-    """Give the place of the newest id; 0 if there is none."""
+def _last_number(txn: DomainTxn, namespace: str, topic: str) -> int:
+    """Return the number of the newest id; 0 if there is none."""
     recent = systemkey.children(namespace, model.DOMAIN, "recent", topic)
     stored = txn.scan(*recent, limit=1, reverse=True)
-    return _place_of(stored[0]) if stored else 0
+    return _number_of(stored[0]) if stored else 0
 
 
-def _place_of(stored: KeyValue) -> int:
+def _number_of(stored: KeyValue) -> int:
     return int(systemkey.unpack(stored.key)[4])
 
 
@@ -91,8 +91,8 @@ def _digest(payload: bytes) -> bytes:
     return blake2b(payload, digest_size=16).digest()
 
 
-def refusal(topic: str, id: str, what: str, sequence: int = 0) -> AlreadyExists:
-    """Give the error for an id that another message has."""
+def duplicate_error(topic: str, id: str, what: str, sequence: int = 0) -> AlreadyExists:
+    """Return the error for an id that another message has."""
     return AlreadyExists(
         f"id: {id!r} is that of {what} of topic {topic!r} with another payload; "
         "a new message needs an id of its own",
@@ -103,7 +103,7 @@ def refusal(topic: str, id: str, what: str, sequence: int = 0) -> AlreadyExists:
 
 
 def published_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
-    """Give the message that was published with the id of this one; None if there is none.
+    """Return the result of the earlier publish with this id; None if there was none.
 
     Raises:
         AlreadyExists: It has another payload.
@@ -114,27 +114,27 @@ def published_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResul
         return None
     record = _decode(stored.value)
     if record.digest != _digest(command.payload):
-        raise refusal(topic, id, f"message {record.sequence}", record.sequence)
+        raise duplicate_error(topic, id, f"message {record.sequence}", record.sequence)
     return TopicPublishResult(stored.mod_revision, record.sequence, id, changed=False)
 
 
 def remember(txn: DomainTxn, command: TopicPublish, sequence: int) -> None:
-    """Note the id of a message that is published."""
+    """Store the id of a message that is being published."""
     namespace, topic = command.namespace, command.topic
-    place = _last(txn, namespace, topic) + 1
+    number = _last_number(txn, namespace, topic) + 1
     key = _key("id", namespace, topic, command.id)
     txn.delete(key)  # It may be left from before the topic was deleted.
-    txn.put(key, _encode(IdRecord(sequence, place, _digest(command.payload))))
-    txn.put(_key("recent", namespace, topic, place), _encode(command.id))
-    _forget(txn, namespace, topic, place - IDS_MAX, limit=2)
+    txn.put(key, _encode(IdRecord(sequence, number, _digest(command.payload))))
+    txn.put(_key("recent", namespace, topic, number), _encode(command.id))
+    _forget_oldest(txn, namespace, topic, number - IDS_MAX, limit=2)
     ages = _key(KIND, namespace, topic)
     if txn.get(ages) is None:
         txn.put(ages, _encode(AgesRecord()))
         txn.set_timer(ages, TICK_MS)
 
 
-def _forget(txn: DomainTxn, namespace: str, topic: str, up_to: int, limit: int) -> int:
-    """Forget ids up to a place, not more than ``limit``; tells how many that were."""
+def _forget_oldest(txn: DomainTxn, namespace: str, topic: str, up_to: int, limit: int) -> int:
+    """Forget at most ``limit`` ids with numbers up to ``up_to``; return how many."""
     if up_to <= 0:
         return 0
     start, _ = systemkey.children(namespace, model.DOMAIN, "recent", topic)
@@ -146,29 +146,29 @@ def _forget(txn: DomainTxn, namespace: str, topic: str, up_to: int, limit: int) 
 
 
 def forget(txn: DomainTxn, recent: KeyValue) -> None:
-    """Forget an id, given its record among the recent ones."""
-    namespace, _, _, topic, place = systemkey.unpack(recent.key)
+    """Forget an id, given its ``recent`` record."""
+    namespace, _, _, topic, number = systemkey.unpack(recent.key)
     txn.delete(recent.key)
     key = _key("id", str(namespace), str(topic), _decode_id(recent.value))
     stored = txn.get(key)
-    if stored is not None and _decode(stored.value).number == place:
+    if stored is not None and _decode(stored.value).number == number:
         txn.delete(key)
 
 
 def on_timer(txn: DomainTxn, key: bytes) -> None:
-    """Take in that some time has passed, and forget a slice of what is too old."""
+    """Record a tick, and forget a slice of the ids that are too old."""
     stored = txn.get(key)
     if stored is None:
         return
     namespace, _, _, topic = map(str, systemkey.unpack(key))
     ages = _decode_ages(stored.value)
-    last = _last(txn, namespace, topic)
+    last = _last_number(txn, namespace, topic)
     if not ages.forgotten:
         ages.marks.append(last)
         if len(ages.marks) > TICKS:
             ages.forgotten = ages.marks.pop(0)
     pause_ms = model.SLICE_PAUSE_MS
-    if _forget(txn, namespace, topic, ages.forgotten, SLICE_MAX) < SLICE_MAX:
+    if _forget_oldest(txn, namespace, topic, ages.forgotten, SLICE_MAX) < SLICE_MAX:
         if ages.forgotten == last:
             txn.delete(key)
             return

@@ -1,4 +1,4 @@
-"""Topics and messages as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of topics and messages. Pure.
 
 =============================================  ===========================================
 ``(ns, topics, topic, name)``                  the topic: retention and where it begins
@@ -9,18 +9,17 @@
 
 Invariants:
 
-- Messages below the topic's ``first_sequence`` count as gone, even while slices that delete
-  them are still to come; the others have sequences without a gap, but for those between two
-  lives of the cluster: the first message after a restore begins above all that consumers can have
-  seen before it, and the topic notes where.
+- Messages below the topic's ``first_sequence`` count as gone, even before a slice has deleted
+  them. The others have sequences without a gap, except across a restore: the first message after
+  it starts above every sequence that consumers can have seen, and the topic records that leap.
 - The next sequence is that of the last message plus one, or ``first_sequence`` if there is
-  none. What deletes the last message sets ``first_sequence`` behind it, a deleted topic keeps
-  its record for a while, and when that is forgotten its last sequence goes into the floor,
-  above which new topics begin: no topic uses a sequence twice.
-- Each message tells the revision of the one before it, and a topic without messages that of
-  its last one, so that it can be told whether messages after a revision are gone.
-- Each message carries the bytes of all messages up to and including itself, so that what is
-  retained is a difference of two records.
+  none. No topic uses a sequence twice: deleting the last message moves ``first_sequence`` past
+  it; a deleted topic keeps its record for a while; and when that record is deleted, its last
+  sequence raises the floor, above which new topics begin.
+- Each message stores the revision of the previous one, and an empty topic that of its last
+  message, so a reader can tell whether messages after some revision are gone.
+- Each message stores the total bytes of all messages up to and including itself, so the
+  retained size is the difference of two records.
 """
 
 from __future__ import annotations
@@ -47,9 +46,9 @@ from coordinator_sdk.protocol.topics import (
 
 DOMAIN = "topics"
 HEADER_BYTES = 16
-"""What a message counts for the limit in bytes beside payload and headers."""
+"""The fixed size that a message counts towards the byte limit, beside payload and headers."""
 PUBLISH_TRIM_MAX = 4
-"""Messages that one publish deletes at most; more than one, so that it catches up."""
+"""Most messages that one publish deletes; more than one, so that it catches up."""
 SLICE_PAUSE_MS = 5
 """Pause between two entries of a deletion that is done in slices."""
 
@@ -58,17 +57,16 @@ class TopicRecord(Struct, array_like=True):
     """A topic.
 
     Attributes:
-        retention: What it keeps.
+        retention: The limits on the messages that it keeps.
         created_ms: When it was created, by the cluster's clock.
         first_sequence: Messages below are gone.
-        last_revision: Revision of the last message, if there is none any more.
+        last_revision: The revision of the last message, once all messages are gone.
         marks: For the age of messages: the last sequence at each of the latest ticks.
         is_trimming: Whether a timer for the next slice of deletions runs.
-        is_deleted: Whether this is only the memory of where a deleted topic ended.
-        aged: Messages up to here are beyond their maximum age, and go once no consumer group holds
-            them.
-        leaps: Sequences that follow each other although numbers between them are missing, because
-            the cluster was restored in between.
+        is_deleted: Whether it is deleted, and only kept to remember its last sequence.
+        aged: Messages up to this sequence exceed the maximum age, and are deleted once no consumer
+            group holds them.
+        leaps: Pairs of consecutive sequences with a gap between them, caused by a restore.
     """
 
     retention: Retention
@@ -82,14 +80,14 @@ class TopicRecord(Struct, array_like=True):
     aged: int = 0
 
     def after(self, sequence: int) -> int:
-        """Give the sequence that follows another one."""
+        """Return the sequence that follows another one."""
         for last, first in self.leaps:
             if last == sequence:
                 return first
         return sequence + 1
 
     def distance(self, start: int, end: int) -> int:
-        """Give how many messages there are from one sequence to a later one, without the first."""
+        """Count the messages after sequence ``start``, up to and including ``end``."""
         count = end - start
         for last, first in self.leaps:
             missing = min(first - 1, end) - max(last, start)
@@ -146,7 +144,7 @@ class TopicRecords(Protocol):
 
 @lru_cache(maxsize=4096)
 def topic_key(namespace: str, topic: str) -> bytes:
-    """Give the key of a topic."""
+    """Return the key of a topic."""
     return systemkey.pack(namespace, DOMAIN, "topic", topic)
 
 
@@ -156,35 +154,35 @@ def _messages(namespace: str, topic: str) -> tuple[bytes, bytes]:
 
 
 def message_key(namespace: str, topic: str, sequence: int) -> bytes:
-    """Give the key of a message."""
+    """Return the key of a message."""
     return _messages(namespace, topic)[0] + systemkey.pack(sequence)
 
 
 def floor_key(namespace: str) -> bytes:
-    """Give the key of the highest sequence that a forgotten topic has used."""
+    """Return the key of the highest sequence that a forgotten topic has used."""
     return systemkey.pack(namespace, DOMAIN, "floor")
 
 
 def timer_key(kind: str, namespace: str, topic: str) -> bytes:
-    """Give the key of one of a topic's timers: ``age``, ``trim`` or ``forget``."""
+    """Return the key of one of a topic's timers: ``age``, ``trim`` or ``forget``."""
     return systemkey.pack(namespace, DOMAIN, kind, topic)
 
 
 def messages(namespace: str, topic: str, first: int = 0) -> tuple[bytes, bytes]:
-    """Give the range of a topic's messages from a sequence on."""
+    """Return the range of a topic's messages from a sequence on."""
     start, end = _messages(namespace, topic)
     return (start + systemkey.pack(first) if first else start), end
 
 
 def every_message(namespace: str) -> tuple[bytes, bytes]:
-    """Give the range of all messages of a namespace."""
+    """Return the range of all messages of a namespace."""
     return systemkey.children(namespace, DOMAIN, "message")
 
 
 def topics(namespace: str, pattern: str = ">", after: str = "") -> tuple[bytes, bytes]:
-    """Give a range of topics that holds all those that match a pattern.
+    """Return a key range that contains all topics that match a pattern.
 
-    With ``after``, only those whose names come later than that one.
+    With ``after``, only the topics whose names sort after it.
     """
     prefix = pattern_prefix(pattern)
     if prefix is not None:
@@ -194,12 +192,12 @@ def topics(namespace: str, pattern: str = ">", after: str = "") -> tuple[bytes, 
 
 
 def sequence_of(key: bytes) -> int:
-    """Give the sequence of the message with this key."""
+    """Return the sequence of the message with this key."""
     return int.from_bytes(key[-8:], "big")
 
 
 def topic_of(key: bytes) -> str:
-    """Give the topic that a record of a topic or message belongs to."""
+    """Return the topic that a record of a topic or message belongs to."""
     return str(systemkey.unpack(key)[3])
 
 
@@ -207,12 +205,12 @@ def topic_of(key: bytes) -> str:
 
 
 def is_wildcard(pattern: str) -> bool:
-    """Tell whether a pattern may match more than the topic of the same name."""
+    """Return whether a pattern may match more than the topic of the same name."""
     return "*" in pattern or ">" in pattern
 
 
 def matches(pattern: str, topic: str) -> bool:
-    """Tell whether a topic matches: ``*`` is one token, ``>`` at the end one or more."""
+    """Return whether a topic matches: ``*`` is one token, ``>`` at the end one or more."""
     wanted, tokens = pattern.split("."), topic.split(".")
     if wanted[-1] == ">":
         wanted.pop()
@@ -234,19 +232,19 @@ def read_topic(records: TopicRecords, namespace: str, topic: str) -> TopicRecord
 
 
 def first_message(records: TopicRecords, namespace: str, topic: str, first: int) -> KeyValue | None:
-    """Give the oldest message from sequence ``first`` on."""
+    """Return the oldest message from sequence ``first`` on."""
     stored = records.scan(*messages(namespace, topic, first), limit=1)
     return stored[0] if stored else None
 
 
 def last_message(records: TopicRecords, namespace: str, topic: str, first: int) -> KeyValue | None:
-    """Give the newest message, if its sequence is at least ``first``."""
+    """Return the newest message, if its sequence is at least ``first``."""
     stored = records.scan(*messages(namespace, topic, first), limit=1, reverse=True)
     return stored[0] if stored else None
 
 
 def is_only_appended(request: TopicPublish) -> bool:
-    """Tell whether a message asks for nothing but to be the next one of its topic."""
+    """Return whether a publish is a plain append: no id, guard, expected sequence or time."""
     return not (
         request.id
         or request.guard is not None
@@ -257,7 +255,7 @@ def is_only_appended(request: TopicPublish) -> bool:
 
 
 def message_bytes(payload: bytes, headers: dict[str, str]) -> int:
-    """Give what a message counts for the limit in bytes."""
+    """Return the size that a message counts towards the byte limit."""
     if not headers:
         return HEADER_BYTES + len(payload)
     size = sum([len(name) + len(value) for name, value in headers.items()])
@@ -265,7 +263,7 @@ def message_bytes(payload: bytes, headers: dict[str, str]) -> int:
 
 
 def message_view(topic: str, record: KeyValue) -> TopicMessage:
-    """Show a message."""
+    """Return the API's view of a stored message."""
     message = decode_message(record.value)
     return TopicMessage(
         topic,
@@ -280,7 +278,7 @@ def message_view(topic: str, record: KeyValue) -> TopicMessage:
 def bounds(
     records: TopicRecords, namespace: str, topic: str, record: TopicRecord
 ) -> tuple[int, int]:
-    """Give the first sequence that can be read and the last one that was published."""
+    """Return the first sequence that can be read and the last one that was published."""
     first = first_message(records, namespace, topic, record.first_sequence)
     if first is None:
         return record.first_sequence, record.first_sequence - 1
@@ -290,32 +288,32 @@ def bounds(
 
 
 def topic_view(records: TopicRecords, namespace: str, topic: str, record: TopicRecord) -> TopicInfo:
-    """Show a topic."""
-    shown = TopicInfo(namespace, topic, record.retention, created_ms=record.created_ms)
+    """Return the API's view of a topic."""
+    info = TopicInfo(namespace, topic, record.retention, created_ms=record.created_ms)
     first = first_message(records, namespace, topic, record.first_sequence)
     if first is None:
-        shown.first_sequence = record.first_sequence
-        shown.last_sequence = record.first_sequence - 1
-        return shown
+        info.first_sequence = record.first_sequence
+        info.last_sequence = record.first_sequence - 1
+        return info
     last = last_message(records, namespace, topic, record.first_sequence)
     assert last is not None
-    shown.first_sequence, shown.last_sequence = sequence_of(first.key), sequence_of(last.key)
-    shown.messages = record.distance(shown.first_sequence, shown.last_sequence) + 1
-    shown.bytes = decode_head(last.value).cumulative - decode_head(first.value).bytes_before
-    return shown
+    info.first_sequence, info.last_sequence = sequence_of(first.key), sequence_of(last.key)
+    info.messages = record.distance(info.first_sequence, info.last_sequence) + 1
+    info.bytes = decode_head(last.value).cumulative - decode_head(first.value).bytes_before
+    return info
 
 
 def topics_view(records: ListableRecords, request: TopicList) -> Iterator[list[TopicInfo]]:
-    """Show the topics that match a pattern, by name."""
+    """Yield the views of the topics that match a pattern, by name."""
     namespace = request.namespace
-    for topics_found in live_topics(records, namespace, request.pattern, request.page):
-        yield [topic_view(records, namespace, topic, record) for topic, record in topics_found]
+    for portion in live_topics(records, namespace, request.pattern, request.page):
+        yield [topic_view(records, namespace, topic, record) for topic, record in portion]
 
 
 def live_topics(
     records: ListableRecords, namespace: str, pattern: str, after: str = ""
 ) -> Iterator[list[tuple[str, TopicRecord]]]:
-    """Give the topics that match a pattern, in the order of their names and in portions."""
+    """Yield the topics that match a pattern and are not deleted, by name, in portions."""
     for chunk in records.chunks(*topics(namespace, pattern, after)):
         yield [
             (topic, record) for topic, record in _matching(chunk, pattern) if not record.is_deleted
@@ -325,10 +323,10 @@ def live_topics(
 def next_topics(
     records: ListableRecords, namespace: str, pattern: str, after: str
 ) -> tuple[list[tuple[str, TopicRecord]], str]:
-    """Give some topics that match a pattern, also deleted ones that are remembered.
+    """Return the next portion of the topics that match a pattern, including deleted ones.
 
     Returns:
-        The topics, and the name to go on after; empty if there are no more.
+        The topics, and the name to continue after; empty if there are no more.
     """
     chunk = next(iter(records.chunks(*topics(namespace, pattern, after))), [])
     return list(_matching(chunk, pattern)), topic_of(chunk[-1].key) if chunk else ""

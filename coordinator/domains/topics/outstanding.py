@@ -1,8 +1,8 @@
-"""How many messages subscriptions have still to get, without walking all topics for each.
+"""Counts the backlog of subscriptions, without walking all topics for each of them. Pure.
 
-Pure. Who is live has no more to get than what this turn published, which the fan-out knows. For the
-others, the topics that a pattern matches are looked at once, in the order of their last messages,
-and serve every subscription with that pattern: from then on one costs what its positions do.
+A live subscription lacks only this turn's messages, which the fan-out knows. For the others, the
+topics of a pattern are scanned once into a table, ordered by their last messages. The table serves
+every subscription with that pattern, at a cost proportional to its number of positions.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 
 TOPICS_PER_STEP = 50
 TOPICS_KEPT_MAX = 100_000
-"""Topics in the tables of all patterns together; beyond, the oldest tables are made anew."""
+"""Most topics in all tables together; above that, the oldest tables are dropped."""
 
 
 class _Ends(NamedTuple):
     """Where a topic's retained messages begin and end."""
 
     revision: int
-    """Of the last one."""
+    """The revision of the last message."""
     before: int
     """The sequence before the first one."""
     last: int
@@ -44,19 +44,19 @@ class _Table(NamedTuple):
 
     revisions: list[int]
     counts: list[int]
-    """Per topic, the messages of it and of all that come later in the order; then a zero."""
+    """For each topic, its messages plus those of all later topics; then a zero."""
     ends: dict[str, _Ends]
 
 
 class Outstanding:
-    """What one question for the subscriptions of a namespace finds out about its topics."""
+    """The tables of one listing of a namespace's subscriptions."""
 
     def __init__(self, namespace: str) -> None:
         self._namespace = namespace
         self._tables: dict[str, _Table] = {}
 
-    def look_at(self, records: ListableRecords, pattern: str) -> Iterator[None]:
-        """Look at the topics of a pattern, some in each step, unless that has been done."""
+    def scan(self, records: ListableRecords, pattern: str) -> Iterator[None]:
+        """Build the table of a pattern unless it exists; yield after every few topics."""
         if pattern in self._tables:
             return
         namespace = self._namespace
@@ -81,7 +81,7 @@ class Outstanding:
         self._tables[pattern] = _Table(revisions, counts[::-1], dict(ends_by_topic))
 
     def count(self, pattern: str, revision: int, positions: Mapping[str, int]) -> int:
-        """Count the messages behind the positions, of topics that had one after a revision."""
+        """Count the messages after ``positions``, in topics with a message after ``revision``."""
         table = self._tables[pattern]
         total = table.counts[bisect_right(table.revisions, revision)]
         if not total:

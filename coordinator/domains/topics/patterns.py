@@ -1,4 +1,4 @@
-"""Finds the patterns that a topic matches, however many there are. Pure."""
+"""Topic names and patterns: their checks, and an index of any number of patterns. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from coordinator_sdk.errors import InvalidRequest
 
 Item = TypeVar("Item")
 TOKENS_MAX = 32
-"""How many tokens a topic has at most: the parts of its name between dots."""
+"""Most tokens in a topic's name: its parts between dots."""
 
 
 @lru_cache(maxsize=4096)
@@ -23,7 +23,7 @@ def check_topic_name(field: str, name: str, wildcards: bool) -> None:
         wildcards: Whether it may be a pattern.
 
     Raises:
-        InvalidRequest: It is neither.
+        InvalidRequest: It is malformed.
     """
     tokens = name.split(".")
     if len(tokens) > TOKENS_MAX:
@@ -50,7 +50,7 @@ def check_pattern(request: Any) -> None:
 
 
 def pattern_prefix(pattern: str) -> str | None:
-    """Give what all topics that a pattern stands for begin with; None if it stands for one."""
+    """Return the prefix of all topics that match a pattern; None if it has no wildcard."""
     for position, token in enumerate(tokens := pattern.split(".")):
         if token in ("*", ">"):
             return "".join(f"{parent}." for parent in tokens[:position])

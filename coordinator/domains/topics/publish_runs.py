@@ -1,6 +1,6 @@
-"""Publishes many messages in a row, as most of them come: only to be appended. Pure.
+"""The fast path for a run of publishes that are plain appends, as most are. Pure.
 
-Whatever else a message asks for, or brings about, is for `coordinator.domains.topics.commands`.
+A message that needs or causes anything more goes through `coordinator.domains.topics.commands`.
 """
 
 from __future__ import annotations
@@ -21,19 +21,20 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 OLDEST_READ: Final = 64
-"""So many of the oldest messages are read at once, when new ones push them out."""
+"""How many of the oldest messages are read ahead when new ones push them out."""
 
 
 class TopicEnd:
-    """Where a topic goes on, and what its next messages push out.
+    """The end of a topic during a run, and the messages that the next ones push out.
 
     Attributes:
-        prefix: What the keys of its messages begin with.
-        sequence: That of the last message.
+        prefix: The prefix of the keys of its messages.
+        sequence: The sequence of the last message.
         revision: The revision of the last message.
         cumulative: The bytes of all messages up to the last one.
-        sequence_max: Up to here a new message pushes nothing out; -1 if none can be plain.
-        cumulative_max: So it is with the bytes.
+        sequence_max: The highest sequence that pushes nothing out; -1 if the fast path can't be
+            used.
+        cumulative_max: The highest ``cumulative`` that pushes nothing out.
     """
 
     def __init__(self, view: PlainView, namespace: str, topic: str) -> None:
@@ -70,10 +71,10 @@ class TopicEnd:
             self.cumulative_max = model.decode_head(oldest.value).bytes_before + retention.max_bytes
 
     def push_out(self, sequence: int, cumulative: int) -> list[bytes] | None:
-        """Give the keys of the messages that have to go for a new one.
+        """Return the keys of the messages that a new one pushes out.
 
         Returns:
-            None if they are many, or were published by this run, or may be held by somebody.
+            None if they are too many, were published in this run, or may be held by a group.
         """
         pushed_out: list[bytes] = []
         if self.sequence_max < 0 or is_anything_held(self._view, self._namespace):
@@ -90,7 +91,7 @@ class TopicEnd:
 
 
 def plain_publishes(view: PlainView) -> PlainWriter:
-    """Begin a run of messages."""
+    """Begin a run of publishes; return the function that computes the write of each."""
     ends: dict[tuple[str, str], TopicEnd] = {}
     clock_ms = view.clock_ms
 

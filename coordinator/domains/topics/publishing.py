@@ -1,4 +1,4 @@
-"""What a message may be, however it is published."""
+"""The checks of a message, however it is published."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def check_publish(request: TopicPublish | MessageDraft, within: str = "") -> Non
 
     Args:
         request: The message.
-        within: What its fields are called by, if it is a part of another request.
+        within: The prefix of its field names, if it is a part of another request.
 
     Raises:
         InvalidRequest: It names the field.
@@ -43,16 +43,16 @@ def check_publish(request: TopicPublish | MessageDraft, within: str = "") -> Non
 
 
 def is_plain(request: TopicPublish) -> bool:
-    """Tell whether a message is only to be appended, and nothing is wrong with it."""
+    """Return whether a publish is valid, and a plain append."""
     if not model.is_only_appended(request):
         return False
     namespace, topic = request.namespace, request.topic
     if request.headers or len(namespace) + len(topic) > 2 * NAME_BYTES_MAX:
-        return _is_right(request)
-    return _may_be_named(namespace, topic)
+        return _is_valid(request)
+    return _has_valid_names(namespace, topic)
 
 
-def _is_right(request: TopicPublish) -> bool:
+def _is_valid(request: TopicPublish) -> bool:
     try:
         check_struct(TopicPublish)(request)
         check_publish(request)
@@ -62,12 +62,12 @@ def _is_right(request: TopicPublish) -> bool:
 
 
 @lru_cache(maxsize=4096)
-def _may_be_named(namespace: str, topic: str) -> bool:
-    return _is_right(TopicPublish(namespace, topic, b""))
+def _has_valid_names(namespace: str, topic: str) -> bool:
+    return _is_valid(TopicPublish(namespace, topic, b""))
 
 
 def _check_time(request: TopicPublish | MessageDraft, within: str) -> None:
-    """Refuse a message that can't be published later."""
+    """Check the fields of a message that is to be published later."""
     if request.delay_ms and request.at_ms:
         field, rule = "delay_ms", "not together with at_ms"
     elif request.expected_sequence is not None:
@@ -82,7 +82,7 @@ def _check_time(request: TopicPublish | MessageDraft, within: str) -> None:
 
 
 def check_publish_many(request: TopicPublishMany) -> None:
-    """Refuse messages that can't be published at once.
+    """Check a request that publishes several messages.
 
     Raises:
         InvalidRequest: It names the field.

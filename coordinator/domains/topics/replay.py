@@ -1,15 +1,15 @@
-"""What a subscription has not had yet, read from the live messages in the order of revisions.
+"""Replays the stored messages that a subscription has not had yet, in revision order. Pure.
 
-Pure. A replay goes in rounds. A round takes the published revision as its horizon, finds for
-each matching topic where to go on, and merges their messages up to the horizon; messages
-above it are left to the next round. Once a round has ended and its horizon is still the
-published revision, nothing is missing, and what comes next comes live.
+A replay works in rounds. A round takes the published revision as its horizon, finds the position in
+each matching topic, and merges the topics' messages up to the horizon; later messages are left to
+the next round. If a round ends and its horizon is still the published revision, the subscription
+has caught up and can go live.
 
-Nothing is read from history, so compaction does not matter. What retention removed first is
-told as a gap, in the place where it would have come.
+Nothing is read from history, so compaction does not matter. Messages that retention deleted first
+are reported as a gap, in the place where they would have come.
 
-Of a subscription that selects messages, those that are left out are read here and not sent. It is
-told now and then how far it has come, so that it need not go through them again.
+With a header filter, messages that don't match are read here and not sent. Now and then the client
+is sent its progress, so that a reconnect need not scan them again.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ from coordinator_sdk.protocol.topics import (
 )
 
 READ_AHEAD = 256
-"""Messages that a topic's cursor reads at once, if it is alone."""
+"""Most messages that one topic's cursor reads ahead."""
 READ_AHEAD_TOTAL = 4096
-"""Messages that all cursors together hold, as long as each has one."""
+"""Most messages that all cursors together read ahead, but each reads at least one."""
 
 Item = TopicMessages | TopicGap
 
@@ -53,7 +53,7 @@ class PublishedRecords(ListableRecords, Protocol):
 
 @dataclass(slots=True, eq=False)
 class _Cursor:
-    """One topic's place in a round."""
+    """One topic's position and read-ahead buffer in a round."""
 
     topic: str
     record: TopicRecord
@@ -63,12 +63,12 @@ class _Cursor:
 
 
 class Replay:
-    """The state of one subscription's reading.
+    """The replay of one subscription.
 
     Attributes:
         ready_revision: The published revision when it began.
-        positions: Per topic, the last sequence that was given or told as gone.
-        revision: Every message up to here has been given, if no round is under way.
+        positions: For each topic, the last sequence that was delivered or reported as gone.
+        revision: Every message up to here has been delivered, if no round is under way.
     """
 
     def __init__(self, request: TopicSubscribe, revision: int) -> None:
@@ -76,20 +76,20 @@ class Replay:
         self._pattern = request.pattern
         self._start = REVISION if request.start == LATEST else request.start
         self._after = revision if request.start == LATEST else request.position
-        """Of topics without a position: the last revision, or sequence, that is not wanted."""
+        """For topics without a position: the revision or sequence to start after, or the time."""
         if request.start == SEQUENCE:
             self._after -= 1
         elif request.start == LAST:
             self._after = self._after or revision
         self._headers = request.headers
-        self._least = self._after if request.start == SEQUENCE else 0
-        """No topic without a position begins before the message behind this one."""
-        self._has_left_out = request.seen_revision > 0
-        """Whether messages behind the positions may have been left out, up to ``_after``."""
-        if self._has_left_out:
+        self._position_min = self._after if request.start == SEQUENCE else 0
+        """The lowest position that a topic without a position can start from."""
+        self._may_have_filtered = request.seen_revision > 0
+        """Whether messages after the positions, up to ``_after``, may have been filtered out."""
+        if self._may_have_filtered:
             self._start, self._after = REVISION, request.seen_revision
-        self._left_out = 0
-        """Messages that were left out since the client was told how far it has come."""
+        self._filtered_out = 0
+        """Messages filtered out since the client was last sent its progress."""
         self.positions: dict[str, int] = dict(request.after)
         self._unchecked: dict[str, None] = dict.fromkeys(request.after)
         """Topics whose position came from the client and may be beyond their end."""
@@ -97,17 +97,17 @@ class Replay:
         has_seen = bool(request.after or request.seen_revision)
         self.revision = revision if request.start == LATEST and not has_seen else 0
         self._horizon = 0
-        self._placed: str | None = None
-        """The last topic that has its place in this round; None if none is under way."""
-        self._is_placing = False
+        self._last_opened: str | None = None
+        """The last topic whose position this round has found; None between rounds."""
+        self._is_opening = False
         self._heap: list[tuple[int, str, _Cursor]] = []
         self._topic_count = 0
 
     def resume(self, revision: int, positions: dict[str, int]) -> None:
-        """Go on from where the live messages have come to.
+        """Continue from where live delivery has stopped.
 
         Args:
-            revision: Every message up to here has been given.
+            revision: Every message up to here has been delivered.
             positions: The last sequence of each topic that had messages meanwhile.
         """
         self.revision = max(revision, self.revision)
@@ -115,7 +115,7 @@ class Replay:
         self._close_round()
 
     def positions_with(self, later: dict[str, int], limit: int | None = None) -> dict[str, int]:
-        """Give the positions, or some of them, with those that live messages have come to."""
+        """Return the positions merged with ``later`` ones, of at most ``limit`` topics."""
         if limit is not None:
             merged = dict(islice(self.positions.items(), limit))
             more = islice((topic for topic in later if topic not in merged), limit - len(merged))
@@ -128,51 +128,51 @@ class Replay:
         return merged
 
     def is_current(self, records: PublishedRecords) -> bool:
-        """Tell whether nothing is left to read."""
-        return self._placed is None and self.revision == records.revision
+        """Return whether nothing is left to read."""
+        return self._last_opened is None and self.revision == records.revision
 
     def read(
         self, records: PublishedRecords, count: int, size: int, credit: int | None = None
     ) -> list[Item]:
-        """Read the next messages, or do a part of the work that comes before them.
+        """Read the next messages, or do a part of the preparation of a round.
 
         Args:
             records: The state now.
-            count: Messages to give, and those of the last one's revision: whoever goes on behind
-                that must have had all of them.
-            size: Payload bytes to give, roughly.
-            credit: Messages to give at most; None for any number.
+            count: Messages to return; more if that completes a revision, since a client resumes
+                after whole revisions.
+            size: Payload bytes to return, roughly.
+            credit: Hard limit on the messages to return; None for any number.
 
         Returns:
             Batches of messages and gaps, in order; possibly none although more will come.
         """
-        if self._placed is None:
+        if self._last_opened is None:
             self._horizon = records.revision
-            self._placed, self._is_placing = "", True
+            self._last_opened, self._is_opening = "", True
             self._topic_count = records.count(*model.topics(self._namespace, self._pattern))
         items: list[Item] = []
         if not self._prepare(records, items):
             return items
         batch: list[TopicMessage] = []
-        given = looked_at = last_revision = 0
-        while self._heap and given != credit:
+        delivered = scanned = last_revision = 0
+        while self._heap and delivered != credit:
             revision, _, cursor = self._heap[0]
-            is_full = given >= count or size <= 0 or looked_at >= selection.LOOKED_AT_MAX
+            is_full = delivered >= count or size <= 0 or scanned >= selection.LOOKED_AT_MAX
             if is_full and revision != last_revision:
                 break
-            looked_at += 1
+            scanned += 1
             last_revision = revision
             message = self._take(records, cursor, items, batch)
             if message is None:
-                self._left_out += 1
+                self._filtered_out += 1
                 continue
             batch.append(message)
-            given += 1
+            delivered += 1
             size -= len(message.payload)
         if batch:
             items.append(TopicMessages(batch, batch[-1].revision))
-        if self._left_out >= (selection.LOOKED_AT_MAX if self._heap else 1):
-            self._left_out = 0
+        if self._filtered_out >= (selection.LOOKED_AT_MAX if self._heap else 1):
+            self._filtered_out = 0
             items.append(TopicMessages([], self._heap[0][0] - 1 if self._heap else self._horizon))
         if not self._heap:
             self.revision = self._horizon
@@ -180,10 +180,10 @@ class Replay:
         return items
 
     def _close_round(self) -> None:
-        self._placed = None
+        self._last_opened = None
         self._heap = []
         self._unchecked = {}
-        self._has_left_out = bool(self._headers)
+        self._may_have_filtered = bool(self._headers)
         if (self._start != SEQUENCE or self._headers) and self.revision:
             # Topics that appear from now on have no message up to here.
             after = self._after if self._start == REVISION else 0
@@ -192,30 +192,30 @@ class Replay:
     # ------------------------------------------------------------ the beginning of a round
 
     def _prepare(self, records: PublishedRecords, items: list[Item]) -> bool:
-        """Find the place of some more topics; True once all have theirs."""
-        if self._is_placing:
-            assert self._placed is not None
-            # One that came after the horizon does no harm: its messages are left to the next round.
-            topics, self._placed = model.next_topics(
-                records, self._namespace, self._pattern, self._placed
+        """Find the positions of some more topics; True once all have one."""
+        if self._is_opening:
+            assert self._last_opened is not None
+            # A topic created after the horizon is harmless: its messages wait for the next round.
+            topics, self._last_opened = model.next_topics(
+                records, self._namespace, self._pattern, self._last_opened
             )
             for topic, record in topics:
-                self._place(records, topic, record, items)
-            self._is_placing = bool(self._placed)
-        return not self._is_placing
+                self._open_cursor(records, topic, record, items)
+            self._is_opening = bool(self._last_opened)
+        return not self._is_opening
 
-    def _place(
+    def _open_cursor(
         self, records: PublishedRecords, topic: str, record: TopicRecord, items: list[Item]
     ) -> None:
         position = self.positions.get(topic)
         gap = None
         if position is None:
-            position, gap = self._begin(records, topic, record)
-            position = max(position, self._least)
+            position, gap = self._start_position(records, topic, record)
+            position = max(position, self._position_min)
         elif topic in self._unchecked:
             position, gap = self._check_position(records, topic, record, position)
-        if self._has_left_out and gap is None:
-            position, gap = self._pass_over(records, topic, record, position)
+        if self._may_have_filtered and gap is None:
+            position, gap = self._skip_filtered(records, topic, record, position)
         following = record.after(position)
         if gap is None and following < record.first_sequence:
             gap = TopicGap(topic, record.first_sequence, position)
@@ -226,7 +226,7 @@ class Replay:
         if cursor.gap is not None and not cursor.buffer:
             items.append(cursor.gap)
 
-    def _begin(
+    def _start_position(
         self, records: PublishedRecords, topic: str, record: TopicRecord
     ) -> tuple[int, TopicGap | None]:
         """Find where a topic without a position begins, and what the client misses before that."""
@@ -257,11 +257,11 @@ class Replay:
             return sequence - 1, None
         return selection.last_up_to(records, self._namespace, topic, sequence, self._after), None
 
-    def _pass_over(
+    def _skip_filtered(
         self, records: PublishedRecords, topic: str, record: TopicRecord, position: int
     ) -> tuple[int, TopicGap | None]:
-        """Go on behind what was left out, whether it is still there or not."""
-        begin, gap = self._begin(records, topic, record)
+        """Skip the messages that were filtered out, whether or not they still exist."""
+        begin, gap = self._start_position(records, topic, record)
         if begin <= position:
             return position, None
         return begin, None if gap is None else TopicGap(topic, gap.first_sequence, position)
@@ -269,7 +269,7 @@ class Replay:
     def _check_position(
         self, records: PublishedRecords, topic: str, record: TopicRecord, position: int
     ) -> tuple[int, TopicGap | None]:
-        """Check a position that a client sent: beyond the end, the topic began anew."""
+        """Check a client's position; one beyond the end means that the topic started over."""
         _, last = model.bounds(records, self._namespace, topic, record)
         if position <= last:
             return position, None
@@ -278,7 +278,7 @@ class Replay:
     # ------------------------------------------------------------ the messages of a round
 
     def _fill(self, records: PublishedRecords, cursor: _Cursor) -> None:
-        """Read ahead, and put the cursor into its place among the others."""
+        """Read ahead, and push the cursor onto the heap if it has messages."""
         limit = max(1, min(READ_AHEAD, READ_AHEAD_TOTAL // max(1, self._topic_count)))
         stored = records.scan(
             *model.messages(self._namespace, cursor.topic, cursor.next), limit=limit
@@ -301,9 +301,9 @@ class Replay:
         items: list[Item],
         batch: list[TopicMessage],
     ) -> TopicMessage | None:
-        """Take the message with the lowest revision, and tell of a gap before it.
+        """Pop the message with the lowest revision, and report any gap before it.
 
-        Gives None for one that is left out.
+        Return None for a message that is filtered out.
         """
         heapq.heappop(self._heap)
         if cursor.gap is not None:

@@ -1,6 +1,6 @@
-"""Which messages of a topic are wanted: from a time on, by their headers, the last ones. Pure.
+"""Selects messages of a topic: from a time on, by their headers, or the last ones. Pure.
 
-What lies where is found by halves; a message is looked at without its payload.
+Positions are found by binary search, and messages are tested without decoding their payloads.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.topics import TopicLast, TopicMessage
 
 LOOKED_AT_MAX: Final = 1000
-"""So many messages are looked at in one go to find those that are wanted."""
+"""Most messages that one scan tests against a header filter."""
 
 
 class _Headers(model.MessageHead):
@@ -34,7 +34,7 @@ _decode_headers = msgspec.msgpack.Decoder(_Headers).decode
 
 
 def is_selected(message: KeyValue, headers: Mapping[str, str]) -> bool:
-    """Tell whether a stored message has all of these headers."""
+    """Return whether a stored message has all of these headers."""
     return not headers or headers.items() <= _decode_headers(message.value).headers.items()
 
 
@@ -45,9 +45,9 @@ def first_where(
     first: int,
     is_wanted: Callable[[KeyValue], bool],
 ) -> int:
-    """Find the first sequence from ``first`` on whose message is wanted, as all later ones are.
+    """Find the first sequence from ``first`` on whose message passes ``is_wanted``.
 
-    That is the one behind the last message if none is.
+    All later messages must pass too. If none does, return the sequence after the last message.
     """
     last = model.last_message(records, namespace, topic, first)
     if last is None:
@@ -64,14 +64,14 @@ def first_where(
 
 
 def is_since(since_ms: int) -> Callable[[KeyValue], bool]:
-    """Make what tells whether a message was published from a time on."""
+    """Build a predicate: whether a message was published at or after a time."""
     return lambda stored: model.decode_head(stored.value).timestamp_ms >= since_ms
 
 
 def last_up_to(
     records: model.TopicRecords, namespace: str, topic: str, first: int, revision: int
 ) -> int:
-    """Find the last message that is not newer than a revision; 0 if there is none."""
+    """Find the sequence of the last message at or before a revision; 0 if there is none."""
     last = model.last_message(records, namespace, topic, first)
     if last is None or last.mod_revision <= revision:
         return 0 if last is None else model.sequence_of(last.key)
@@ -91,14 +91,14 @@ def selected(
     headers: Mapping[str, str],
     limit: int,
 ) -> tuple[list[KeyValue], int]:
-    """Give the next messages that have some headers, of a bounded number that is looked at.
+    """Return the next messages that match a header filter, from a scan of bounded length.
 
     Returns:
-        The messages, and the sequence to go on with.
+        The messages, and the sequence to continue with.
     """
     wanted: list[KeyValue] = []
-    look_at = limit if not headers else LOOKED_AT_MAX
-    for stored in records.scan(*model.messages(namespace, topic, first), limit=look_at):
+    scan_limit = limit if not headers else LOOKED_AT_MAX
+    for stored in records.scan(*model.messages(namespace, topic, first), limit=scan_limit):
         first = model.sequence_of(stored.key) + 1
         if is_selected(stored, headers):
             wanted.append(stored)
@@ -108,7 +108,7 @@ def selected(
 
 
 def last_messages(records: ListableRecords, request: TopicLast) -> Iterator[list[TopicMessage]]:
-    """Give the last message of each topic that matches a pattern, by topic."""
+    """Yield the last message of each topic that matches a pattern, by topic."""
     for topics in model.live_topics(records, request.namespace, request.pattern, request.page):
         for topic, record in topics:
             last = model.last_message(records, request.namespace, topic, record.first_sequence)

@@ -1,4 +1,4 @@
-"""Subscriptions of a member: one fan-out per namespace, fed by the hub.
+"""Serves the subscriptions of a member: one fan-out per namespace, fed by the watch hub.
 
 A fan-out watches the messages of its namespace while somebody subscribes to them.
 """
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 SLICE_SECONDS = 0.005
-"""How long a list is put together before others get their turn."""
+"""How long a list is built before other work gets a turn."""
 
 
 class Feed:
@@ -57,7 +57,7 @@ class Feed:
         return NowView(self._node.keyspace)
 
     def open(self) -> None:
-        """Watch, unless it does already."""
+        """Start the watch, unless it is running."""
         if self._watcher is None:
             start, end = self._range
             watch = Watch(
@@ -85,12 +85,12 @@ _FEEDS: WeakKeyDictionary[Node, dict[str, Feed]] = WeakKeyDictionary()
 
 
 def feeds(node: Node) -> dict[str, Feed]:
-    """Give the feeds of a member by namespace."""
+    """Return the feeds of a member by namespace."""
     return _FEEDS.setdefault(node, {})
 
 
 class SubscriptionStream:
-    """A subscription as the connection steers it; it may end with its session."""
+    """The stream of a subscription; it ends with the session that it names, if any."""
 
     def __init__(self, connection: Connection, id: int, feed: Feed) -> None:
         self._connection = connection
@@ -117,7 +117,7 @@ class SubscriptionStream:
         self._session = node.hub.watch_local(watch, self._session_changed, self._session_lost)
 
     def _session_lost(self, compact_revision: int) -> None:
-        """A snapshot took the place of the state, without the history in between."""
+        """Watch the session again, as a snapshot has replaced the state and events were missed."""
         assert self._subscription is not None
         self._watch_session(self._subscription.request.session)
         self._session_changed(compact_revision, None)
@@ -131,12 +131,12 @@ class SubscriptionStream:
             self._connection.fail(self._id, _no_session(session))
 
     def credit(self, amount: int) -> None:
-        """The client takes that many messages more."""
+        """Allow ``amount`` more messages."""
         if self._subscription is not None:
             self._subscription.credit(amount)
 
     def cancel(self) -> None:
-        """The client wants no more, or is gone."""
+        """End the subscription: the client has cancelled it, or is gone."""
         if self._session is not None:
             self._connection.node.hub.cancel(self._session.sink, self._session.stream)
             self._session = None
@@ -184,16 +184,16 @@ def _list_subscribers(
     infos = feed.fanout.infos(request.topic) if feed is not None else iter(())
     shown: list[SubscriptionInfo] = []
     try:
-        if _go_on(infos, shown):
+        if _collect_slice(infos, shown):
             _answer_subscribers(connection, id, shown)
         else:
-            connection.spawn(id, _list_on(connection, id, infos, shown))
+            connection.spawn(id, _collect_rest(connection, id, infos, shown))
     except Exception as failure:
         connection.fail(id, failure)
 
 
-def _go_on(infos: Iterator[SubscriptionInfo | None], shown: list[SubscriptionInfo]) -> bool:
-    """Put a list together for one slice of time; True once it is complete."""
+def _collect_slice(infos: Iterator[SubscriptionInfo | None], shown: list[SubscriptionInfo]) -> bool:
+    """Extend a list for one slice of time; True once it is complete."""
     deadline = time.monotonic() + SLICE_SECONDS
     for info in infos:
         if info is not None:
@@ -203,7 +203,7 @@ def _go_on(infos: Iterator[SubscriptionInfo | None], shown: list[SubscriptionInf
     return True
 
 
-async def _list_on(
+async def _collect_rest(
     connection: Connection,
     id: int,
     infos: Iterator[SubscriptionInfo | None],
@@ -213,7 +213,7 @@ async def _list_on(
     async with turns:
         while not is_complete:
             await turns.next()
-            is_complete = _go_on(infos, shown)
+            is_complete = _collect_slice(infos, shown)
     _answer_subscribers(connection, id, shown)
 
 

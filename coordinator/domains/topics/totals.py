@@ -38,7 +38,7 @@ class TopicTally(NamedTally):
         self.topics = 0
         self.published = 0
         self._by_topic: dict[bytes, int] = {}
-        """The messages of each topic, by what their keys begin with."""
+        """The messages published in each topic, by the prefix of their keys."""
 
     def register(self, metrics: Metrics, node: Node) -> None:
         """Register the metrics of topics, and of this member's subscriptions."""
@@ -63,17 +63,17 @@ class TopicTally(NamedTally):
         exchange_of(node).register(metrics)
 
     def clear(self) -> None:
-        """Forget the topics."""
+        """Reset the count of topics."""
         self.topics = 0
 
     def add(self, kind: str, record: KeyValue) -> None:
-        """Count a topic, unless only the memory of it is left."""
-        self.topics += _lives(record)
+        """Count a topic, unless it is deleted."""
+        self.topics += _exists(record)
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that a topic came or went, or that a message was published."""
+        """Count a topic that was created or deleted, or a message that was published."""
         if kind == "topic":
-            self.topics += _lives(after) - _lives(before)
+            self.topics += _exists(after) - _exists(before)
             if after is None and before is not None:
                 namespace, _, _, name = map(str, systemkey.unpack(before.key))
                 self._by_topic.pop(model.messages(namespace, name)[0], None)
@@ -83,7 +83,7 @@ class TopicTally(NamedTally):
             self._by_topic[topic] = self._by_topic.get(topic, 0) + 1
 
     def largest(self, count: int) -> list[Named]:
-        """Give the topics in which most was published since counting began."""
+        """Return the topics with the most messages published since counting began."""
         most = nlargest(count, self._by_topic.items(), key=lambda item: item[1])
         return [(*name_of(topic), number) for topic, number in most]
 
@@ -101,5 +101,5 @@ def _lag_seconds(node: Node) -> float:
     return max(0, now_ms - min(since, default=now_ms)) / 1000
 
 
-def _lives(record: KeyValue | None) -> bool:
+def _exists(record: KeyValue | None) -> bool:
     return record is not None and not model.decode_topic(record.value).is_deleted

@@ -69,7 +69,7 @@ def test_it_can_be_made_anew(machine: FakeMachine) -> None:
     assert model.state(machine, *LATCH, 2, []) == LatchState(False, opened)
     assert (
         model.show(machine, *LATCH).count,
-        whole(model.listed(machine, LatchList("default"))),
+        whole(model.latch_list(machine, LatchList("default"))),
     ) == (
         0,
         [],

@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.limits.budgets import BUDGETS
-from coordinator.domains.limits.refills import LOOKS_PER_TICK, RETRY_MS, Refills
+from coordinator.domains.limits.refills import LIMITS_PER_TICK, RETRY_MS, Refills
 from coordinator_sdk.protocol.limits import LimitSettle, LimitTake
 from coordinator_sdk.protocol.tickets import GRANTED
 from tests.domains.small_node import SmallLeader
@@ -77,7 +77,7 @@ def test_time_that_got_lost_is_told_again(leader: Leader):
 
 def test_all_limits_have_their_turn(leader: Leader):
     """However many limits are short of units, the leader comes to each."""
-    count = LOOKS_PER_TICK + 1
+    count = LIMITS_PER_TICK + 1
     for number in range(count):
         leader.use(2 + 2 * number, f"b{number}")
         leader.use(3 + 2 * number, f"b{number}", 1)

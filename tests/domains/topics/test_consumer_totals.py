@@ -10,7 +10,7 @@ import pytest
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import records, totals
-from coordinator.domains.topics.consumers.totals import PLACES_PER_LOOK, ConsumerTally
+from coordinator.domains.topics.consumers.totals import PAIRS_PER_CALL, ConsumerTally
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupList,
@@ -138,12 +138,12 @@ def test_a_change_costs_a_look_however_many_groups_there_are() -> None:
             machine.perform(TopicPublish(NS, f"t{number}", b"x"))
             machine.perform(ConsumerGroupSet(NS, f"g{number}", f"t{number}"))
     assert not machine.tally.look(machine)  # type: ignore[arg-type]
-    assert machine.tally.looked <= PLACES_PER_LOOK
+    assert machine.tally.recounted <= PAIRS_PER_CALL
     assert machine.counted()["unread"] == 2000
-    looked = machine.tally.looked
+    looked = machine.tally.recounted
     machine.apply(TopicPublish(NS, "t500", b"x"))
     assert machine.counted()["unread"] == 2001
-    assert machine.tally.looked - looked == 1
+    assert machine.tally.recounted - looked == 1
 
 
 def test_what_nobody_asks_for_takes_no_room(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,11 +11,11 @@ import pytest
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.commands import (
+    DELAY_STEP_MS,
     KINDS,
     PARKED_MAX,
     REMOVED_PER_ENTRY,
-    TOPICS_LOOKED_AT_MAX,
-    WAIT_STEP_MS,
+    TOPICS_PER_TAKE,
 )
 from coordinator.domains.topics.model import message_view
 from coordinator.wire import systemkey
@@ -214,7 +214,7 @@ def test_a_long_delay_is_waited_for_in_steps(machine: FakeMachine) -> None:
         (step_ms,) = (
             ms for key, ms in machine.timers.items() if systemkey.unpack(key)[2] == "later"
         )
-        assert step_ms <= WAIT_STEP_MS
+        assert step_ms <= DELAY_STEP_MS
         waited_ms += step_ms
         let_time_pass(machine, "later")
     assert (waited_ms, sequences(taken)) == (86_400_000, [1])
@@ -415,7 +415,7 @@ def test_one_entry_lets_few_messages_wait(machine: FakeMachine) -> None:
 def test_every_topic_has_its_turn(machine: FakeMachine) -> None:
     """Who does not know where there are messages gets to all of them, a part with each request."""
     make(machine, "*.done")
-    for number in range(TOPICS_LOOKED_AT_MAX * 2):
+    for number in range(TOPICS_PER_TAKE * 2):
         publish(machine, "x", topic=f"{number:04}.new")
     publish(machine, "x", topic="9999.done")
     tries = [take(machine) for _ in range(3)]

@@ -164,7 +164,7 @@ async def test_many_groups_hear_of_a_message_one_after_the_other(
     assert await told() == GROUPS_AT_ONCE
     small.node.execute(MessageTake(NS, names[0], session))
     assert await told() == GROUPS_AT_ONCE + 1
-    feed._FEEDS[cast("Any", small.node)][NS]._go_on()
+    feed._FEEDS[cast("Any", small.node)][NS]._on_take_timeout()
     assert await told() == 2 * GROUPS_AT_ONCE + 1
 
 
@@ -179,7 +179,7 @@ async def test_very_many_groups_take_note_in_turns(monkeypatch: pytest.MonkeyPat
     await turns()
     monkeypatch.setattr(FollowedGroup, "note", lambda group, topics: noted.append(group.name))
     follow = feed._FEEDS[cast("Any", small.node)][NS]
-    follow._note("orders.new", iter([(group, group.pattern) for group in follow._groups.values()]))
+    follow._mark("orders.new", iter([(group, group.pattern) for group in follow._groups.values()]))
     assert noted == names[:2]
     await turns()
     assert noted == names

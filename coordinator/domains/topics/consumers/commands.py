@@ -1,8 +1,8 @@
-"""What changes consumer groups, as the state machine applies it. Pure.
+"""The commands that change consumer groups, as the state machine applies them. Pure.
 
-What a member takes together is one record, the batch, which hangs on its session: when that ends,
-the messages go back to the group. So they do when there was no sign of the member for as long as
-the group allows. Only what a member had begun to handle has used up one of its tries.
+The messages that a member takes together are one record, the batch, which is attached to its
+session. They go back to the group when the session ends, or when the member is silent for longer
+than the group allows. That uses up a try only of messages that the member had begun to handle.
 """
 
 from __future__ import annotations
@@ -37,36 +37,36 @@ from coordinator_sdk.protocol.consumers import (
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.topics import LATEST, TopicGap, TopicMessage
 
-TOPICS_LOOKED_AT_MAX: Final = 100
-"""In so many topics one request looks for new messages."""
+TOPICS_PER_TAKE: Final = 100
+"""Most topics that one request scans for new messages."""
 PARKED_MAX: Final = 1000
-"""So many messages may wait for one with the same value of the ordering header; then the group
-goes on with that topic only when one of them is settled."""
+"""Most messages that may be parked behind one value of the ordering header; at that limit the group
+continues with the topic only when one of them is settled."""
 DEAD_MAX: Final = 10_000
-"""Dead letters that a group keeps; the oldest give way."""
+"""Most dead letters that a group keeps; the oldest are dropped first."""
 REMOVED_PER_ENTRY: Final = 250
-"""Records of a removed group that go in one entry."""
-WAIT_STEP_MS: Final = 1_800_000
-"""How much later a message comes at most for each change of the leader."""
-RETURNED_MS: Final = 1000
-"""When messages come again that a restore has found waiting for their time."""
+"""Most records of a removed group that one entry deletes."""
+DELAY_STEP_MS: Final = 1_800_000
+"""Longest timer of a delayed redelivery, and so the most that a change of leader adds to it."""
+RESTORED_DELAY_MS: Final = 1000
+"""Timer of the delayed redeliveries that a restore has brought back."""
 LETTERS_MAX: Final = 100
-"""Dead letters that one request replays or drops."""
-NEW_GROUP: Final[dict[str, Any]] = {
+"""Most dead letters that one request replays or drops."""
+DEFAULT_SETTINGS: Final[dict[str, Any]] = {
     "ack_within_ms": 30_000,
     "tries": 5,
     "ordered_by": "",
     "headers": {},
     "hold": False,
 }
-"""How a new group works unless told otherwise."""
+"""The default settings of a new group."""
 
 
 class OpenGroup:
-    """A consumer group, as one entry changes it; `save` writes what has become of it.
+    """A consumer group while one entry changes it; `save` writes the changes.
 
     Raises:
-        NotFound: There is none of that name.
+        NotFound: There is no such group.
     """
 
     def __init__(self, txn: DomainTxn, namespace: str, name: str) -> None:
@@ -81,7 +81,7 @@ class OpenGroup:
         self.has_more = False
         """Whether there may be more messages than were taken."""
         self.parked = 0
-        """How many messages this entry lets wait for others."""
+        """How many messages this entry has parked."""
 
     def save(self) -> None:
         """Write the group if it has changed."""
@@ -90,15 +90,15 @@ class OpenGroup:
             self.txn.put(records.key("group", self.namespace, self.name), value)
 
     def key(self, kind: str, *rest: str | int) -> bytes:
-        """Give the key of one of its records."""
+        """Return the key of one of its records."""
         return records.key(kind, self.namespace, self.name, self.record.created_revision, *rest)
 
     def all_of(self, kind: str, *rest: str | int) -> tuple[bytes, bytes]:
-        """Give the range of its records of a kind."""
+        """Return the range of its records of a kind."""
         return records.all_of(kind, self.namespace, self.name, self.record.created_revision, *rest)
 
     def new_key(self, kind: str, *rest: str | int) -> bytes:
-        """Give a key behind those of this kind that there are, of this entry too."""
+        """Return a key that sorts after all keys of its kind, including this entry's."""
         of_entry = (*rest, self.txn.revision)
         last = self.txn.scan(*self.all_of(kind, *of_entry), limit=1, reverse=True)
         number = int(systemkey.unpack(last[0].key)[-1]) + 1 if last else 0
@@ -107,7 +107,7 @@ class OpenGroup:
     # ------------------------------------------------------------- taking
 
     def take_again(self, limit: int) -> list[Item]:
-        """Take messages that come again, those first that came back first."""
+        """Take messages for redelivery, in the order in which they came back."""
         txn, taken = self.txn, list[Item]()
         for stored in txn.scan(*self.all_of("again"), limit=limit):
             items = records.decode_items(stored.value)
@@ -121,7 +121,7 @@ class OpenGroup:
         return taken
 
     def take_new(self, topic: str, limit: int, gaps: list[TopicGap]) -> list[Item]:
-        """Take the next messages of a topic that nobody of the group has had."""
+        """Take the next messages of a topic that the group has not had yet."""
         txn, namespace = self.txn, self.namespace
         record = topics.read_topic(txn, namespace, topic)
         if record is None or not topics.matches(self.record.pattern, topic):
@@ -129,18 +129,18 @@ class OpenGroup:
         kept_from, _ = topics.bounds(txn, namespace, topic, record)
         first = records.unread_from(txn, namespace, self.name, self.record, topic, kept_from)
         is_gone = first < kept_from
-        # Of a group that holds what it selects, only what it does not want can have gone.
-        may_lack = not (self.record.hold and self.record.headers)
-        if is_gone and may_lack and record.distance(first - 1, kept_from - 1):
+        # A group that holds retention and filters can only have lost messages it does not want.
+        may_have_missed = not (self.record.hold and self.record.headers)
+        if is_gone and may_have_missed and record.distance(first - 1, kept_from - 1):
             gaps.append(TopicGap(topic, kept_from, first - 1))
-        following = first = max(first, kept_from)
+        next_sequence = first = max(first, kept_from)
         taken: list[Item] = []
-        look_at = LOOKED_AT_MAX if self.record.headers else limit
-        messages = txn.scan(*topics.messages(namespace, topic, first), limit=look_at)
+        scan_limit = LOOKED_AT_MAX if self.record.headers else limit
+        messages = txn.scan(*topics.messages(namespace, topic, first), limit=scan_limit)
         for message in messages:
             sequence = topics.sequence_of(message.key)
             if not is_selected(message, self.record.headers):
-                following = sequence + 1
+                next_sequence = sequence + 1
                 continue
             if not limit:
                 self.has_more = True
@@ -150,29 +150,29 @@ class OpenGroup:
             if self.record.ordered_by:
                 headers = topics.decode_message(message.value).headers
                 item.order = headers.get(self.record.ordered_by, "")
-            if self._begins_order(item):
+            if self._claim_order(item):
                 self._hold(item)
                 taken.append(item)
             elif self._may_park(item):
                 self._hold(item)
                 self._park(item)
             else:
-                break  # To ask again helps only once one of those is settled.
-            following = sequence + 1
+                break  # Asking again helps only once a parked message is settled.
+            next_sequence = sequence + 1
         else:
-            self.has_more |= len(messages) == look_at
-        if following > first or is_gone:
-            self.txn.put(self.key("cursor", topic), records.encode(following))
+            self.has_more |= len(messages) == scan_limit
+        if next_sequence > first or is_gone:
+            self.txn.put(self.key("cursor", topic), records.encode(next_sequence))
         return taken
 
     def _hold(self, item: Item) -> None:
-        """Keep retention from removing a message until it is settled, if the group wants that."""
+        """Protect a message from retention until it is settled, if the group holds retention."""
         if self.record.hold and not item.is_held and not item.is_kept:
             item.is_held = True
             self.txn.put(self.key("held", item.topic, item.sequence), b"")
 
-    def _begins_order(self, item: Item) -> bool:
-        """Tell whether no message is in the way of this one, and note that it is the next."""
+    def _claim_order(self, item: Item) -> bool:
+        """Claim a message's ordering value; False if an unsettled message has it."""
         if not item.order:
             return True
         key = self.key("busy", item.order)
@@ -182,42 +182,41 @@ class OpenGroup:
         return True
 
     def _may_park(self, item: Item) -> bool:
-        """Tell whether one more new message may wait for the one before it."""
+        """Return whether there is room to park one more message with this ordering value."""
         parked = self.all_of("parked", item.order)
         return self.txn.count(*parked, limit=PARKED_MAX) < PARKED_MAX
 
     def _park(self, item: Item) -> None:
-        """Let a message wait for the one before it."""
+        """Queue a message behind the unsettled ones with the same ordering value."""
         self.txn.put(self.new_key("parked", item.order), records.encode([item]))
         self.record.waiting += 1
         self.parked += 1
 
-    def begin_anew(self, letter: DeadRecord) -> None:
-        """Have a message handled that the group had given up, also if its topic has lost it."""
+    def replay(self, letter: DeadRecord) -> None:
+        """Redeliver a dead letter, even if its topic no longer has the message."""
         item = letter.item
         item.tries, item.reason, item.is_kept, item.is_held = 0, "", True, False
         self.txn.put(self.key("kept", item.topic, item.sequence), letter.message)
-        if self._begins_order(item):
-            self.come_again([item])
+        if self._claim_order(item):
+            self.redeliver([item])
         else:
             self._park(item)
 
     def next_topics(self) -> list[str]:
-        """Give topics that the group may have messages of; the next time those that follow."""
+        """Return the next page of topics to scan for messages, and advance the group's cursor."""
         pattern = self.record.pattern
         if not topics.is_wildcard(pattern):
             self.record.looked_up_to = ""
             return [pattern]
-        following = topics.topics(self.namespace, pattern, self.record.looked_up_to)
+        page = topics.topics(self.namespace, pattern, self.record.looked_up_to)
         names = [
-            topics.topic_of(stored.key)
-            for stored in self.txn.scan(*following, limit=TOPICS_LOOKED_AT_MAX)
+            topics.topic_of(stored.key) for stored in self.txn.scan(*page, limit=TOPICS_PER_TAKE)
         ]
-        self.record.looked_up_to = names[-1] if len(names) == TOPICS_LOOKED_AT_MAX else ""
+        self.record.looked_up_to = names[-1] if len(names) == TOPICS_PER_TAKE else ""
         return names
 
-    def end_look(self) -> None:
-        """Tell whether there may be more in all the topics, once `next_topics` have been used."""
+    def end_scan(self) -> None:
+        """After scanning `next_topics`, set `has_more` for all the group's topics."""
         record = self.record
         if record.looked_up_to:
             record.has_left |= self.has_more
@@ -228,8 +227,8 @@ class OpenGroup:
 
     # ------------------------------------------------------------- settling
 
-    def settled(self, items: Iterable[Item]) -> None:
-        """Let the messages follow that waited for these."""
+    def settle(self, items: Iterable[Item]) -> None:
+        """Delete the records of settled messages, and unpark the next one behind each."""
         for item in items:
             if item.is_kept:
                 self.txn.delete(self.key("kept", item.topic, item.sequence))
@@ -241,24 +240,24 @@ class OpenGroup:
             if parked:
                 self.txn.delete(parked[0].key)
                 self.record.waiting -= 1
-                self.come_again(records.decode_items(parked[0].value))
+                self.redeliver(records.decode_items(parked[0].value))
             else:
                 self.txn.delete(self.key("busy", item.order))
 
-    def come_again(self, items: list[Item], delay_ms: int = 0) -> None:
-        """Have messages taken again, at once or later."""
+    def redeliver(self, items: list[Item], delay_ms: int = 0) -> None:
+        """Queue messages for redelivery, at once or after a delay."""
         if not items:
             return
         self.record.waiting += len(items)
         if delay_ms:
-            wait(self.txn, self.new_key("later"), items, delay_ms)
+            delay_redelivery(self.txn, self.new_key("later"), items, delay_ms)
         else:
             self.txn.put(self.new_key("again"), records.encode(items))
 
     def give_back(
         self, items: list[Item], reason: str, delay_ms: int = 0, is_dead: bool = False
     ) -> None:
-        """Take back what a member has not settled: it comes again, or is a dead letter."""
+        """Take back unsettled messages: each is redelivered, or becomes a dead letter."""
         again: list[Item] = []
         for item in items:
             if item.is_begun:
@@ -266,13 +265,13 @@ class OpenGroup:
                 item.reason = reason
             item.number, item.is_begun = 0, False
             if is_dead or item.tries >= self.record.tries:
-                self._bury(item)
+                self._add_dead_letter(item)
             else:
-                self._hold(item)  # if the group has begun to hold only now
+                self._hold(item)  # In case ``hold`` was switched on since it was taken.
                 again.append(item)
-        self.come_again(again, delay_ms)
+        self.redeliver(again, delay_ms)
 
-    def _bury(self, item: Item) -> None:
+    def _add_dead_letter(self, item: Item) -> None:
         """Keep a message as a dead letter, unless retention has removed it."""
         txn, record = self.txn, self.record
         message = records.find_message(
@@ -286,12 +285,12 @@ class OpenGroup:
                 (oldest,) = txn.scan(*self.all_of("dead"), limit=1)
                 txn.delete(oldest.key)
                 record.dead -= 1
-        self.settled([item])
+        self.settle([item])
 
 
-def wait(txn: DomainTxn, key: bytes, items: list[Item], delay_ms: int) -> None:
-    """Have messages wait, in steps: another leader begins anew with the step that runs."""
-    step_ms = min(delay_ms, WAIT_STEP_MS)
+def delay_redelivery(txn: DomainTxn, key: bytes, items: list[Item], delay_ms: int) -> None:
+    """Delay a redelivery, in steps: a new leader restarts only the running step."""
+    step_ms = min(delay_ms, DELAY_STEP_MS)
     for item in items:
         item.later_ms = delay_ms - step_ms
     txn.put(key, records.encode(items))
@@ -299,10 +298,10 @@ def wait(txn: DomainTxn, key: bytes, items: list[Item], delay_ms: int) -> None:
 
 
 class OpenBatch:
-    """What a member has taken, as one entry changes it.
+    """The messages that a member has taken, while one entry changes them.
 
     Raises:
-        NotHeld: It has gone back to the group, or was settled.
+        NotHeld: The batch has gone back to the group, or is settled.
     """
 
     def __init__(self, group: OpenGroup, session: int, token: int) -> None:
@@ -321,11 +320,11 @@ class OpenBatch:
         self.items = {item.number: item for item in records.decode_items(stored.value)}
 
     def pop(self, numbers: Iterable[int]) -> list[Item]:
-        """Take messages out; those that are settled already are passed over."""
+        """Remove messages from the batch and return them; skip those already settled."""
         return [item for number in numbers if (item := self.items.pop(number, None)) is not None]
 
     def save(self) -> None:
-        """Write what is left, which has its full time again."""
+        """Write the remaining messages and restart the timer; delete an empty batch."""
         txn = self.group.txn
         if self.items:
             value = records.encode(list(self.items.values()))
@@ -340,10 +339,10 @@ class OpenBatch:
 
 
 def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResult:
-    """Make a group, or change of how it works what the request tells.
+    """Create a group, or change the settings that the request has.
 
     Raises:
-        NotFound: There is none, and the request does not tell which messages a new one has.
+        NotFound: There is no such group, and the request has no pattern for a new one.
         Exhausted: Too many groups hold retention.
     """
     namespace, name = command.namespace, command.name
@@ -352,8 +351,8 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
     if not pattern:
         text = f"there is no consumer group {name!r}: a new one needs the pattern of its topics"
         raise NotFound(text, name=name)
-    wanted = {name: getattr(command, name) for name in NEW_GROUP}
-    settings = {name: value for name, value in wanted.items() if value is not None}
+    requested = {name: getattr(command, name) for name in DEFAULT_SETTINGS}
+    settings = {name: value for name, value in requested.items() if value is not None}
     if old is not None:
         group = replace(old, pattern=pattern, **settings)
     else:
@@ -363,27 +362,27 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
             created_ms=txn.meta.clock_ms,
             created_revision=txn.revision - 1,
             since_ms=command.since_ms,
-            **(NEW_GROUP | settings),
+            **(DEFAULT_SETTINGS | settings),
         )
     if group == old:
         return ConsumerGroupSetResult(
             txn.revision - 1, False, group.ack_within_ms, tries=group.tries
         )
-    holding.note_group(txn, namespace, name, group)
+    holding.update_index(txn, namespace, name, group)
     txn.put(records.key("group", namespace, name), records.encode(group))
     differences = [] if old is None else _differences(old, group)
     return ConsumerGroupSetResult(txn.revision, True, group.ack_within_ms, differences, group.tries)
 
 
 def _start_of(txn: DomainTxn, command: ConsumerGroupSet | ConsumerGroupRewind) -> str:
-    """Tell where a group begins: a time that is still to come means what is published from now."""
+    """Return where a group starts; a time in the future counts as ``latest``."""
     return LATEST if command.since_ms > txn.meta.clock_ms else command.start
 
 
 def begun_anew(
     group: ConsumerGroupRecord, revision: int, start: str, since_ms: int
 ) -> ConsumerGroupRecord:
-    """Give a group that works as this one does, and has nothing of what it had."""
+    """Return a group with the same settings and no progress."""
     return replace(
         group,
         start=start,
@@ -396,11 +395,11 @@ def begun_anew(
 
 
 def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupResult:
-    """Have a group begin anew; what it leaves behind goes in slices, as that of a removed one.
+    """Restart a group; its old records are deleted in slices, like those of a removed one.
 
     Raises:
         NotFound: There is no such group.
-        Conflict: It has dead letters, which would go, too.
+        Conflict: It has dead letters, which would be lost.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     former = group.record.created_revision
@@ -418,29 +417,29 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
 
 
 def _differences(old: ConsumerGroupRecord, new: ConsumerGroupRecord) -> list[str]:
-    """Tell in words which settings of a group have changed."""
+    """Describe the settings of a group that have changed."""
     return [
         f"{name} is {getattr(new, name)!r} and was {getattr(old, name)!r}"
-        for name in ("pattern", *NEW_GROUP)
+        for name in ("pattern", *DEFAULT_SETTINGS)
         if getattr(new, name) != getattr(old, name)
     ]
 
 
 def apply_remove(txn: DomainTxn, command: ConsumerGroupRemove) -> ConsumerGroupResult:
-    """Remove a group; what it leaves behind goes in slices.
+    """Remove a group; its records are deleted in slices.
 
     Raises:
-        NotFound: There is none of that name.
+        NotFound: There is no such group.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     txn.delete(records.key("group", command.namespace, command.name))
-    holding.note_group(txn, command.namespace, command.name, None)
+    holding.update_index(txn, command.namespace, command.name, None)
     _clear(txn, command.namespace, command.name, group.record.created_revision)
     return ConsumerGroupResult(txn.revision)
 
 
 def _clear(txn: DomainTxn, namespace: str, name: str, created: int) -> None:
-    """Delete a slice of the records of a removed group, and come back for the next one."""
+    """Delete a slice of a removed group's records, and set the timer for the next one."""
     room = REMOVED_PER_ENTRY
     for kind in KINDS:
         for stored in txn.scan(*records.all_of(kind, namespace, name, created), limit=room):
@@ -457,7 +456,7 @@ def _clear(txn: DomainTxn, namespace: str, name: str, created: int) -> None:
 
 
 def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken:
-    """Give a member the next messages.
+    """Hand the next messages to a member, as a new batch.
 
     Raises:
         NotFound: There is no such group.
@@ -478,7 +477,7 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken:
         taken += group.take_new(topic, room, gaps)
         last = topic
     if not command.topics:
-        group.end_look()
+        group.end_scan()
     for number, item in enumerate(taken):
         item.number, item.is_begun = number, number < command.begin
     group.save()
@@ -496,7 +495,7 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken:
 
 
 def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
-    """Take note of what has become of messages.
+    """Record which messages of a batch are begun, acknowledged or given back.
 
     Raises:
         NotFound: There is no such group.
@@ -507,7 +506,7 @@ def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
     for number in command.begun:
         if (item := batch.items.get(number)) is not None:
             item.is_begun = True
-    group.settled(batch.pop(command.done))
+    group.settle(batch.pop(command.done))
     for back in command.back:
         items = batch.pop([back.number])
         for item in items:
@@ -519,7 +518,7 @@ def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
 
 
 def apply_complete(txn: DomainTxn, command: MessageComplete) -> ConsumerGroupResult:
-    """Acknowledge a message and do what it brings with it, all in this revision.
+    """Acknowledge a message and apply its writes and publishes, all in this revision.
 
     Raises:
         NotFound: There is no such group.
@@ -534,7 +533,7 @@ def apply_complete(txn: DomainTxn, command: MessageComplete) -> ConsumerGroupRes
             name=command.name,
             token=command.token,
         )
-    group.settled(settled)  # before it publishes, perhaps in a topic that was full of it
+    group.settle(settled)  # First: it may be what keeps a target topic full.
     for effect in (*command.puts, *command.deletes, *command.publishes):
         txn.perform(effect)
     batch.save()
@@ -543,7 +542,7 @@ def apply_complete(txn: DomainTxn, command: MessageComplete) -> ConsumerGroupRes
 
 
 def apply_replay(txn: DomainTxn, command: DeadLetterReplay) -> DeadLetterResult:
-    """Have dead letters handled again.
+    """Redeliver dead letters.
 
     Raises:
         NotFound: There is no such group.
@@ -551,28 +550,28 @@ def apply_replay(txn: DomainTxn, command: DeadLetterReplay) -> DeadLetterResult:
     group = OpenGroup(txn, command.namespace, command.name)
     letters = _letters(group, command.ids)
     for stored in letters:
-        group.begin_anew(records.decode_dead(stored.value))
-    return _without(group, letters)
+        group.replay(records.decode_dead(stored.value))
+    return _delete_letters(group, letters)
 
 
 def apply_drop(txn: DomainTxn, command: DeadLetterDrop) -> DeadLetterResult:
-    """Forget dead letters.
+    """Delete dead letters.
 
     Raises:
         NotFound: There is no such group.
     """
     group = OpenGroup(txn, command.namespace, command.name)
-    return _without(group, _letters(group, command.ids))
+    return _delete_letters(group, _letters(group, command.ids))
 
 
 def _letters(group: OpenGroup, ids: list[str]) -> list[KeyValue]:
     if not ids:
         return group.txn.scan(*group.all_of("dead"), limit=LETTERS_MAX)
-    keys = dict.fromkeys(group.key("dead", *records.parts_of(letter)) for letter in ids)
+    keys = dict.fromkeys(group.key("dead", *records.parse_letter_id(letter)) for letter in ids)
     return [stored for key in keys if (stored := group.txn.get(key)) is not None]
 
 
-def _without(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResult:
+def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResult:
     for stored in letters:
         group.txn.delete(stored.key)
     group.record.dead -= len(letters)
@@ -581,21 +580,21 @@ def _without(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResult:
     return DeadLetterResult(revision, len(letters), group.record.dead)
 
 
-# ---------------------------------------------------------------- what happens by itself
+# ---------------------------------------------------------------- sessions and timers
 
 
 def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
-    """Give back what a member had when its session ended."""
+    """Return the batch of a member whose session has ended to its group."""
     namespace, _, _, name, created, token = systemkey.unpack(record.key)
     txn.cancel_timer(records.key("within", str(namespace), str(name), created, token))
     _take_back(txn, str(namespace), str(name), record, "its member was lost")
 
 
 def on_timer(txn: DomainTxn, key: bytes) -> None:
-    """A batch without a sign of its member, messages whose time has come, a removed group."""
+    """Handle a timer: expire a batch, redeliver delayed messages, or clear a removed group."""
     namespace, name, created = _group_of(key)
     kind, token = systemkey.unpack(key)[2], systemkey.unpack(key)[-1]
-    if not _is_there(txn, key):
+    if not _group_exists(txn, key):
         _clear(txn, namespace, name, created)
     elif kind == "within":
         batch = txn.delete(records.key("batch", namespace, name, created, token))
@@ -604,39 +603,39 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     elif kind == "later" and (stored := txn.get(key)) is not None:
         items = records.decode_items(stored.value)
         if items[0].later_ms:
-            wait(txn, key, items, items[0].later_ms)
+            delay_redelivery(txn, key, items, items[0].later_ms)
             return
         txn.delete(key)
         group = OpenGroup(txn, namespace, name)
         group.record.waiting -= len(items)
-        group.come_again(items)
+        group.redeliver(items)
         group.save()
 
 
 def on_return(txn: DomainTxn, record: KeyValue) -> None:
-    """Time anew what a restore has brought back, also the end of what a removed group had."""
+    """Restart the timer of a restored record: a redelivery, or part of a removed group."""
     namespace, name, created = _group_of(record.key)
-    if not _is_there(txn, record.key):
+    if not _group_exists(txn, record.key):
         txn.set_timer(records.key("remove", namespace, name, created), topics.SLICE_PAUSE_MS)
     elif systemkey.unpack(record.key)[2] == "later":
-        txn.set_timer(record.key, RETURNED_MS)
+        txn.set_timer(record.key, RESTORED_DELAY_MS)
 
 
 def _group_of(key: bytes) -> tuple[str, str, int]:
-    """Give namespace and name of the group that a record or timer belongs to, and its revision."""
+    """Return namespace, name and ``created_revision`` of the group of a record or timer."""
     namespace, _, _, name, created, *_ = systemkey.unpack(key)
     return str(namespace), str(name), int(created)
 
 
-def _is_there(txn: DomainTxn, key: bytes) -> bool:
-    """Tell whether the group that a record or timer belongs to has not been removed."""
+def _group_exists(txn: DomainTxn, key: bytes) -> bool:
+    """Return whether the group that a record or timer belongs to still exists."""
     namespace, name, created = _group_of(key)
     group = records.group_record(txn, namespace, name)
     return group is not None and group.created_revision == created
 
 
 def _take_back(txn: DomainTxn, namespace: str, name: str, batch: KeyValue, reason: str) -> None:
-    if not _is_there(txn, batch.key):
+    if not _group_exists(txn, batch.key):
         return
     group = OpenGroup(txn, namespace, name)
     group.give_back(records.decode_items(batch.value), reason)
@@ -644,9 +643,9 @@ def _take_back(txn: DomainTxn, namespace: str, name: str, batch: KeyValue, reaso
 
 
 KINDS: Final = ("batch", "again", "later", "busy", "parked", "kept", "held", "cursor", "dead")
-"""The kinds of records that a group has beside its own."""
+"""The kinds of a group's records, other than the ``group`` record itself."""
 TIMERS: Final = ("remove", "within", "later")
-"""The kinds of timers that are the groups', of all that topics have."""
+"""The kinds of timers of the topics domain that belong to consumer groups."""
 
 
 COMMANDS: Final[dict[type[Any], DomainCommand]] = {
@@ -659,7 +658,7 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
     DeadLetterReplay: DomainCommand(apply_replay, rules.OPERATE, since=5),
     DeadLetterDrop: DomainCommand(apply_drop, rules.OPERATE, since=5),
 }
-"""What changes groups; they belong to the domain of topics.
+"""Part of the commands of the topics domain.
 
-Members go on while the quota is used up: retention may wait for what they handle.
+Members can take and settle while the quota is used up: retention may be waiting for them.
 """

@@ -1,8 +1,8 @@
-"""Tells members of consumer groups when there are messages to take.
+"""Notifies the members of consumer groups when there are messages to take.
 
-One feed for each namespace watches what is published and what comes again, while somebody follows
-a group there. Of those who wait, no more are woken than there are messages; whoever was woken and
-then takes nothing holds nobody up, since the feed looks again after a moment.
+A namespace has one feed while any of its groups is followed; the feed watches publishes and
+redeliveries. It wakes no more members than there are messages. A member that is woken and takes
+nothing delays the others only briefly, since the feed checks again after a moment.
 """
 
 from __future__ import annotations
@@ -35,28 +35,28 @@ if TYPE_CHECKING:
     from coordinator.keyspace.watcher import Watcher
     from coordinator.node.node import Node
 
-TOPICS_TOLD_MAX: Final = 16
-"""In so many topics a member is told to look at once."""
-TOPICS_PER_LOOK: Final = 64
-"""Topics that are looked at in one go."""
+TOPICS_PER_NOTIFICATION: Final = 16
+"""Most topics named in one notification."""
+TOPICS_PER_CHECK: Final = 64
+"""Most topics that one check of a group reads."""
 GROUPS_AT_ONCE: Final = 25
-"""Of many groups with the same topic, so many are told of its messages, and the next ones when
-those have taken them: everybody else's changes would wait behind what all take at once."""
+"""Most groups that are notified at a time; the next ones follow once these have taken their
+messages. Otherwise all other writes would queue behind the takes of a topic's many groups."""
 GROUPS_PER_TURN: Final = 1000
-"""So many groups are noted to have new messages before others get their turn."""
+"""Most groups that are marked as having new messages before other work gets a turn."""
 TAKE_SECONDS: Final = 0.1
-"""For so long at most the next groups wait for members that take nothing."""
-NOTHING: Final = b"\xff"
-"""No key begins with it."""
+"""Longest time that the next groups wait for notified members that take nothing."""
+NO_PREFIX: Final = b"\xff"
+"""A prefix that no key has."""
 COUNTED_MAX: Final = 100
-"""Messages of a topic that are counted for a group that selects them."""
-LOOK_AGAIN_SECONDS: Final = 1.0
-"""When others are woken for messages that nobody has taken."""
+"""Most messages of a topic that are counted for a group with a header filter."""
+RECHECK_SECONDS: Final = 1.0
+"""Delay before other members are woken for messages that nobody has taken."""
 
 
 @dataclass(slots=True, eq=False)
 class Follower:
-    """A member of a group that waits for messages, as its connection steers it."""
+    """The stream of a member that waits for messages."""
 
     connection: Connection
     id: int
@@ -64,27 +64,27 @@ class Follower:
     group: FollowedGroup
 
     def credit(self, amount: int) -> None:
-        """It waits again."""
+        """Allow more notifications: the member waits again."""
         self.budget += amount
         self.group.wait(self)
 
     def cancel(self) -> None:
-        """It is gone."""
+        """End the stream."""
         self.group.leave(self)
 
-    def tell(self, names: list[str]) -> None:
-        """Tell it where to look."""
+    def notify(self, names: list[str]) -> None:
+        """Notify the member of topics that have messages."""
         self.budget -= 1
         self.connection.send([self.id], MessagesReady(names))
 
 
 class FollowedGroup:
-    """A group with members that this server serves.
+    """A consumer group that has followers on this server.
 
     Attributes:
-        pattern: The topics that it has messages of.
+        pattern: The pattern of its topics.
         created_revision: Differs from that of a former group of this name.
-        headers: Those that its messages have.
+        headers: Its header filter.
     """
 
     def __init__(self, feed: ConsumerFeed, name: str, record: ConsumerGroupRecord) -> None:
@@ -98,16 +98,17 @@ class FollowedGroup:
         self._behind: dict[str, None] = {}
         """Topics that may have messages which nobody has taken."""
         self._offered: dict[str, int] = {}
-        """The next message of each topic when somebody was told of it; and what comes again."""
-        self._looked_up_to: dict[str, int] = {}
-        """Of topics of which it selects messages: nothing that it wants lies before."""
-        self._not_looked_at = 0
-        """So many of the topics have not had their turn since something happened."""
+        """The next sequence of each topic when a member was last notified of it; under the empty
+        name, the revision of the redelivery that a member was last notified of."""
+        self._scanned_up_to: dict[str, int] = {}
+        """With a header filter: for each topic, the sequence before which no message matches."""
+        self._unchecked = 0
+        """How many topics have not been checked since the last change."""
         self._is_scheduled = False
-        self._look_again: asyncio.TimerHandle | None = None
+        self._recheck_timer: asyncio.TimerHandle | None = None
 
     def has_changed(self, record: ConsumerGroupRecord) -> bool:
-        """Tell whether it has other messages now."""
+        """Return whether a record selects other messages, or is of a new or rewound group."""
         return (self.pattern, self.created_revision, self.headers) != (
             record.pattern,
             record.created_revision,
@@ -118,27 +119,27 @@ class FollowedGroup:
         """Adopt a changed record, and forget how far topics were scanned for the old one."""
         self.pattern, self.created_revision = record.pattern, record.created_revision
         self.headers = record.headers
-        self._looked_up_to.clear()
+        self._scanned_up_to.clear()
 
     def join(self, follower: Follower) -> None:
-        """Take in a follower."""
+        """Add a follower."""
         self._followers[follower] = None
         self.wait(follower)
 
     def wait(self, follower: Follower) -> None:
-        """Tell a follower when there is something, if it has credit."""
+        """Queue a follower for the next notification, if it has credit."""
         if follower.budget > 0 and follower not in self._waiting:
             self._waiting.append(follower)
-            self.look()
+            self.check_soon()
 
     def leave(self, follower: Follower) -> None:
-        """Forget a follower; the last one ends it all."""
+        """Remove a follower; with the last one, the feed drops the group."""
         self._followers.pop(follower, None)
         if follower in self._waiting:
             self._waiting.remove(follower)
         if not self._followers:
-            if self._look_again is not None:
-                self._look_again.cancel()
+            if self._recheck_timer is not None:
+                self._recheck_timer.cancel()
             self._feed.forget(self)
 
     def fail(self, error: Exception) -> None:
@@ -147,78 +148,78 @@ class FollowedGroup:
             self.leave(follower)
             follower.connection.fail(follower.id, error)
 
-    def note(self, names: list[str]) -> None:
-        """Take note of topics that have new messages."""
+    def mark(self, names: list[str]) -> None:
+        """Mark topics as having new messages."""
         self._behind.update(dict.fromkeys(names))
-        self.look()
+        self.check_soon()
 
-    def look(self) -> None:
-        """Look soon whether there is something for those who wait."""
-        self._not_looked_at = len(self._behind)
+    def check_soon(self) -> None:
+        """Schedule a check for messages, if a follower waits."""
+        self._unchecked = len(self._behind)
         if self._waiting and not self._is_scheduled:
             self._is_scheduled = True
-            self._feed.have_look(self)
+            self._feed.schedule_check(self)
 
-    def look_now(self) -> bool:
-        """Look whether there is something, and tell as many of those who wait as can have some.
+    def check_now(self) -> bool:
+        """Check for messages, and notify at most as many waiting followers as there are.
 
         Returns:
-            Whether somebody was told.
+            Whether a follower was notified.
         """
         self._is_scheduled = False
-        self._feed.last_noted = NOTHING
+        self._feed.last_marked = NO_PREFIX
         if not self._waiting:
             return False
         view = NowView(self._feed.node.keyspace)
         names, count = self._find(view)
-        self._not_looked_at -= TOPICS_PER_LOOK
+        self._unchecked -= TOPICS_PER_CHECK
         if not count:
-            if self._not_looked_at > 0:
+            if self._unchecked > 0:
                 self._is_scheduled = True
-                self._feed.node.turns.soon(self.look_now)
+                self._feed.node.turns.soon(self.check_now)
             return False
         for _ in range(min(count, len(self._waiting))):
             follower = self._waiting.popleft()
-            follower.tell(names)
+            follower.notify(names)
             if follower.budget > 0:
                 self._waiting.append(follower)
-        if self._look_again is None:
+        if self._recheck_timer is None:
             loop = asyncio.get_running_loop()
-            self._look_again = loop.call_later(LOOK_AGAIN_SECONDS, self._is_anything_left)
+            self._recheck_timer = loop.call_later(RECHECK_SECONDS, self._on_recheck_timer)
         return True
 
-    def _is_anything_left(self) -> None:
-        self._look_again = None
-        self.look_anew()
+    def _on_recheck_timer(self) -> None:
+        self._recheck_timer = None
+        self.recheck()
 
-    def look_anew(self) -> None:
-        """Look also for what somebody has been told of."""
+    def recheck(self) -> None:
+        """Schedule a check that includes the messages that followers were notified of."""
         self._offered.clear()
-        self.look()
+        self.check_soon()
 
     def _find(self, view: NowView) -> tuple[list[str], int]:
-        """Find some topics with messages, and how many members can have one at least."""
+        """Return some topics with messages, and a number of messages that can be taken."""
         namespace, name = self._feed.namespace, self.name
         group = records.group_record(view, namespace, name)
         if group is None:
             return [], 0
         names: list[str] = []
-        count = self._come_again(view, group)
-        for topic in list(islice(self._behind, TOPICS_PER_LOOK)):
-            first, left = self._left(view, group, topic)
+        count = self._count_redeliveries(view, group)
+        for topic in list(islice(self._behind, TOPICS_PER_CHECK)):
+            first, left = self._backlog(view, group, topic)
             del self._behind[topic]
             if not left:
                 self._offered.pop(topic, None)
                 continue
-            self._behind[topic] = None  # The others come first the next time.
-            if len(names) < TOPICS_TOLD_MAX and self._offered.get(topic) != first:
+            self._behind[topic] = None  # Moved to the end: the others go first next time.
+            if len(names) < TOPICS_PER_NOTIFICATION and self._offered.get(topic) != first:
                 self._offered[topic] = first
                 names.append(topic)
                 count += left
         return names, count
 
-    def _come_again(self, view: NowView, group: ConsumerGroupRecord) -> int:
-        """Count messages that come again, and that nobody was told of."""
+    def _count_redeliveries(self, view: NowView, group: ConsumerGroupRecord) -> int:
+        """Count the messages of the next redelivery, unless a follower was notified of it."""
         namespace, created = self._feed.namespace, group.created_revision
         again = view.scan(*records.all_of("again", namespace, self.name, created), limit=1)
         if not again or self._offered.get("") == again[0].mod_revision:
@@ -226,8 +227,8 @@ class FollowedGroup:
         self._offered[""] = again[0].mod_revision
         return len(records.decode_items(again[0].value))
 
-    def _left(self, view: NowView, group: ConsumerGroupRecord, topic: str) -> tuple[int, int]:
-        """Give the next message of a topic that nobody has taken, and how many there are."""
+    def _backlog(self, view: NowView, group: ConsumerGroupRecord, topic: str) -> tuple[int, int]:
+        """Return the group's next sequence in a topic, and how many messages are left."""
         namespace = self._feed.namespace
         record = topics.read_topic(view, namespace, topic)
         if record is None:
@@ -235,32 +236,32 @@ class FollowedGroup:
         kept_from, last = topics.bounds(view, namespace, topic, record)
         first = records.unread_from(view, namespace, self.name, group, topic, kept_from)
         if group.headers:
-            return self._selected_left(view, group, topic, max(first, kept_from))
+            return self._filtered_backlog(view, group, topic, max(first, kept_from))
         return first, max(0, last - max(first, kept_from) + 1)
 
-    def _selected_left(
+    def _filtered_backlog(
         self, view: NowView, group: ConsumerGroupRecord, topic: str, first: int
     ) -> tuple[int, int]:
-        """Do so for a group that selects messages, going on where the last look has ended."""
-        look_from = max(first, self._looked_up_to.get(topic, 0))
+        """As `_backlog`, with a header filter; continues where the last scan ended."""
+        scan_from = max(first, self._scanned_up_to.get(topic, 0))
         messages, following = selected(
-            view, self._feed.namespace, topic, look_from, group.headers, COUNTED_MAX
+            view, self._feed.namespace, topic, scan_from, group.headers, COUNTED_MAX
         )
         if messages:
             following = topics.sequence_of(messages[0].key)
-        self._looked_up_to[topic] = following
-        passed = (following - first) // LOOKED_AT_MAX * LOOKED_AT_MAX
-        if not messages and passed:
-            return first + passed, 1  # Somebody moves the group on, once for each thousand.
+        self._scanned_up_to[topic] = following
+        skipped = (following - first) // LOOKED_AT_MAX * LOOKED_AT_MAX
+        if not messages and skipped:
+            return first + skipped, 1  # A take moves the cursor, once per thousand skipped.
         return following, len(messages)
 
 
 class ConsumerFeed:
-    """What is followed in one namespace.
+    """Watches one namespace for the consumer groups that have followers.
 
     Attributes:
-        last_noted: With what the keys of those messages begin whose topic all groups have noted,
-            and none has looked at since.
+        last_marked: The key prefix of the messages of a topic that all its groups have marked, and
+            none has checked since; further messages there need no work.
     """
 
     def __init__(self, node: Node, namespace: str) -> None:
@@ -269,17 +270,17 @@ class ConsumerFeed:
         self._groups: dict[str, FollowedGroup] = {}
         self._patterns: Patterns[FollowedGroup] = Patterns()
         self._watchers: dict[str, Watcher] = {}
-        self.last_noted = NOTHING
-        self._looking: deque[FollowedGroup] = deque()
-        self._invited: dict[str, None] = {}
-        """Groups that were told of messages, and have not taken any since."""
-        self._is_looking = False
-        self._going_on: asyncio.TimerHandle | None = None
+        self.last_marked = NO_PREFIX
+        self._to_check: deque[FollowedGroup] = deque()
+        self._notified: dict[str, None] = {}
+        """The groups that were notified, and have not taken messages since."""
+        self._is_scheduled = False
+        self._take_timer: asyncio.TimerHandle | None = None
         kinds = {
-            "message": self._published,
-            "again": self._taken,
-            "cursor": self._taken,
-            "group": self._changed,
+            "message": self._on_publish,
+            "again": self._on_take,
+            "cursor": self._on_take,
+            "group": self._on_group_change,
         }
         for kind, on_events in kinds.items():
             self._watch(kind, on_events)
@@ -293,14 +294,14 @@ class ConsumerFeed:
     def _lost(
         self, kind: str, on_events: Callable[[int, list[Event]], None], compact_revision: int
     ) -> None:
-        """Go on after events that cannot be had any more: everything may have changed."""
+        """Recover from missed events: watch again, and recheck every group."""
         self._watch(kind, on_events)
         for group in list(self._groups.values()):
-            self._follow_record(group)
+            self._reload(group)
             self._survey(group, "")
 
     def join(self, connection: Connection, id: int, request: ConsumerGroupFollow) -> Follower:
-        """Make a follower of a group; `FollowedGroup.join` sets it going."""
+        """Create a follower of a group; `FollowedGroup.join` starts it."""
         group = self._groups.get(request.name)
         if group is None:
             record = records.group_record(NowView(self.node.keyspace), self.namespace, request.name)
@@ -314,36 +315,36 @@ class ConsumerFeed:
         credit = request.credit if connection.gives_credit else sys.maxsize
         return Follower(connection, id, credit, group)
 
-    def have_look(self, group: FollowedGroup) -> None:
-        """Let a group look soon; of many, some after the others."""
-        self._looking.append(group)
-        self._look_soon()
+    def schedule_check(self, group: FollowedGroup) -> None:
+        """Queue a group for a check; at most `GROUPS_AT_ONCE` are notified at a time."""
+        self._to_check.append(group)
+        self._check_soon()
 
-    def _look_soon(self) -> None:
-        if self._looking and not self._is_looking:
-            self._is_looking = True
-            asyncio.get_running_loop().call_soon(self._look)
+    def _check_soon(self) -> None:
+        if self._to_check and not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_soon(self._check_groups)
 
-    def _look(self) -> None:
-        self._is_looking = False
-        for _ in range(min(len(self._looking), GROUPS_AT_ONCE - len(self._invited))):
-            group = self._looking.popleft()
-            if group.look_now():
-                self._invited[group.name] = None
-        if len(self._invited) < GROUPS_AT_ONCE:
-            self._look_soon()
-        elif self._going_on is None:
+    def _check_groups(self) -> None:
+        self._is_scheduled = False
+        for _ in range(min(len(self._to_check), GROUPS_AT_ONCE - len(self._notified))):
+            group = self._to_check.popleft()
+            if group.check_now():
+                self._notified[group.name] = None
+        if len(self._notified) < GROUPS_AT_ONCE:
+            self._check_soon()
+        elif self._take_timer is None:
             loop = asyncio.get_running_loop()
-            self._going_on = loop.call_later(TAKE_SECONDS, self._go_on)
+            self._take_timer = loop.call_later(TAKE_SECONDS, self._on_take_timeout)
 
-    def _go_on(self) -> None:
-        """Wait no longer for those that take nothing."""
-        self._going_on = None
-        self._invited.clear()
-        self._look_soon()
+    def _on_take_timeout(self) -> None:
+        """Stop waiting for the notified groups that have taken nothing."""
+        self._take_timer = None
+        self._notified.clear()
+        self._check_soon()
 
     def forget(self, group: FollowedGroup) -> None:
-        """Follow a group no more."""
+        """Stop following a group."""
         if self._groups.pop(group.name, None) is None:
             return
         self._patterns.remove(group.pattern, group)
@@ -351,9 +352,9 @@ class ConsumerFeed:
             self.close()
 
     def close(self) -> None:
-        """Watch no more."""
-        if self._going_on is not None:
-            self._going_on.cancel()
+        """Cancel the watches, and drop the feed."""
+        if self._take_timer is not None:
+            self._take_timer.cancel()
         watchers, self._watchers = self._watchers, {}
         for watcher in watchers.values():
             self.node.hub.cancel(watcher.sink, watcher.stream)
@@ -363,54 +364,54 @@ class ConsumerFeed:
 
     def _route(self, group: FollowedGroup) -> None:
         self._patterns.add(group.pattern, group)
-        self.last_noted = NOTHING
+        self.last_marked = NO_PREFIX
 
     def _survey(self, group: FollowedGroup, after: str) -> None:
-        """Note the topics that a group may have messages of, in turns with other long reads."""
+        """Mark all topics of a group for a check, in turns with other long reads."""
         if group.name not in self._groups:
             return
         view = NowView(self.node.keyspace)
         next_topics, following = topics.next_topics(view, self.namespace, group.pattern, after)
-        group.note([topic for topic, record in next_topics if not record.is_deleted])
+        group.mark([topic for topic, record in next_topics if not record.is_deleted])
         if following:
             self.node.turns.soon(partial(self._survey, group, following))
 
-    def _published(self, revision: int, events: list[Event]) -> None:
+    def _on_publish(self, revision: int, events: list[Event]) -> None:
         for event in events:
             key = event.kv.key
-            if event.type != EventType.PUT or key.startswith(self.last_noted):
+            if event.type != EventType.PUT or key.startswith(self.last_marked):
                 continue
             topic = topics.topic_of(key)
             groups = [(group, group.pattern) for group in self._patterns.match(topic)]
-            self._note(topic, iter(groups))
-            self.last_noted, _ = topics.messages(self.namespace, topic)
+            self._mark(topic, iter(groups))
+            self.last_marked, _ = topics.messages(self.namespace, topic)
 
-    def _note(self, topic: str, groups: Iterator[tuple[FollowedGroup, str]]) -> None:
-        """Have groups take note of a topic, those of many in turns with other work."""
-        noted = 0
+    def _mark(self, topic: str, groups: Iterator[tuple[FollowedGroup, str]]) -> None:
+        """Mark a topic in groups; if there are many, in turns with other work."""
+        marked = 0
         for group, pattern in islice(groups, GROUPS_PER_TURN):
-            noted += 1
-            if group.pattern == pattern:  # One that has changed meanwhile looks anew anyway.
-                group.note([topic])
-        if noted == GROUPS_PER_TURN:
-            self.node.turns.soon(partial(self._note, topic, groups))
+            marked += 1
+            if group.pattern == pattern:  # A group that has changed since is surveyed anyway.
+                group.mark([topic])
+        if marked == GROUPS_PER_TURN:
+            self.node.turns.soon(partial(self._mark, topic, groups))
 
-    def _taken(self, revision: int, events: list[Event]) -> None:
-        """Look for what is left, as a member has taken messages or given some back."""
+    def _on_take(self, revision: int, events: list[Event]) -> None:
+        """Recheck the groups whose members have taken or given back messages."""
         for name in {_name_of(event) for event in events}:
             if (group := self._groups.get(name)) is not None:
-                group.look()
-            if self._invited:
-                self._invited.pop(name, None)
-                self._look_soon()
+                group.check_soon()
+            if self._notified:
+                self._notified.pop(name, None)
+                self._check_soon()
 
-    def _changed(self, revision: int, events: list[Event]) -> None:
+    def _on_group_change(self, revision: int, events: list[Event]) -> None:
         for name in {_name_of(event) for event in events}:
             if (group := self._groups.get(name)) is not None:
-                self._follow_record(group)
+                self._reload(group)
 
-    def _follow_record(self, group: FollowedGroup) -> None:
-        """Follow a group that has other topics now, was made anew, or is gone."""
+    def _reload(self, group: FollowedGroup) -> None:
+        """Update a group that has changed or was created again; fail one that is gone."""
         record = records.group_record(NowView(self.node.keyspace), self.namespace, group.name)
         if record is None:
             group.fail(_no_group(group.name))
@@ -418,7 +419,7 @@ class ConsumerFeed:
             self._patterns.remove(group.pattern, group)
             group.update(record)
             self._route(group)
-            group.look_anew()
+            group.recheck()
             self._survey(group, "")
 
 

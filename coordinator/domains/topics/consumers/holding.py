@@ -1,7 +1,7 @@
-"""Consumer groups that hold retention: a topic keeps what they have still to handle. Pure.
+"""Consumer groups that hold retention: a topic keeps the messages they have yet to handle. Pure.
 
-Their names stand in one record, which is read when messages are to go, and at no other time. So
-topics without such groups cost nothing more.
+One record per namespace lists these groups. It is read only when messages are about to be deleted,
+so topics without such groups cost nothing more.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 HOLDERS_MAX: Final = 100
-"""Groups of a namespace that may hold retention: all are looked at when messages are to go."""
+"""Most groups of a namespace that may hold retention: all are checked before a deletion."""
 
 _decode_holders = msgspec.msgpack.Decoder(dict[str, str]).decode
 
@@ -36,23 +36,23 @@ def _key(namespace: str) -> bytes:
 
 
 def is_anything_held(records: topics.TopicRecords, namespace: str) -> bool:
-    """Tell whether any group holds retention in a namespace."""
+    """Return whether any group holds retention in a namespace."""
     return records.get(_key(namespace)) is not None
 
 
 def _patterns(txn: DomainTxn, namespace: str) -> dict[str, str]:
-    """Give the groups that hold retention: by their names, the patterns of their topics."""
+    """Return the pattern of each group that holds retention, by name."""
     stored = txn.get(_key(namespace))
     return {} if stored is None else _decode_holders(stored.value)
 
 
-def note_group(
+def update_index(
     txn: DomainTxn, namespace: str, name: str, group: ConsumerGroupRecord | None
 ) -> None:
-    """Note whether a group holds retention, now that it has changed; None if it is gone.
+    """Update the list of holding groups after a group has changed; None if it was removed.
 
     Raises:
-        Exhausted: Too many groups do.
+        Exhausted: Too many groups hold retention.
     """
     patterns = _patterns(txn, namespace)
     old = patterns.pop(name, None)
@@ -73,14 +73,14 @@ def note_group(
 
 
 class HoldingGroup:
-    """What a group that holds retention has still to handle of a topic.
+    """The messages of one topic that a group protects from retention.
 
     Args:
         txn: The entry.
-        namespace: Where they are.
+        namespace: The namespace of the group and the topic.
         name: Name of the group.
         topic: Name of the topic.
-        first: The first sequence that may go.
+        first: The first sequence that may be deleted.
     """
 
     def __init__(self, txn: DomainTxn, namespace: str, name: str, topic: str, first: int) -> None:
@@ -91,29 +91,29 @@ class HoldingGroup:
         created = group.created_revision
         cursor = txn.get(records.key("cursor", namespace, name, created, topic))
         self._next = 0 if cursor is None else records.decode_cursor(cursor.value)
-        """The first message that nobody of the group has taken; 0 if it has not begun."""
+        """The first sequence that the group has not taken; 0 if it has not started on the topic."""
         _, end = records.all_of("held", namespace, name, created, topic)
         start = records.key("held", namespace, name, created, topic, first)
         unsettled = txn.scan(start, end, limit=1)
         self._unsettled = topics.sequence_of(unsettled[0].key) if unsettled else 0
-        """The first one that somebody has taken, and that may come again."""
+        """The first sequence that was taken and is not settled; 0 if there is none."""
 
     def holds(self, message: KeyValue) -> bool:
-        """Tell whether a message has to stay, if none before it has."""
+        """Return whether the group holds a message, given that it holds no earlier one."""
         sequence = topics.sequence_of(message.key)
         if sequence == self._unsettled:
             return True
         if self._next:
             is_new = sequence >= self._next
         else:
-            is_new = records.begins_with(self._group, message)
+            is_new = records.is_after_start(self._group, message)
         return is_new and is_selected(message, self._group.headers)
 
 
 def holding_groups(
     txn: DomainTxn, namespace: str, topic: str, first: int
 ) -> Sequence[HoldingGroup]:
-    """Give the groups that hold retention of a topic, whose messages from ``first`` on may go."""
+    """Return the groups that hold retention of a topic, for sequences from ``first`` on."""
     stored = txn.get(_key(namespace))
     if stored is None:
         return ()
@@ -125,10 +125,10 @@ def holding_groups(
 
 
 def check_unheld(groups: Sequence[HoldingGroup], topic: str, message: KeyValue) -> None:
-    """See that a message may go, to make room for a new one.
+    """Check that a message may be deleted to make room for a new one.
 
     Raises:
-        TopicFull: A group has still to handle it.
+        TopicFull: A group has yet to handle it.
     """
     for group in groups:
         if group.holds(message):

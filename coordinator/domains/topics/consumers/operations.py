@@ -1,4 +1,4 @@
-"""Consumer groups at the edge: what is checked, and how requests are served."""
+"""The API of consumer groups: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Operation, Query, View
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
-from coordinator.domains.topics.consumers.commands import LETTERS_MAX, TOPICS_LOOKED_AT_MAX
+from coordinator.domains.topics.consumers.commands import LETTERS_MAX, TOPICS_PER_TAKE
 from coordinator.domains.topics.consumers.feed import serve_follow
 from coordinator.domains.topics.patterns import check_pattern, check_topic_name
 from coordinator.domains.topics.publishing import check_publish
@@ -84,7 +84,7 @@ def _check_start(request: ConsumerGroupSet | ConsumerGroupRewind) -> None:
 def _check_take(request: MessageTake) -> None:
     check_session(request)
     check_between("limit", request.limit, 1, TAKE_MAX)
-    check_count("topics", request.topics, TOPICS_LOOKED_AT_MAX)
+    check_count("topics", request.topics, TOPICS_PER_TAKE)
     for topic in request.topics:
         check_topic_name("topics", topic, wildcards=False)
 
@@ -122,7 +122,7 @@ def _check_letters(request: DeadLetterReplay | DeadLetterDrop) -> None:
 
 def _check_letter(field: str, letter: str) -> None:
     try:
-        records.parts_of(letter)
+        records.parse_letter_id(letter)
     except ValueError:
         raise invalid(field, f"{letter!r} is no id of a dead letter, such as 4711.0") from None
 
@@ -133,9 +133,9 @@ def _check_dead_list(request: DeadLetterList) -> None:
 
 
 def _with_messages(view: View, request: MessageTake, taken: MessagesTaken) -> MessagesTaken:
-    """Answer with what the messages say, which the log has in their topics.
+    """Fill in the content of the deliveries, which the command's result leaves out.
 
-    Those that retention has removed since somebody took them for the first time are told as gaps.
+    A message that retention has deleted since its first delivery is reported as a gap.
     """
     deliveries, gaps, (namespace, name) = [], list(taken.gaps), (request.namespace, request.name)
     group = records.group_record(view, namespace, name)
@@ -315,4 +315,4 @@ OPERATIONS: dict[type[Any], Operation] = {
         )
     ),
 }
-"""The operations of consumer groups; they belong to the domain of topics."""
+"""Part of the operations of the topics domain."""

@@ -1,27 +1,27 @@
-"""Consumer groups as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of consumer groups. Pure.
 
 ===============================================  ===================================================
-``(ns, topics, group, name)``                    a group, and how it works
+``(ns, topics, group, name)``                    a group and its settings
 ``(ns, topics, cursor, name, topic)``            the first message of a topic that nobody has taken
-``(ns, topics, batch, name, token)``             what a member has taken; it hangs on its session
-``(ns, topics, again, name, revision, number)``  messages that come again
-``(ns, topics, later, name, revision, number)``  messages that come again after some time
-``(ns, topics, busy, name, value)``              that a message with this value of the header by
-                                                 which the group is ordered is not settled
-``(ns, topics, parked, name, value, …)``         a message that waits for the one before it
-``(ns, topics, dead, name, revision, number)``   a dead letter, with what it said
-``(ns, topics, kept, name, topic, sequence)``    what a dead letter said that is handled again
-``(ns, topics, held, name, topic, sequence)``    that a message is not settled; of a group that
+``(ns, topics, batch, name, token)``             what a member has taken, attached to its session
+``(ns, topics, again, name, revision, number)``  messages to redeliver
+``(ns, topics, later, name, revision, number)``  messages to redeliver after a delay
+``(ns, topics, busy, name, value)``              marks a value of the ordering header that an
+                                                 unsettled message has
+``(ns, topics, parked, name, value, …)``         a message that waits for that value
+``(ns, topics, dead, name, revision, number)``   a dead letter, with its content
+``(ns, topics, kept, name, topic, sequence)``    the content of a replayed dead letter
+``(ns, topics, held, name, topic, sequence)``    marks an unsettled message, if the group
                                                  holds retention
 ``(ns, topics, holders, "")``                    the groups that hold retention, and their patterns
 ``(ns, topics, within, name, token)``            key of the timer of a batch; no record
 ===============================================  ===================================================
 
-A group costs nothing for messages that it has not begun: it has a position in each topic, and a
-record for what was taken together.
+A message that a group has not taken costs it nothing: it has one cursor for each topic, and one
+record for each batch.
 
-Behind the name, all keys but that of the group itself have the revision before it was made. What a
-removed group leaves behind goes in slices; the next one of its name has nothing to do with it.
+After the name, all keys of a group but the ``group`` key have its ``created_revision``. So the
+records of a removed group can be deleted in slices, unseen by a new group of the same name.
 """
 
 from __future__ import annotations
@@ -50,22 +50,23 @@ if TYPE_CHECKING:
 
 DOMAIN: Final = topics.DOMAIN
 BATCHES_COUNTED: Final = 1000
-"""So many batches are looked at to tell how much is under way; there may be more."""
+"""Most batches that are read to count the messages in flight; there may be more."""
 
 
 class ConsumerGroupRecord(Struct, array_like=True):
     """A consumer group.
 
     Attributes:
-        created_revision: What was published later is new to a group that starts with the latest.
-        waiting: Messages that come again, at once or later.
+        created_revision: The revision before it was created or rewound; a group that starts with
+            ``latest`` gets what was published later.
+        waiting: Messages that are parked, or wait for redelivery.
         dead: Dead letters.
-        since_ms: What was published from then on is new to a group that starts with a time.
-        headers: Those that its messages have.
-        hold: Whether retention leaves what it has still to handle.
-        looked_up_to: The topic behind which the next look for messages goes on; empty to begin
-            again with the first one.
-        has_left: Whether messages are left in topics that were looked at since that beginning.
+        since_ms: A group that starts with ``time`` gets what was published from then on.
+        headers: Its header filter: it gets only messages that have all of these.
+        hold: Whether retention keeps the messages that it has yet to handle.
+        looked_up_to: The topic after which the next scan for messages continues; empty to start
+            with the first one.
+        has_left: Whether messages are left in the topics scanned since that start.
     """
 
     pattern: str
@@ -85,17 +86,17 @@ class ConsumerGroupRecord(Struct, array_like=True):
 
 
 class Item(Struct, array_like=True, gc=False):
-    """A message that a group has begun with.
+    """A message that a group has taken and not yet settled.
 
     Attributes:
         number: Its number in the batch; 0 while nobody has it.
         tries: How often a member has begun to handle it.
         is_begun: Whether its member has begun to handle it.
-        order: The value of the header by which the group is ordered; empty for none.
-        reason: Why it came back last.
-        is_kept: Whether the group keeps what it says, because it was a dead letter.
-        later_ms: For how long it has still to wait once the timer that runs is over.
-        is_held: Whether a record keeps retention from removing it.
+        order: Its value of the ordering header; empty for none.
+        reason: Why it was last given back.
+        is_kept: Whether the group has a copy of its content, because it was a dead letter.
+        later_ms: The delay that is left after the running timer.
+        is_held: Whether a ``held`` record protects it from retention.
     """
 
     topic: str
@@ -111,7 +112,7 @@ class Item(Struct, array_like=True, gc=False):
 
 
 class DeadRecord(Struct, array_like=True, gc=False):
-    """A dead letter: the message itself is there for as long as the group keeps it."""
+    """A dead letter, with a copy of the stored message."""
 
     item: Item
     died_ms: int
@@ -126,12 +127,12 @@ decode_dead = msgspec.msgpack.Decoder(DeadRecord).decode
 
 
 def key(kind: str, namespace: str, name: str, *rest: str | int) -> bytes:
-    """Give the key of a record of a group."""
+    """Return the key of a record of a group."""
     return systemkey.pack(namespace, DOMAIN, kind, name, *rest)
 
 
 def all_of(kind: str, namespace: str, name: str, *rest: str | int) -> tuple[bytes, bytes]:
-    """Give the range of the records of a kind that a group has."""
+    """Return the range of the records of a kind that a group has."""
     return systemkey.children(namespace, DOMAIN, kind, name, *rest)
 
 
@@ -141,8 +142,8 @@ def group_record(records: Records, namespace: str, name: str) -> ConsumerGroupRe
     return None if stored is None else decode_group(stored.value)
 
 
-def begins_with(group: ConsumerGroupRecord, message: KeyValue) -> bool:
-    """Tell whether a message is new to a group that has not begun with its topic."""
+def is_after_start(group: ConsumerGroupRecord, message: KeyValue) -> bool:
+    """Return whether a message is at or after a group's start, for a topic without a cursor."""
     return (
         group.start == EARLIEST
         or message.mod_revision > group.created_revision
@@ -158,9 +159,9 @@ def unread_from(
     topic: str,
     kept_from: int,
 ) -> int:
-    """Give the sequence at which a group goes on with a topic, whether it is there or not.
+    """Return a group's next sequence in a topic, even if that message was deleted.
 
-    ``kept_from`` is the first one that is there.
+    ``kept_from`` is the topic's first retained sequence.
     """
     stored = records.get(key("cursor", namespace, name, group.created_revision, topic))
     if stored is not None:
@@ -168,7 +169,7 @@ def unread_from(
     if group.start == EARLIEST:
         return kept_from
     return first_where(
-        records, namespace, topic, kept_from, lambda message: begins_with(group, message)
+        records, namespace, topic, kept_from, lambda message: is_after_start(group, message)
     )
 
 
@@ -180,9 +181,9 @@ def position(
     topic: str,
     record: topics.TopicRecord,
 ) -> tuple[int, int]:
-    """Give the sequence at which a group goes on with a topic, and how many messages are there.
+    """Return a group's next sequence in a topic, and how many messages are left from there.
 
-    If it selects messages, that is the next one that it wants, and there are at most so many.
+    With a header filter, non-matching messages are skipped, and the number is an upper bound.
     """
     kept_from, last = topics.bounds(records, namespace, topic, record)
     first = unread_from(records, namespace, name, group, topic, kept_from)
@@ -201,7 +202,7 @@ def find_message(
     topic: str,
     sequence: int,
 ) -> KeyValue | None:
-    """Give a message that a group has begun with; None if retention has removed it."""
+    """Read a message that a group has taken; None if retention has deleted it."""
     stored = records.get(topics.message_key(namespace, topic, sequence))
     if stored is None:
         stored = records.get(key("kept", namespace, name, group.created_revision, topic, sequence))
@@ -214,7 +215,7 @@ def find_message(
 def group_view(
     records: Records, namespace: str, name: str, group: ConsumerGroupRecord
 ) -> ConsumerGroupInfo:
-    """Show a group."""
+    """Return the API's view of a group."""
     under_way, sessions = 0, set()
     batches = all_of("batch", namespace, name, group.created_revision)
     for batch in records.scan(*batches, limit=BATCHES_COUNTED):
@@ -242,7 +243,7 @@ def group_view(
 def group_list(
     records: ListableRecords, request: ConsumerGroupList
 ) -> Iterator[list[ConsumerGroupInfo]]:
-    """Show the groups whose names begin with a prefix, by name."""
+    """Yield the groups whose names begin with a prefix, by name."""
     namespace, prefix, after = request.namespace, request.prefix, request.page
     groups = systemkey.text_prefix(namespace, DOMAIN, "group", prefix=prefix, after=after)
     for chunk in records.chunks(*groups):
@@ -254,7 +255,7 @@ def group_list(
 def position_list(
     records: ListableRecords, namespace: str, name: str, group: ConsumerGroupRecord, after: str
 ) -> Iterator[list[ConsumerPosition]]:
-    """Show how far a group has come with each topic that it has messages of, by topic."""
+    """Yield a group's position in each of its topics, by topic."""
     for portion in topics.live_topics(records, namespace, group.pattern, after):
         for topic, record in portion:
             yield [
@@ -263,16 +264,16 @@ def position_list(
 
 
 def letter_id(stored: bytes) -> str:
-    """Give the id by which people name a dead letter, of its key."""
+    """Return the public id of the dead letter with this key."""
     revision, number = systemkey.unpack(stored)[-2:]
     return f"{revision}.{number}"
 
 
-def parts_of(letter: str) -> tuple[int, int]:
-    """Give the end of the key of the dead letter with an id.
+def parse_letter_id(letter: str) -> tuple[int, int]:
+    """Parse the id of a dead letter into the last two parts of its key.
 
     Raises:
-        ValueError: This is no id.
+        ValueError: The id is malformed.
     """
     revision, number = map(int, letter.split("."))
     if not (0 <= revision < 1 << 63 and 0 <= number < 1 << 63):
@@ -283,13 +284,15 @@ def parts_of(letter: str) -> tuple[int, int]:
 def dead_list(
     records: ListableRecords, namespace: str, name: str, after: str
 ) -> Iterator[list[DeadLetter]]:
-    """Show the dead letters of a group, the oldest first."""
+    """Yield the dead letters of a group, the oldest first."""
     group = group_record(records, namespace, name)
     if group is None:
         return
     start, end = all_of("dead", namespace, name, group.created_revision)
     if after:
-        start = key("dead", namespace, name, group.created_revision, *parts_of(after)) + b"\0"
+        start = (
+            key("dead", namespace, name, group.created_revision, *parse_letter_id(after)) + b"\0"
+        )
     for chunk in records.chunks(start, end):
         yield [_letter(stored) for stored in chunk]
 

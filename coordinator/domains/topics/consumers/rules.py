@@ -1,4 +1,4 @@
-"""Who may do what with consumer groups. Pure."""
+"""The permission rules of consumer groups. Pure."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def _group(requester: Requester, namespace: str, name: str) -> records.ConsumerG
 
 
 def _may_consume(requester: Requester, request: Any) -> bool:
-    """Tell whether somebody may have the messages that a group has."""
+    """Return whether a requester may subscribe to a group's topics, and owns the session."""
     pattern = getattr(request, "pattern", "")
     group = _group(requester, request.namespace, request.name)
     patterns = {pattern} if pattern else set()
@@ -47,7 +47,10 @@ def _may(requester: Requester, action: str, namespace: str, pattern: str) -> boo
 
 
 def _may_set(requester: Requester, request: ConsumerGroupSet) -> bool:
-    """Tell whether somebody may make or change a group; what it holds concerns publishers."""
+    """Return whether a requester may create or change a group.
+
+    Holding retention affects publishers, so to hold more it also needs ``topic:operate``.
+    """
     if not _may_consume(requester, request):
         return False
     group = _group(requester, request.namespace, request.name)
@@ -61,7 +64,7 @@ def _may_set(requester: Requester, request: ConsumerGroupSet) -> bool:
 
 
 def _may_complete(requester: Requester, request: MessageComplete) -> bool:
-    """Tell whether somebody may do all that a message brings with it."""
+    """Return whether a requester may consume, and make all writes and publishes of a request."""
     may = requester.rights.may
     return (
         _may_consume(requester, request)
@@ -76,7 +79,7 @@ def _may_complete(requester: Requester, request: MessageComplete) -> bool:
 
 
 def _may_operate(requester: Requester, request: Any) -> bool:
-    """Tell whether somebody may change all topics that a group has messages of."""
+    """Return whether a requester has ``topic:operate`` on all topics of a group."""
     group = _group(requester, request.namespace, request.name)
     if group is None:
         return requester.rights.may_some("topic:operate", request.namespace)
@@ -90,7 +93,7 @@ def _hide(requester: Requester, request: Any, result: Any) -> None:
 
 
 def _may_see(requester: Requester, namespace: str, group: Any) -> bool:
-    """Tell whether somebody may see a group, of which a search knows no more than the name."""
+    """Return whether a requester may see a group; a search result has only its name."""
     pattern = getattr(group, "pattern", "")
     if not pattern and (record := _group(requester, namespace, group.name)) is not None:
         pattern = record.pattern
@@ -113,4 +116,4 @@ QUERIES: Final[dict[type[Any], Rule]] = {
     ConsumerGroupFollow: CONSUME,
     DeadLetterList: CONSUME,
 }
-"""What reads groups; it belongs to the domain of topics."""
+"""Part of the query rules of the topics domain."""

@@ -1,8 +1,8 @@
-"""Counts what consumer groups have before them.
+"""Counts the backlog of consumer groups, for metrics.
 
-Changes of records tell what members have, what comes again, and the dead letters. How many messages
-a group has not taken follows from its position in each topic: it is worked out for a group and a
-topic where something has changed, and for so many of them at each scrape.
+Messages in flight, redeliveries and dead letters follow from the changes of records. The number of
+unread messages follows from a group's cursor in each topic: it is recounted only for the pairs of
+group and topic that have changed, and for a bounded number of them at a time.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator_sdk.protocol.kv import KeyValue
 
-PLACES_PER_LOOK: Final = 100
-"""Pairs of a group and a topic that are looked at in one go."""
-SELECTING_COUNTS: Final = 10
-"""For so many of them counts one whose group selects messages by their headers."""
+PAIRS_PER_CALL: Final = 100
+"""Most pairs of group and topic that one call recounts."""
+FILTERED_PAIR_COST: Final = 10
+"""A pair whose group has a header filter costs as much as this many others."""
 
 CHANGED_MAX: Final = 100_000
-"""So many changes are remembered while nobody asks; with more, everything is looked at anew."""
+"""Most changes that are queued between scrapes; above that, everything is recounted."""
 
 Place = tuple[str, str, str]
 """Namespace, group and topic; an empty name stands for all of them."""
@@ -54,7 +54,7 @@ class _Group:
 
     Attributes:
         unread: Messages that it has not taken.
-        topics: How many in each topic, with the key by which the oldest is found.
+        topics: For each topic, its unread messages and its key in the index of oldest messages.
     """
 
     record: ConsumerGroupRecord
@@ -63,11 +63,11 @@ class _Group:
 
 
 class ConsumerTally(NamedTally):
-    """Counts the messages of consumer groups, by what has become of them.
+    """Counts the messages of consumer groups by state.
 
     Attributes:
-        looked: How many pairs of a group and a topic it has looked at.
-        changed: Where something has changed since; in the order in which it is looked at.
+        recounted: How many pairs of group and topic it has recounted.
+        changed: The places that are to be recounted, in order.
     """
 
     domain = records.DOMAIN
@@ -76,19 +76,19 @@ class ConsumerTally(NamedTally):
     unit = "messages not taken"
 
     def __init__(self) -> None:
-        self.looked = 0
+        self.recounted = 0
         self.clear()
 
     def clear(self) -> None:
-        """Forget the groups."""
+        """Reset the counts."""
         self._under_way = self._waiting = self._dead = self._unread = 0
         self._groups: dict[tuple[str, str], _Group] = {}
         self._patterns: dict[str, Patterns[str]] = {}
         """For each namespace, the names of its groups by pattern."""
         self._oldest = OrderedKeys()
-        """For each group and topic: when the oldest message came that the group has not taken."""
+        """A key for each group and topic, sorted by the time of the oldest unread message."""
         self.changed: OrderedDict[Place, None] = OrderedDict()
-        self._looks: Iterator[None] | None = None
+        self._steps: Iterator[None] | None = None
         self._view: View
 
     def register(self, metrics: Metrics, node: Node) -> None:
@@ -108,7 +108,7 @@ class ConsumerTally(NamedTally):
         )
 
     def by_state(self) -> list[Sample]:
-        """Give how many messages there are of each kind."""
+        """Return the number of messages in each state."""
         return [
             ((("state", "unread"),), self._unread),
             ((("state", "under_way"),), self._under_way),
@@ -118,7 +118,7 @@ class ConsumerTally(NamedTally):
 
     @property
     def oldest_ms(self) -> int:
-        """When the oldest message came that a group has not taken; 0 if there is none."""
+        """When the oldest unread message of any group was published; 0 if there is none."""
         stamped = next(iter(self._oldest), b"")
         return int.from_bytes(stamped[:_STAMP_BYTES], "big")
 
@@ -127,18 +127,18 @@ class ConsumerTally(NamedTally):
         return max(0, now_ms - (self.oldest_ms or now_ms)) / 1000
 
     def largest(self, count: int) -> list[Named]:
-        """Give the groups that have most messages before them."""
+        """Return the groups with the most unread messages."""
         behind = ((key, group.unread) for key, group in self._groups.items() if group.unread)
         return [(*key, unread) for key, unread in nlargest(count, behind, key=lambda item: item[1])]
 
     # ------------------------------------------------------------- changes
 
     def add(self, kind: str, record: KeyValue) -> None:
-        """Count a group, or what a member has taken."""
+        """Count a group or a batch."""
         self.change(kind, None, record)
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that a group has changed, or something in one of its topics."""
+        """Count a change of a group or batch; queue a recount for any other change."""
         if kind == "batch":
             self._under_way += _length(after) - _length(before)
         elif kind == "group":
@@ -151,7 +151,7 @@ class ConsumerTally(NamedTally):
                 place = (namespace, name, rest[-1]) if rest else (namespace, "", name)
             self.changed[place] = None
             if len(self.changed) > CHANGED_MAX + len(self._groups):
-                self._begin_anew()
+                self._recount_all()
 
     def _change_group(self, before: KeyValue | None, after: KeyValue | None) -> None:
         old = None if before is None else records.decode_group(before.value)
@@ -160,105 +160,109 @@ class ConsumerTally(NamedTally):
             if record is not None:
                 self._waiting += sign * record.waiting
                 self._dead += sign * record.dead
-        if old is not None and new is not None and _wanted(old) == _wanted(new):
+        if old is not None and new is not None and _selection(old) == _selection(new):
             return
         stored = after or before
         assert stored is not None
         namespace, _, _, name = map(str, systemkey.unpack(stored.key))
         if old is not None:
-            self._leave(namespace, name)
+            self._remove_group(namespace, name)
         if new is not None:
-            self._join(namespace, name, new)
+            self._add_group(namespace, name, new)
 
-    def _begin_anew(self) -> None:
-        """Forget what has changed, and what was known of the topics of every group."""
+    def _recount_all(self) -> None:
+        """Drop the queued changes and the unread counts, and queue every group for a recount."""
         self.changed.clear()
         for (namespace, name), group in list(self._groups.items()):
-            self._leave(namespace, name)
-            self._join(namespace, name, group.record)
+            self._remove_group(namespace, name)
+            self._add_group(namespace, name, group.record)
 
-    def _join(self, namespace: str, name: str, record: ConsumerGroupRecord) -> None:
+    def _add_group(self, namespace: str, name: str, record: ConsumerGroupRecord) -> None:
         self._groups[namespace, name] = _Group(record)
         self._patterns.setdefault(namespace, Patterns()).add(record.pattern, name)
         self.changed[namespace, name, ""] = None
 
-    def _leave(self, namespace: str, name: str) -> None:
+    def _remove_group(self, namespace: str, name: str) -> None:
         group = self._groups.pop((namespace, name))
         for topic in list(group.topics):
-            self._note(group, topic, 0, b"")
+            self._set_unread(group, topic, 0, b"")
         self._patterns[namespace].remove(group.record.pattern, name)
 
-    # ------------------------------------------------------------- looks
+    # ------------------------------------------------------------- recounts
 
     def look(self, view: View) -> bool:
-        """Look at some pairs of a group and a topic in which something has changed."""
+        """Recount some of the changed pairs; return whether none are left."""
         self._view = view
-        if self._looks is None:
-            self._looks = self._look_at_changed()
-        if len(list(islice(self._looks, PLACES_PER_LOOK))) == PLACES_PER_LOOK:
+        if self._steps is None:
+            self._steps = self._recount_changed()
+        if len(list(islice(self._steps, PAIRS_PER_CALL))) == PAIRS_PER_CALL:
             return False
-        self._looks = None
+        self._steps = None
         return True
 
-    def _look_at_changed(self) -> Iterator[None]:
-        """Look at one pair after the other; what has waited for longest comes first."""
+    def _recount_changed(self) -> Iterator[None]:
+        """Recount the changed places, oldest first; yield once per unit of work."""
         while self.changed:
             (namespace, name, topic), _ = self.changed.popitem(last=False)
             if not topic:
-                yield from self._look_at_topics(namespace, name)
+                yield from self._recount_group(namespace, name)
             elif name:
-                yield from self._looks_at(namespace, name, topic)
+                yield from self._recount_steps(namespace, name, topic)
             else:
                 yield
                 for name in self._patterns.get(namespace, Patterns[str]()).match(topic):
-                    yield from self._looks_at(namespace, name, topic)
+                    yield from self._recount_steps(namespace, name, topic)
 
-    def _look_at_topics(self, namespace: str, name: str) -> Iterator[None]:
-        """Look at all topics of a group, which is new or has another pattern."""
+    def _recount_group(self, namespace: str, name: str) -> Iterator[None]:
+        """Recount all topics of a group that is new or has changed."""
         group = self._groups.get((namespace, name))
         if group is not None and not topics.is_wildcard(group.record.pattern):
-            yield from self._looks_at(namespace, name, group.record.pattern)
+            yield from self._recount_steps(namespace, name, group.record.pattern)
             return
         after, has_more = "", True
         while has_more and (group := self._groups.get((namespace, name))) is not None:
             pattern = group.record.pattern
-            fitting, after = topics.next_topics(self._view, namespace, pattern, after)
+            matching, after = topics.next_topics(self._view, namespace, pattern, after)
             has_more = bool(after)
             yield
-            for topic, _ in fitting:
-                yield from self._looks_at(namespace, name, topic)
+            for topic, _ in matching:
+                yield from self._recount_steps(namespace, name, topic)
 
-    def _looks_at(self, namespace: str, name: str, topic: str) -> Iterator[None]:
-        """Look at a pair; one for which messages are selected counts for several."""
-        self._look_at(namespace, name, topic)
+    def _recount_steps(self, namespace: str, name: str, topic: str) -> Iterator[None]:
+        """Recount one pair, and yield once per unit of its cost."""
+        self._recount(namespace, name, topic)
         group = self._groups.get((namespace, name))
-        is_selecting = group is not None and group.record.headers
-        yield from repeat(None, SELECTING_COUNTS if is_selecting else 1)
+        has_filter = group is not None and group.record.headers
+        yield from repeat(None, FILTERED_PAIR_COST if has_filter else 1)
 
-    def _look_at(self, namespace: str, name: str, topic: str) -> None:
-        """Work out how many messages of a topic a group has not taken."""
-        self.looked += 1
+    def _recount(self, namespace: str, name: str, topic: str) -> None:
+        """Count the messages of a topic that a group has not taken."""
+        self.recounted += 1
         group = self._groups.get((namespace, name))
         if group is None:
             return
         view, record = self._view, group.record
-        content = topics.read_topic(view, namespace, topic)
+        topic_record = topics.read_topic(view, namespace, topic)
         unread, stamp = 0, b""
-        if content is not None and not content.is_deleted and topics.matches(record.pattern, topic):
-            first, unread = records.position(view, namespace, name, record, topic, content)
+        if (
+            topic_record is not None
+            and not topic_record.is_deleted
+            and topics.matches(record.pattern, topic)
+        ):
+            first, unread = records.position(view, namespace, name, record, topic, topic_record)
             if unread:
-                first = max(first, content.first_sequence)
+                first = max(first, topic_record.first_sequence)
                 oldest = view.get(topics.message_key(namespace, topic, first))
-                if oldest is None:  # The sequence leaps over it.
+                if oldest is None:  # That sequence was skipped after a restore.
                     oldest = topics.first_message(view, namespace, topic, first)
                 assert oldest is not None, "there are messages"
                 since_ms = topics.decode_head(oldest.value).timestamp_ms
                 place = systemkey.pack(namespace, name, topic)
                 stamp = since_ms.to_bytes(_STAMP_BYTES, "big") + place
-        self._note(group, topic, unread, stamp)
+        self._set_unread(group, topic, unread, stamp)
 
-    def _note(self, group: _Group, topic: str, unread: int, stamp: bytes) -> None:
-        """Note how many messages of a topic a group has not taken, and since when."""
+    def _set_unread(self, group: _Group, topic: str, unread: int, stamp: bytes) -> None:
+        """Store a group's unread count for a topic, and its key in the index of oldest messages."""
         before, old_stamp = group.topics.pop(topic, (0, b""))
         group.unread += unread - before
         self._unread += unread - before
@@ -270,8 +274,8 @@ class ConsumerTally(NamedTally):
                 self._oldest.insert(stamp)
 
 
-def _wanted(group: ConsumerGroupRecord) -> tuple[str, dict[str, str], int]:
-    """Give what decides which messages a group has; the last part differs once it begins anew."""
+def _selection(group: ConsumerGroupRecord) -> tuple[str, dict[str, str], int]:
+    """Return what selects a group's messages; the last part changes when it is rewound."""
     return group.pattern, group.headers, group.created_revision
 
 
@@ -281,6 +285,6 @@ def _length(batch: KeyValue | None) -> int:
 
 @lru_cache(maxsize=4096)
 def _topic_of(messages: bytes) -> Place:
-    """Give the place of a topic, of what the keys of its messages begin with."""
+    """Return the place of a topic, given the prefix of the keys of its messages."""
     namespace, _, _, topic = map(str, systemkey.unpack(messages))
     return namespace, "", topic

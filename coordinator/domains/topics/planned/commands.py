@@ -1,7 +1,8 @@
-"""What changes planned messages, as the state machine applies it. Pure.
+"""The commands that change planned messages, as the state machine applies them. Pure.
 
-The planned time stands in the record. The leader tells what its clock says, and what is due by
-then is published: so a message comes once, whoever leads and however often the time is told.
+The planned time is in the record. The leader proposes a reading of its clock, and the entry
+publishes what is due by then: so a message is published once, whichever member leads and however
+often it proposes.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from msgspec import Struct
 
 from coordinator.access.rules import Requester, Rule, allowed, listing
 from coordinator.domains.topics import leftovers, model
-from coordinator.domains.topics.message_ids import refusal
+from coordinator.domains.topics.message_ids import duplicate_error
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.planned.records import Delay, Due, PlannedRecord
 from coordinator.replica.domain import DomainCommand, DomainTxn
@@ -23,31 +24,31 @@ from coordinator_sdk.protocol.publishing import PlannedMessageCancel, PlannedMes
 from coordinator_sdk.protocol.topics import TopicPublish, TopicPublishResult, TopicResult
 
 DUE_PER_ENTRY: Final = 100
-"""Planned messages that one entry publishes at most."""
+"""Most planned messages that one entry publishes."""
 DUE_BYTES_MAX: Final = 1 << 20
-"""Bytes of payload after which an entry publishes no further one."""
-REFUSED_AGAIN_MS: Final = 5000
-"""When to publish a message again whose topic takes none at the moment."""
+"""Payload bytes after which an entry publishes no further message."""
+REFUSED_RETRY_MS: Final = 5000
+"""Delay before a due message that its topic refused is tried again."""
 MOVED_PER_ENTRY: Final = 100
-"""Delayed messages that one entry plans anew at most."""
+"""Most delayed messages that one entry reschedules."""
 AHEAD_MS: Final = 2000
-"""A clock is wrong that is behind the time at which a delay began, by more than this."""
+"""A delay that began more than this far in the future was measured by a wrong clock."""
 
 
 class PlannedMessagesPublish(Struct, array_like=True, tag="topics.publish_planned"):
-    """The leader tells what time it is: the next messages that are due by then are published."""
+    """Proposed by the leader: publish the next messages that are due by ``until_ms``."""
 
     until_ms: int
 
 
 class PlannedMessagesMove(Struct, array_like=True, tag="topics.move_planned"):
-    """The leader tells that delays began at times that are still to come.
+    """Proposed by the leader: restart the delays that began in the future.
 
-    They were measured by a clock that was ahead, and begin anew.
+    They were measured by a clock that was ahead.
 
     Attributes:
-        start: The key of the first one in the order of planned times.
-        now_ms: What its clock says.
+        start: The ``due`` key of the first such message.
+        now_ms: The leader's wall clock.
     """
 
     start: bytes
@@ -55,15 +56,15 @@ class PlannedMessagesMove(Struct, array_like=True, tag="topics.move_planned"):
 
 
 def plan(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
-    """Keep a message until its time has come; None if it has come."""
+    """Store a message until it is due; return None if it is due already."""
     clock_ms = txn.meta.clock_ms
     at_ms = command.at_ms or clock_ms + command.delay_ms
     if at_ms <= clock_ms:
         return None
     namespace, topic, id = command.namespace, command.topic, command.id
     id = id or _free_id(txn, namespace, topic)
-    together = txn.scan(*records.due_at(at_ms, txn.revision), limit=1, reverse=True)
-    number = Due.of(together[0].key).number + 1 if together else 0
+    same_time = txn.scan(*records.due_at(at_ms, txn.revision), limit=1, reverse=True)
+    number = Due.of(same_time[0].key).number + 1 if same_time else 0
     key = records.planned_key(namespace, topic, id)
     if (left := txn.get(key)) is not None:  # From before the topic was deleted.
         remove(txn, left)
@@ -87,7 +88,7 @@ def _free_id(txn: DomainTxn, namespace: str, topic: str) -> str:
 
 
 def planned_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
-    """Give the message that is planned with the id of this one; None if there is none.
+    """Return the result of the planned message with this id; None if there is none.
 
     Raises:
         AlreadyExists: It has another payload.
@@ -98,7 +99,7 @@ def planned_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult 
         return None
     message = records.decode(stored.value)
     if message.payload != command.payload:
-        raise refusal(topic, id, "a planned message")
+        raise duplicate_error(topic, id, "a planned message")
     return TopicPublishResult(message.revision, 0, id, message.at_ms, changed=False)
 
 
@@ -111,7 +112,7 @@ def remove(txn: DomainTxn, stored: KeyValue) -> None:
 
 
 def apply_cancel(txn: DomainTxn, command: PlannedMessageCancel) -> TopicResult:
-    """Take back a message that is still to be published.
+    """Cancel a message that is still to be published.
 
     Raises:
         NotFound: There is none with this id.
@@ -129,7 +130,7 @@ def apply_cancel(txn: DomainTxn, command: PlannedMessageCancel) -> TopicResult:
     return TopicResult(txn.revision)
 
 
-# ---------------------------------------------------------------- what the leader tells
+# ---------------------------------------------------------------- commands of the leader
 
 
 def apply_publish_planned(txn: DomainTxn, command: PlannedMessagesPublish) -> None:
@@ -148,24 +149,24 @@ def _message_at(txn: DomainTxn, place: Due) -> KeyValue:
 
 
 def _publish(txn: DomainTxn, due: KeyValue, now_ms: int) -> int:
-    """Publish a message that is due; gives the size of its payload."""
+    """Publish a message that is due; return the size of its payload."""
     place = Due.of(due.key)
     stored = _message_at(txn, place)
     message = records.decode(stored.value)
     remove(txn, stored)
-    if leftovers.is_left(txn, place.namespace, place.topic, stored):
+    if leftovers.is_leftover(txn, place.namespace, place.topic, stored):
         return 0
     id = place.id if message.is_named else ""
     body = TopicPublish(place.namespace, place.topic, message.payload, message.headers, id=id)
     try:
         txn.perform(body)
-    except NotApplied:  # Others must not wait for it.
-        _plan_again(txn, stored, place._replace(at_ms=now_ms + REFUSED_AGAIN_MS))
+    except NotApplied:  # Retry later, so that it does not block the others.
+        _reschedule(txn, stored, place._replace(at_ms=now_ms + REFUSED_RETRY_MS))
     return len(message.payload)
 
 
 def apply_move(txn: DomainTxn, command: PlannedMessagesMove) -> None:
-    """Begin delays anew that a clock has measured which was ahead."""
+    """Restart the delays that were measured by a clock that was ahead."""
     now_ms = command.now_ms
     for due in txn.scan(command.start, records.due_at()[1], limit=MOVED_PER_ENTRY):
         if not is_ahead(due, now_ms):
@@ -175,17 +176,17 @@ def apply_move(txn: DomainTxn, command: PlannedMessagesMove) -> None:
         assert delay is not None, "only delays are measured"
         txn.delete(due.key)
         delay.since_ms = now_ms
-        _plan_again(txn, stored, place._replace(at_ms=now_ms + delay.delay_ms), delay)
+        _reschedule(txn, stored, place._replace(at_ms=now_ms + delay.delay_ms), delay)
 
 
 def is_ahead(due: KeyValue, now_ms: int) -> bool:
-    """Tell whether a message waits for a delay that began at a time which is still to come."""
+    """Return whether a message's delay began in the future."""
     delay = records.delay_of(due)
     return delay is not None and delay.since_ms > now_ms + AHEAD_MS
 
 
-def _plan_again(txn: DomainTxn, stored: KeyValue, place: Due, delay: Delay | None = None) -> None:
-    """Plan a message for another time."""
+def _reschedule(txn: DomainTxn, stored: KeyValue, place: Due, delay: Delay | None = None) -> None:
+    """Reschedule a message."""
     message = records.decode(stored.value)
     message.at_ms = place.at_ms
     txn.put(stored.key, records.encode(message))
@@ -199,13 +200,13 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
     PlannedMessagesPublish: DomainCommand(apply_publish_planned, None, since=5),
     PlannedMessagesMove: DomainCommand(apply_move, None, since=5),
 }
-"""What changes planned messages; they belong to the domain of topics."""
+"""Part of the commands of the topics domain."""
 
 _LISTED: Final = listing("topic:publish", "messages", "topic")
 
 
 def _hide(requester: Requester, request: PlannedMessageList, result: Any) -> None:
-    """Leave out what is not the requester's to change, and what it may not read."""
+    """Drop messages that the requester may not publish, and payloads that it may not read."""
     assert _LISTED.hide is not None
     _LISTED.hide(requester, request, result)
     for message in result.messages:

@@ -1,4 +1,4 @@
-"""The leader's part in planned messages: it tells the cluster when some of them are due."""
+"""The leader's duty for planned messages: it proposes to publish those that are due."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 ENTRIES_MAX: Final = 2
-"""Entries with due messages that are under way at a time, so that others get on with their work."""
+"""Most entries with due messages in flight, so that other writes are not held up."""
 CHECKED_PER_TICK: Final = 500
 
 
 class DueMessages:
     """Proposes to publish what is due, while its member leads.
 
-    A leader whose clock is behind that of its predecessor, or is set back, looks for delays that
-    began at times which are still to come: they begin anew.
+    A new leader, or one whose clock is set back, also scans for delays that began in the future,
+    and restarts them.
 
     Args:
         node: The member.
@@ -38,15 +38,15 @@ class DueMessages:
         self._term = 0
         self._wall_clock = WallClockMonitor()
         self._unchecked: bytes | None = None
-        """From where on delays are still to be looked at; None if there is no reason to."""
+        """The key at which the scan of delays continues; None if no scan is needed."""
         self._batch = 0
         """The number of the last batch that was proposed."""
-        self._is_under_way = False
-        """Whether that is still to be applied."""
+        self._is_in_flight = False
+        """Whether that batch is still to be applied."""
         self._proposed_ms = 0
 
     def tick(self) -> None:
-        """Look at what is due; to be called often."""
+        """Propose what is due; to be called often."""
         node, replica = self._node, self._node.replica
         if not is_on_duty(node):
             self._term = 0
@@ -54,13 +54,13 @@ class DueMessages:
         now_ms, wall_ms = replica.now_ms, replica.wall_ms
         is_new_term = node.term != self._term
         if is_new_term:
-            self._term, self._is_under_way = node.term, False
+            self._term, self._is_in_flight = node.term, False
         if self._wall_clock.may_be_behind(now_ms, wall_ms, is_new_term=is_new_term):
             self._unchecked = records.due_at()[0]
         elif self._unchecked is None and node.machine.clock_ms > wall_ms + AHEAD_MS:
-            # The cluster's clock waits for this one, and delays that begin meanwhile would be long.
+            # The cluster's clock is ahead of this one, so delays that begin now would be too long.
             self._unchecked = records.due_at()[0]
-        if not self._is_under_way or now_ms > self._proposed_ms + RETRY_MS:
+        if not self._is_in_flight or now_ms > self._proposed_ms + RETRY_MS:
             self._propose_due(now_ms, wall_ms)
         if self._unchecked is not None:
             self._unchecked = self._check_next(self._unchecked, wall_ms)
@@ -71,25 +71,25 @@ class DueMessages:
         if not due:
             return
         self._batch += 1
-        self._is_under_way, self._proposed_ms = True, now_ms
+        self._is_in_flight, self._proposed_ms = True, now_ms
         batch = self._batch
 
-        def decided(_: object) -> None:
+        def on_done(_: object) -> None:
             if batch == self._batch:
-                self._is_under_way = False
+                self._is_in_flight = False
 
         propose, body = self._node.replica.propose_internal, PlannedMessagesPublish(wall_ms)
         for _ in range(DUE_PER_ENTRY, len(due), DUE_PER_ENTRY):
             propose(body, "planned")
-        propose(body, "planned", decided)
+        propose(body, "planned", on_done)
 
     def _check_next(self, start: bytes, wall_ms: int) -> bytes | None:
-        """Look at some delays; gives where to go on."""
+        """Check the next page of delays; return the key to continue at, or None at the end."""
         view = NowView(self._node.keyspace)
         checked = view.scan(start, records.due_at()[1], limit=CHECKED_PER_TICK)
         for due in checked:
             if is_ahead(due, wall_ms):
                 command = PlannedMessagesMove(due.key, wall_ms)
                 self._node.replica.propose_internal(command, "clock set back")
-                return due.key  # What it does not reach is found the next time.
+                return due.key  # The next tick finds those that this entry leaves.
         return checked[-1].key + b"\0" if len(checked) == CHECKED_PER_TICK else None

@@ -1,4 +1,4 @@
-"""Publishing several messages, and for later, at the edge: how requests are served."""
+"""The API of planned messages, and of publishing several messages at once."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ PUBLISH_FIELDS: Final = {
     "delay_ms": "Publish it after this time.",
     "at_ms": "Publish it at this time, in Unix milliseconds.",
 }
-"""What the documentation says of the fields of a message."""
+"""The descriptions of a message's fields in the API documentation."""
 
 
 def _check_list(request: PlannedMessageList) -> None:
@@ -77,4 +77,4 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         ),
     ),
 }
-"""They belong to the domain of topics."""
+"""Part of the operations of the topics domain."""

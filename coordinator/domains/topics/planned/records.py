@@ -1,9 +1,9 @@
-"""Planned messages as they lie in the keyspace, and as the API shows them. Pure.
+"""The records, keys and API views of planned messages. Pure.
 
 =================================================  =================================================
 ``(ns, topics, planned, topic, id)``               a message that is still to be published
-``("", topics, due, at, revision, n, ns, …, id)``  when, the soonest first: so the leader reads one
-                                                   key at a time, not all messages
+``("", topics, due, at, revision, n, ns, …, id)``  index of the messages by time, so that the
+                                                   leader need not read all of them
 =================================================  =================================================
 """
 
@@ -27,17 +27,17 @@ if TYPE_CHECKING:
 
 KIND: Final = "planned"
 SHOWN_BYTES_MAX: Final = 1024
-"""What a list shows of a payload."""
+"""Most bytes of a payload that a list shows."""
 
 
 class PlannedRecord(Struct, array_like=True, gc=False):
     """A message that is still to be published.
 
     Attributes:
-        at_ms: When.
-        revision: At which it was planned.
-        number: Its place among those that this revision planned for the same time.
-        is_named: Whether its id was given by whoever published it, and is to be remembered.
+        at_ms: When to publish it.
+        revision: The revision at which it was planned.
+        number: Its position among the messages that this revision planned for the same time.
+        is_named: Whether the publisher chose its id, which is then remembered after publishing.
     """
 
     at_ms: int
@@ -49,11 +49,11 @@ class PlannedRecord(Struct, array_like=True, gc=False):
 
 
 class Delay(Struct, array_like=True, gc=False):
-    """What a message waits for that was not planned for a certain time.
+    """The delay of a message that was planned with ``delay_ms`` rather than ``at_ms``.
 
     Attributes:
-        since_ms: What the clock said when it began to wait.
-        delay_ms: How long it is to wait.
+        since_ms: When the delay began, by the clock that measured it.
+        delay_ms: Its length.
     """
 
     since_ms: int
@@ -61,7 +61,7 @@ class Delay(Struct, array_like=True, gc=False):
 
 
 class Due(NamedTuple):
-    """What the key says that tells when a message is due."""
+    """The parts of a ``due`` key."""
 
     at_ms: int
     revision: int
@@ -77,7 +77,7 @@ class Due(NamedTuple):
 
     @classmethod
     def of(cls, key: bytes) -> Due:
-        """Read a key."""
+        """Parse a key."""
         return cls(*systemkey.unpack(key)[3:])  # type: ignore[arg-type]
 
 
@@ -87,29 +87,29 @@ _decode_delay = msgspec.msgpack.Decoder(Delay).decode
 
 
 def delay_of(due: KeyValue) -> Delay | None:
-    """Give the delay that a message waits for; None if it was planned for a certain time."""
+    """Return the delay that a message waits for; None if it was planned for a certain time."""
     return _decode_delay(due.value) if due.value else None
 
 
 def planned_key(namespace: str, topic: str, id: str) -> bytes:
-    """Give the key of a planned message."""
+    """Return the key of a planned message."""
     return systemkey.pack(namespace, model.DOMAIN, KIND, topic, id)
 
 
 def due_at(*at: int) -> tuple[bytes, bytes]:
-    """Give the range of what is due at a time, and was planned at a revision; or of all."""
+    """Return the range of all ``due`` keys, or of those of a time, or of a time and revision."""
     return systemkey.children("", model.DOMAIN, "due", *at)
 
 
 def due_until(at_ms: int) -> tuple[bytes, bytes]:
-    """Give the range of what is due by some time."""
+    """Return the range of what is due by some time."""
     return due_at()[0], systemkey.pack("", model.DOMAIN, "due", at_ms + 1)
 
 
 def planned_list(
     records: ListableRecords, request: PlannedMessageList
 ) -> Iterator[list[PlannedMessage]]:
-    """Show the planned messages of the topics that match a pattern, by topic and id."""
+    """Yield the planned messages of the topics that match a pattern, by topic and id."""
     namespace, pattern = request.namespace, request.pattern
     prefix = pattern_prefix(pattern)
     if prefix is None:
@@ -123,17 +123,17 @@ def planned_list(
         shown = []
         for stored in chunk:
             _, _, _, topic, id = map(str, systemkey.unpack(stored.key))
-            if model.matches(pattern, topic) and not leftovers.is_left(
+            if model.matches(pattern, topic) and not leftovers.is_leftover(
                 records, namespace, topic, stored
             ):
                 planned = decode(stored.value)
-                size, shown_part = len(planned.payload), _beginning(planned.payload)
-                shown.append(PlannedMessage(topic, id, planned.at_ms, size, shown_part))
+                size, preview = len(planned.payload), _preview(planned.payload)
+                shown.append(PlannedMessage(topic, id, planned.at_ms, size, preview))
         yield shown
 
 
-def _beginning(payload: bytes) -> bytes:
-    """Give what a list shows of a payload; it ends behind a whole character."""
+def _preview(payload: bytes) -> bytes:
+    """Shorten a payload for a list, without splitting a UTF-8 character."""
     end = SHOWN_BYTES_MAX
     if len(payload) <= end:
         return payload

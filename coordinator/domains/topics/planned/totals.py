@@ -36,7 +36,7 @@ class PlannedTally(Tally):
         )
 
     def clear(self) -> None:
-        """Forget the messages."""
+        """Reset the count."""
         self.planned = 0
 
     def add(self, kind: str, record: KeyValue) -> None:
@@ -44,5 +44,5 @@ class PlannedTally(Tally):
         self.planned += 1
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that a message was planned, or is no more."""
+        """Count a message that was planned, published or cancelled."""
         self.planned += (after is not None) - (before is not None)

@@ -1,1 +1,1 @@
-"""Signals and requests: what passes through topics without being kept."""
+"""Signals and requests: messages that pass through topics without being stored."""

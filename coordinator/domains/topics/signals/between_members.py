@@ -1,4 +1,4 @@
-"""What members send each other for signals and requests; none of it goes through the log.
+"""The messages between members for signals and requests; none goes through the log.
 
 Wire format: a list of MessagePack arrays in the order of the fields, which are only ever appended.
 """
@@ -14,7 +14,7 @@ from coordinator_sdk.protocol.signals import TopicSignal
 
 
 class Presence(Struct, array_like=True, tag=0):
-    """The sender takes signals and requests; it wants to hear the same, unless this answers."""
+    """Announces that the sender takes signals and requests; answered unless it is an answer."""
 
     is_answer: bool = False
 
@@ -27,7 +27,7 @@ class PassedSignals(Struct, array_like=True, tag=1):
 
 
 class PassedRequest(Struct, array_like=True, tag=2):
-    """A request that somebody at the receiver may serve; it still waits for ``timeout_ms``."""
+    """A request for a server at the receiver; its caller waits for ``timeout_ms`` more."""
 
     number: int
     namespace: str
@@ -38,14 +38,14 @@ class PassedRequest(Struct, array_like=True, tag=2):
 
 
 class Declined(Struct, array_like=True, tag=3):
-    """Nobody at the sender takes a request: nobody serves its topic, or all are busy."""
+    """The sender has no server for a request: none serves its topic, or all are busy."""
 
     number: int
     is_busy: bool
 
 
 class Answered(Struct, array_like=True, tag=4):
-    """What became of a request; see `TopicReply`."""
+    """The outcome of a request; see `TopicReply`."""
 
     number: int
     namespace: str
@@ -57,7 +57,7 @@ class Answered(Struct, array_like=True, tag=4):
 
 
 class Abandoned(Struct, array_like=True, tag=5):
-    """Whoever had a request has gone without an answer."""
+    """The server that had a request has gone without answering."""
 
     number: int
 

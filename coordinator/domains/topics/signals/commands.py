@@ -1,4 +1,4 @@
-"""What the requests around signals need to be allowed: the same as publishing and subscribing."""
+"""The permissions of signals and requests: the same as for publishing and subscribing."""
 
 from __future__ import annotations
 

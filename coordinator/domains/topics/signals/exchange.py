@@ -1,7 +1,7 @@
-"""Signals and requests at one member, and their way to the others.
+"""Routes signals and requests within one member, and to and from the other members.
 
-What clients send in one turn of the loop leaves for the other members together, over the links that
-there are. Signals go to all of them; a request goes to one after the other, until one takes it.
+What clients send in one turn of the loop is forwarded together, over the existing peer links.
+Signals go to all members; a request goes to one after the other, until one takes it.
 """
 
 from __future__ import annotations
@@ -39,19 +39,19 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 PART_BYTES: Final = 4 << 20
-"""What is more for one member goes in parts; one signal, request or answer is never divided."""
+"""More data than this for one member is split; a single signal, request or answer never is."""
 
 
 class Exchange:
-    """Brings signals to those who listen, and requests to those who serve, at whichever member.
+    """Delivers signals to listeners, and requests to servers, at whichever member they are.
 
     Args:
         node: This member.
 
     Attributes:
-        requests: Those of this member's clients.
+        requests: The open requests of this member's clients.
         sent: How many signals this member's clients have sent.
-        unsent: How many signals did not leave for a member that they were for.
+        unsent: How many signals could not be forwarded, counted once per member.
     """
 
     def __init__(self, node: Node) -> None:
@@ -63,15 +63,15 @@ class Exchange:
         self._listeners: dict[str, Listeners] = {}
         self._servers: dict[str, Servers] = {}
         self._present: set[int] = set()
-        """The members that have greeted this one."""
+        """The members that have announced their `Presence`."""
         self._signals: dict[str, list[TopicSignal]] = {}
-        """What this turn has for all others, by namespace."""
+        """This turn's signals for all other members, by namespace."""
         self._items: dict[int, list[Any]] = {}
-        """What this turn has for one other, by member."""
+        """This turn's messages for single members, by member."""
         self._is_flushing = False
         self.sent = self.unsent = 0
         self._lost_by_listeners = 0
-        """What listeners have lost that are gone by now."""
+        """Signals lost by the listeners of namespaces that have none any more."""
         self.requests = Requests(
             node.member_id,
             self._servers.get,
@@ -84,10 +84,10 @@ class Exchange:
         for member in self._group.reached():
             self.linked(member)
 
-    # ------------------------------------------------------------- those at this member
+    # ------------------------------------------------------------- local clients
 
     def listeners(self, namespace: str) -> Listeners:
-        """Give those who listen in a namespace at this member."""
+        """Return this member's listeners in a namespace."""
         listeners = self._listeners.get(namespace)
         if listeners is None:
             on_idle = partial(self._forget_listeners, namespace)
@@ -95,7 +95,7 @@ class Exchange:
         return listeners
 
     def servers(self, namespace: str) -> Servers:
-        """Give those who serve in a namespace at this member."""
+        """Return this member's servers in a namespace."""
         servers = self._servers.get(namespace)
         if servers is None:
             on_idle = partial(self._forget_servers, namespace)
@@ -110,17 +110,17 @@ class Exchange:
         del self._servers[namespace]
 
     def signal(self, request: SignalSend) -> None:
-        """Give a signal to everybody who listens, at whichever member."""
+        """Deliver a signal to all its listeners, at every member."""
         self.sent += 1
         signal = TopicSignal(request.topic, request.payload, request.headers)
         listeners = self._listeners.get(request.namespace)
         if listeners is not None:
-            listeners.hear(signal)
+            listeners.deliver(signal)
         self._signals.setdefault(request.namespace, []).append(signal)
         self._flush_soon()
 
     def reply(self, request: TopicReply) -> None:
-        """Bring an answer to whoever asked; nobody may wait for it any more.
+        """Route an answer to the caller, which may have stopped waiting.
 
         Raises:
             InvalidRequest: It does not name a request.
@@ -153,11 +153,11 @@ class Exchange:
     # ------------------------------------------------------------- to other members
 
     def present(self) -> list[int]:
-        """Give the members that can be asked now."""
+        """Return the members that can be asked now."""
         return [member for member in self._present if self._relay.is_linked(member)]
 
     def ask(self, member: int, request: PassedRequest) -> bool:
-        """Ask a member; False if the request can't be sent."""
+        """Forward a request to a member; False if there is no link to it."""
         if not self._relay.is_linked(member):
             return False
         self._post(member, request)
@@ -180,8 +180,8 @@ class Exchange:
         if members:
             batches = [
                 PassedSignals(namespace, batch)
-                for namespace, those in signals.items()
-                for batch in batches_of(those)
+                for namespace, queued in signals.items()
+                for batch in batches_of(queued)
             ]
             for part, data in _parts(batches):
                 unreached = self._relay.send(members, model.DOMAIN, data)
@@ -190,10 +190,10 @@ class Exchange:
         for member, items in posts.items():
             for part, data in _parts(items):
                 if self._relay.send((member,), model.DOMAIN, data):
-                    self._take_back(member, part)
+                    self._decline_unsent(member, part)
 
-    def _take_back(self, member: int, items: list[Any]) -> None:
-        """Let somebody else answer the requests that have not left for a member."""
+    def _decline_unsent(self, member: int, items: list[Any]) -> None:
+        """Treat the requests that could not be sent to a member as declined."""
         for item in items:
             if isinstance(item, PassedRequest):
                 self.requests.declined(member, item.number, is_busy=False)
@@ -201,24 +201,24 @@ class Exchange:
     # ------------------------------------------------------------- from other members
 
     def linked(self, member: int) -> None:
-        """Tell a member that this one takes part."""
+        """Announce this member's presence over a new link."""
         self._post(member, Presence())
 
     def lost(self, member: int) -> None:
-        """Nobody knows what a lost member did with the requests that it had."""
-        self._present.discard(member)  # Another process may come in its place.
+        """End the requests that a lost member had: their outcome is unknown."""
+        self._present.discard(member)  # It may come back as another process.
         self.requests.lost(member)
 
     def receive(self, member: int, data: bytes) -> None:
-        """Take what clients of another member have for those of this one, and its answers."""
+        """Handle the signals, requests and answers from another member."""
         for item in decode(data):
             if isinstance(item, PassedSignals):
                 listeners = self._listeners.get(item.namespace)
                 if listeners is not None:
                     for signal in item.signals:
-                        listeners.hear(signal)
+                        listeners.deliver(signal)
             elif isinstance(item, PassedRequest):
-                self._take(member, item)
+                self._serve_remote(member, item)
             elif isinstance(item, Answered):
                 self.requests.answered(item)
             elif isinstance(item, Declined):
@@ -230,19 +230,19 @@ class Exchange:
                 if not item.is_answer:
                     self._post(member, Presence(is_answer=True))
 
-    def _take(self, member: int, request: PassedRequest) -> None:
-        """Give a request of another member's client to somebody here."""
+    def _serve_remote(self, member: int, request: PassedRequest) -> None:
+        """Pass another member's request to a local server, or decline it."""
         servers = self._servers.get(request.namespace)
         server, is_served = (None, False) if servers is None else servers.find(request.topic)
         if server is None:
             self._post(member, Declined(request.number, is_served))
             return
         name = question_name(member, request.number)
-        server.give(
+        server.send(
             TopicQuestion(name, request.topic, request.payload, request.headers, request.timeout_ms)
         )
 
-    # ------------------------------------------------------------- how it goes
+    # ------------------------------------------------------------- metrics
 
     def register(self, metrics: Metrics) -> None:
         """Register the metrics of signals and requests."""
@@ -289,7 +289,7 @@ class Exchange:
 
 
 def _parts(items: list[Any]) -> Iterator[tuple[list[Any], bytes]]:
-    """Encode items, in parts if they are much."""
+    """Encode items, split into parts of at most `PART_BYTES` where possible."""
     data = encode(items)
     if len(data) <= PART_BYTES or len(items) == 1:
         yield items, data
@@ -300,6 +300,6 @@ def _parts(items: list[Any]) -> Iterator[tuple[list[Any], bytes]]:
 
 
 def exchange_of(node: Node) -> Exchange:
-    """Give the exchange of a member, which takes part from the first call on."""
+    """Return the exchange of a member; the first call creates it and announces it."""
     exchange = node.group.relay.receivers.get(model.DOMAIN)
     return exchange if isinstance(exchange, Exchange) else Exchange(node)

@@ -1,10 +1,10 @@
-"""Gives signals to those who listen, and counts what those lose who are too slow.
+"""Delivers signals to listeners, and counts those that slow listeners lose.
 
-Nothing is kept for anybody: a listener without credit, or whose connection is full, loses what
-comes meanwhile. It is told how many as soon as it can take something again, in the place where they
-are missing. What one turn of the loop brings is encoded once for all listeners with one pattern.
+Nothing is buffered: a listener without credit, or whose connection is full, loses the signals that
+arrive meanwhile. As soon as it can receive again it is sent their number, in the place where they
+are missing. The signals of one turn of the loop are encoded once for all listeners of a pattern.
 
-No clock, no I/O: the loop's next turn and the connections are handed in.
+No clock, no I/O: the scheduling and the connections are passed in.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from coordinator.domains.topics.fanout import Outlet
 
 BATCH_SIGNALS_MAX = 500
-"""Signals of one item."""
+"""Most signals in one item."""
 BATCH_BYTES_MAX = 256 << 10
-"""Payloads and headers of one item, unless it is a single signal."""
+"""Most bytes of payloads and headers in one item, unless it is a single signal."""
 ROUTES_MAX = 10_000
-"""Topics whose listeners are remembered."""
+"""Most topics whose listeners are cached."""
 
 
 @dataclass(slots=True, eq=False)
@@ -37,11 +37,11 @@ class _ListenerGroup:
 
 
 class SignalListener:
-    """One who listens; the connection steers it with `credit` and `cancel`.
+    """The stream of one listener; the connection controls it with `credit` and `cancel`.
 
     Attributes:
-        pattern: What it listens to.
-        lost: How many signals it has lost and was not told of.
+        pattern: The pattern of the topics that it listens to.
+        lost: Lost signals that have not been reported to it yet.
     """
 
     __slots__ = ("_budget", "_is_deferred", "_listeners", "id", "lost", "outlet", "pattern")
@@ -58,51 +58,51 @@ class SignalListener:
         self._listeners = listeners
 
     def credit(self, amount: int) -> None:
-        """Take that many signals more."""
+        """Allow ``amount`` more signals."""
         if self._budget is not None:
             self._budget += amount
-        self._tell_lost()
+        self._report_lost()
 
     def cancel(self) -> None:
-        """Listen no more."""
+        """Stop listening."""
         self._listeners.remove(self)
 
     def take(self, wanted: int) -> int:
-        """Make room for signals; gives for how many there is some, the others are lost."""
+        """Return how many of ``wanted`` signals it can be sent, and count the others as lost."""
         room = wanted if self._budget is None else min(self._budget, wanted)
         if self.outlet.is_full:
             room = 0
         if room:
-            self._tell_lost()
+            self._report_lost()
             if self._budget is not None:
                 self._budget -= room
         if room < wanted:
             self.lost += wanted - room
             if self._budget != 0 and not self._is_deferred:
-                self._is_deferred = self.outlet.defer(self._go_on)
+                self._is_deferred = self.outlet.defer(self._on_drained)
         return room
 
-    def _go_on(self) -> None:
+    def _on_drained(self) -> None:
         self._is_deferred = False
-        self._tell_lost()
+        self._report_lost()
 
-    def _tell_lost(self) -> None:
-        """Tell how many signals it has lost, if it can take something."""
+    def _report_lost(self) -> None:
+        """Report the number of lost signals, if the listener can receive."""
         if self.lost and not self.outlet.is_full and self._budget != 0:
             lost, self.lost = self.lost, 0
             self.outlet.send([self.id], SignalsLost(lost))
 
 
 class Listeners:
-    """Those who listen in one namespace.
+    """The listeners of one namespace.
 
     Args:
         call_soon: Calls a function in the loop's next turn.
-        on_idle: Called when the last one has gone.
+        on_idle: Called when the last listener is removed.
 
     Attributes:
-        members: All of them, in the order in which they came.
-        lost: How many signals listeners have lost as they were too slow.
+        members: All listeners, oldest first.
+        lost: How many signals they have lost by being too slow.
     """
 
     def __init__(
@@ -118,20 +118,20 @@ class Listeners:
         self._pending: list[_ListenerGroup] = []
 
     def add(self, outlet: Outlet, id: int, pattern: str, credit: int = 0) -> SignalListener:
-        """Have a stream of a connection listen."""
+        """Add a stream of a connection as a listener."""
         group = self._groups.get(pattern)
         if group is None:
             group = self._groups[pattern] = _ListenerGroup()
             self._patterns.add(pattern, group)
             self._routes.clear()
         else:
-            self._flush_group(group)  # What came before is not for the new one.
+            self._flush_group(group)  # Earlier signals are not for the new listener.
         listener = SignalListener(self, outlet, id, pattern, credit)
         self.members[listener] = group.members[listener] = None
         return listener
 
     def remove(self, listener: SignalListener) -> None:
-        """Forget a listener."""
+        """Remove a listener."""
         if listener not in self.members:
             return
         del self.members[listener]
@@ -145,8 +145,8 @@ class Listeners:
         if not self.members:
             self._on_idle()
 
-    def hear(self, signal: TopicSignal) -> None:
-        """Give a signal to those who listen, at the end of this turn."""
+    def deliver(self, signal: TopicSignal) -> None:
+        """Queue a signal for its listeners, to be sent at the end of this turn."""
         groups = self._routes.get(signal.topic)
         if groups is None:
             if len(self._routes) >= ROUTES_MAX:
@@ -160,7 +160,7 @@ class Listeners:
             group.pending.append(signal)
 
     def flush(self) -> None:
-        """Send what this turn has brought."""
+        """Send the queued signals."""
         groups, self._pending = self._pending, []
         for group in groups:
             self._flush_group(group)

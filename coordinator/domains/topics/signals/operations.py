@@ -1,4 +1,4 @@
-"""Signals and requests at the edge: what is checked, and how they are served."""
+"""The API of signals and requests: request checks, operations and HTTP routes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from coordinator.domains.topics.signals.servers import Servers
 
 TIMEOUT_MS_MAX: Final = 3_600_000
-"""How long a request may wait for its answer, from and to."""
+"""Longest time that a request may wait for its answer."""
 
 
 def _check_message(request: SignalSend | TopicRequest | TopicReply) -> None:
@@ -48,14 +48,14 @@ def _check_request(request: TopicRequest) -> None:
 
 
 class _WaitingCaller:
-    """A client that waits for the answer to a request, and keeps nobody else from being served."""
+    """A client that waits for an answer, without counting towards its requests in flight."""
 
     def __init__(self, connection: Connection, id: int) -> None:
         caller = connection.caller
         self.name = caller.actor or address_of(caller.origin)
         self._connection = connection
         self._id = id
-        # How long it takes is up to whoever serves, and it is not counted as in flight meanwhile.
+        # The duration is up to the server, so the request is neither timed nor in flight.
         if connection.clocks:
             connection.clocks.pop(id, None)
         connection.in_flight -= 1
@@ -67,7 +67,7 @@ class _WaitingCaller:
         connection.answer(self._id, connection.node.keyspace.revision, answer)
 
     def fail(self, error: CoordinatorError) -> None:
-        """Tell the client why there is no answer."""
+        """Fail the client's request."""
         self._connection.in_flight += 1
         self._connection.fail(self._id, error)
 

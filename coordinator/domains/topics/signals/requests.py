@@ -1,9 +1,9 @@
-"""Requests of this member's clients: who is asked, and what becomes of the answer.
+"""The requests of this member's clients: choosing a server, and returning its answer.
 
-A request goes to one who serves its topic, at this member or at another one. Which member has such
-servers is not known beforehand: it is asked, and remembered for a moment if it has none. Only when
-every member has declined does the caller hear that nobody serves. No request is sent to a second
-server unless the first one has given it back unread.
+A request goes to one server of its topic, at this member or another. Which members have such
+servers is not known beforehand: each is asked, and one that has none is remembered for a moment.
+The caller gets "not served" only when every member has declined. No request is sent to a second
+server unless the first one has returned it unread.
 """
 
 from __future__ import annotations
@@ -31,44 +31,44 @@ if TYPE_CHECKING:
     from coordinator.domains.topics.signals.servers import QuestionServer, Servers
 
 OPEN_BYTES_MAX: Final = 256 << 20
-"""What the requests that wait for an answer may take of a member's memory."""
+"""Most memory that the open requests of a member may take."""
 CALLER_BYTES_MAX: Final = 64 << 20
-"""The same for those of one caller."""
+"""Most memory that the open requests of one caller may take."""
 REQUEST_BYTES: Final = 1024
-"""What a request takes beside its payload and headers."""
+"""The memory counted for a request beside its payload and headers."""
 DECLINED_SECONDS: Final = 1.0
 """For how long a member that had no server is asked last."""
 SILENT_SECONDS: Final = 30.0
-"""The same for one that gave no answer in time: so long it may take until somebody misses it."""
+"""The same for a member whose answer timed out: its failure may take this long to detect."""
 DECLINED_MAX: Final = 10_000
 
 
 class Asker(Protocol):
-    """Who asks, and waits for the answer."""
+    """The caller of a request, which waits for the answer."""
 
     @property
     def name(self) -> str:
-        """By what its share of the memory is counted."""
+        """The name under which its share of the memory is counted."""
 
     def answer(self, answer: TopicAnswer) -> None:
-        """Take the answer."""
+        """Receive the answer."""
 
     def fail(self, error: CoordinatorError) -> None:
-        """Hear that there is none."""
+        """Receive the error that ends the request."""
 
 
 class Others(Protocol):
-    """The other members, as far as they take requests."""
+    """The other members, as targets of requests."""
 
     def present(self) -> list[int]:
-        """Give those that can be asked now."""
+        """Return the members that can be asked now."""
 
     def ask(self, member: int, request: PassedRequest) -> bool:
-        """Ask one; False if the request can't be sent."""
+        """Forward a request to a member; False if it can't be sent."""
 
 
 @dataclass(slots=True)
-class _Open:
+class _OpenRequest:
     """A request that waits for its answer.
 
     Attributes:
@@ -92,14 +92,14 @@ class Requests:
 
     Args:
         own: The id of this member.
-        servers: Gives those who serve in a namespace at this member; None if nobody does.
+        servers: Returns this member's servers in a namespace; None if there are none.
         others: The other members.
         now: The event loop's clock.
         call_later: The event loop's timers.
-        draw: Gives a number that nobody can guess.
+        draw: Returns a random number that can't be guessed.
 
     Attributes:
-        outcomes: How many have ended in which way.
+        outcomes: The number of ended requests, by outcome.
     """
 
     def __init__(
@@ -119,22 +119,22 @@ class Requests:
         self._now = now
         self._call_later = call_later
         self._draw = draw
-        self._open: dict[int, _Open] = {}
+        self._open: dict[int, _OpenRequest] = {}
         self._bytes = 0
         self._bytes_of: Counter[str] = Counter()
         self._count_at: Counter[int] = Counter()
-        """How many of them each other member has."""
+        """How many open requests each other member has."""
         self._declined: dict[tuple[int, str, str], float] = {}
-        """Until when a member is asked last, by namespace and topic."""
+        """Until when a member is asked last, by member, namespace and topic."""
 
     def __len__(self) -> int:
         return len(self._open)
 
     def ask(self, caller: Asker, request: TopicRequest) -> None:
-        """Find somebody who answers a request; its caller hears of the outcome in any case.
+        """Send a request to a server; its caller gets an answer or an error in any case.
 
         Raises:
-            Exhausted: Too many wait for answers already.
+            Exhausted: Too many requests are open.
         """
         size = REQUEST_BYTES + len(request.payload)
         size += sum(len(name) + len(value) for name, value in request.headers.items())
@@ -146,27 +146,29 @@ class Requests:
             )
         number, seconds = self._draw(), request.timeout_ms / 1000
         timer = self._call_later(seconds, self._time_out, number)
-        self._open[number] = _Open(caller, request, size, self._now() + seconds, timer)
+        self._open[number] = _OpenRequest(caller, request, size, self._now() + seconds, timer)
         self._bytes += size
         self._bytes_of[caller.name] += size
-        self._pass_on(number)
+        self._dispatch(number)
 
-    # ------------------------------------------------------------- who is asked
+    # ------------------------------------------------------------- choosing a server
 
-    def _pass_on(self, number: int) -> None:
-        """Give a request to somebody who has not declined it; else tell its caller."""
+    def _dispatch(self, number: int) -> None:
+        """Send a request to the next member that has not declined it, or else fail it."""
         question = self._open[number]
         request = question.request
         namespace, topic = request.namespace, request.topic
         while (left_ms := int(1000 * (question.deadline - self._now()))) > 0:
             member, server = self._choose(question)
             if not member:
-                self._end(number, "busy" if question.is_busy else "not_served", _nobody(question))
+                self._end(
+                    number, "busy" if question.is_busy else "not_served", _no_server_error(question)
+                )
                 return
             question.tried.add(member)
             if server is not None:
                 name = question_name(self._own, number)
-                server.give(TopicQuestion(name, topic, request.payload, request.headers, left_ms))
+                server.send(TopicQuestion(name, topic, request.payload, request.headers, left_ms))
                 return
             if self._others.ask(
                 member,
@@ -176,8 +178,8 @@ class Requests:
                 self._count_at[member] += 1
                 return
 
-    def _choose(self, question: _Open) -> tuple[int, QuestionServer | None]:
-        """Choose who is asked next: the member whose servers have least to do, as far as known.
+    def _choose(self, question: _OpenRequest) -> tuple[int, QuestionServer | None]:
+        """Choose the member to ask next: the one whose servers are least busy, as far as known.
 
         Returns:
             The member, 0 if none is left; and the server, if it is this member.
@@ -196,48 +198,48 @@ class Requests:
         for member in self._others.present():
             if member not in question.tried:
                 has_declined = self._declined.get((member, namespace, topic), 0.0) > self._now()
-                place = has_declined, self._count_at[member], True, member
-                best = place if best is None else min(best, place)
+                rank = has_declined, self._count_at[member], True, member
+                best = rank if best is None else min(best, rank)
         member = 0 if best is None else best[-1]
         return member, server if member == self._own else None
 
     def declined(self, member: int, number: int, *, is_busy: bool) -> None:
-        """Hear that a member has nobody for a request, and ask the next one."""
+        """Handle a member's refusal of a request: ask the next one."""
         question = self._open.get(number)
         if question is None or question.at != member:
             return
-        self._leave(question)
+        self._unassign(question)
         question.is_busy = question.is_busy or is_busy
         if not is_busy:
             self._ask_last(member, question.request, DECLINED_SECONDS)
-        self._pass_on(number)
+        self._dispatch(number)
 
     def _ask_last(self, member: int, request: TopicRequest, seconds: float) -> None:
-        """Ask all others before a member for some time, if it is about the topic of a request."""
+        """For some time, ask a member last for requests of this topic."""
         if len(self._declined) >= DECLINED_MAX:
             self._declined.clear()
         self._declined[member, request.namespace, request.topic] = self._now() + seconds
 
-    def _leave(self, question: _Open) -> None:
-        """A request is with nobody any more."""
+    def _unassign(self, question: _OpenRequest) -> None:
+        """Record that no other member has a request any more."""
         if question.at:
             self._count_at[question.at] -= 1
             question.at = 0
 
-    # ------------------------------------------------------------- what becomes of it
+    # ------------------------------------------------------------- outcomes
 
     def answered(self, answer: Answered) -> None:
-        """Give an answer to whoever waits for it, if somebody does."""
+        """Pass an answer to its caller, if that still waits."""
         question = self._open.get(answer.number)
         if question is None:
             return
         request = question.request
         if (answer.namespace, answer.topic) != (request.namespace, request.topic):
-            return  # Who may serve one topic does not speak for another.
+            return  # The permission to serve one topic does not cover another.
         if answer.is_unused:
-            self._leave(question)
+            self._unassign(question)
             question.tried.clear()
-            self._pass_on(answer.number)
+            self._dispatch(answer.number)
         elif answer.error:
             text = f"whoever serves {request.topic!r} failed: {answer.error}"
             self._end(answer.number, "failed", AnswerFailed(text, error=answer.error))
@@ -245,14 +247,14 @@ class Requests:
             self._end(answer.number, "answered", TopicAnswer(answer.payload, answer.headers))
 
     def abandoned(self, number: int) -> None:
-        """Hear that whoever had a request has gone without an answer."""
+        """Fail a request whose server has gone without answering."""
         question = self._open.get(number)
         if question is not None:
             text = f"whoever served {question.request.topic!r} has gone without an answer"
             self._end(number, "abandoned", OutcomeUnknown(f"{text}; it may have been handled"))
 
     def lost(self, member: int) -> None:
-        """Hear that a member can't be reached any more: nobody knows what it did."""
+        """Fail the requests that an unreachable member had: their outcome is unknown."""
         for number in [number for number, open in self._open.items() if open.at == member]:
             self.abandoned(number)
 
@@ -268,7 +270,7 @@ class Requests:
     def _end(self, number: int, outcome: str, answer: TopicAnswer | CoordinatorError) -> None:
         question = self._open.pop(number)
         question.timer.cancel()
-        self._leave(question)
+        self._unassign(question)
         caller = question.caller
         self._bytes -= question.size
         self._bytes_of[caller.name] -= question.size
@@ -281,7 +283,7 @@ class Requests:
             caller.fail(answer)
 
 
-def _nobody(question: _Open) -> CoordinatorError:
+def _no_server_error(question: _OpenRequest) -> CoordinatorError:
     topic = question.request.topic
     if question.is_busy:
         return Exhausted(f"all who serve {topic!r} have as much as they take", limit="credit")
@@ -289,12 +291,12 @@ def _nobody(question: _Open) -> CoordinatorError:
 
 
 def question_name(member: int, number: int) -> str:
-    """Name a request for those who serve it; the name leads back to its caller."""
+    """Return the name that servers see of a request; it routes the answer to the caller."""
     return f"{member:016x}-{number:016x}"
 
 
 def parse_question_name(name: str) -> tuple[int, int]:
-    """Give the member whose client asked, and the number of the request there.
+    """Return the member whose client asked, and the number of the request there.
 
     Raises:
         InvalidRequest: It names no request.

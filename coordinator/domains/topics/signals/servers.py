@@ -1,6 +1,6 @@
-"""Those who serve requests at this member, and the requests that they have: their questions.
+"""The servers of requests at this member, and the requests that they have: their questions.
 
-No clock, no I/O: the timers of the loop and the connections are handed in.
+No clock, no I/O: the timers of the loop and the connections are passed in.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ if TYPE_CHECKING:
 
 
 class QuestionTimer(Protocol):
-    """A call of the event loop that is still to come."""
+    """A timer of the event loop."""
 
     def cancel(self) -> None:
-        """Don't make it."""
+        """Cancel it."""
 
 
 class QuestionServer:
-    """One who serves; the connection steers it with `credit` and `cancel`.
+    """The stream of one server; the connection controls it with `credit` and `cancel`.
 
     Attributes:
         pattern: The topics whose requests it takes.
-        questions: Those it has, by name, in the order in which they came.
-        is_leaving: Whether it wants no more.
+        questions: The names of its unanswered questions, oldest first.
+        is_leaving: Whether it has returned a question unread, and so gets no more.
     """
 
     __slots__ = ("_budget", "_servers", "id", "is_leaving", "outlet", "pattern", "questions")
@@ -48,24 +48,24 @@ class QuestionServer:
 
     @property
     def is_free(self) -> bool:
-        """Whether it can be sent one more."""
+        """Whether it can be sent another question."""
         return self._budget != 0 and not self.outlet.is_full and not self.is_leaving
 
-    def give(self, question: TopicQuestion) -> None:
-        """Send it a question, which it has for as long as somebody waits for the answer."""
+    def send(self, question: TopicQuestion) -> None:
+        """Send it a question, which counts as its own until it is answered or times out."""
         if self._budget is not None:
             self._budget -= 1
         self.questions[question.question] = None
-        self._servers.note(self, question)
+        self._servers.assign(self, question)
         self.outlet.send([self.id], question)
 
     def credit(self, amount: int) -> None:
-        """Take that many questions more."""
+        """Allow ``amount`` more questions."""
         if self._budget is not None:
             self._budget += amount
 
     def cancel(self) -> None:
-        """Serve no more; what it has not answered, nobody will."""
+        """Stop serving; its unanswered questions are abandoned."""
         self._servers.remove(self)
 
 
@@ -75,15 +75,15 @@ class _GivenQuestion(NamedTuple):
 
 
 class Servers:
-    """Those who serve in one namespace.
+    """The servers of one namespace.
 
     Args:
-        call_later: The event loop's.
-        abandoned: Told the name of each question whose server has gone without an answer.
-        on_idle: Called when the last one has gone.
+        call_later: The event loop's ``call_later``.
+        abandoned: Called with the name of each question whose server has gone without answering.
+        on_idle: Called when the last server is removed.
 
     Attributes:
-        members: All of them, in the order in which they came.
+        members: All servers, oldest first.
     """
 
     def __init__(
@@ -100,14 +100,14 @@ class Servers:
         self._held: dict[str, _GivenQuestion] = {}
 
     def add(self, outlet: Outlet, id: int, pattern: str, credit: int = 0) -> QuestionServer:
-        """Have a stream of a connection serve."""
+        """Add a stream of a connection as a server."""
         server = QuestionServer(self, outlet, id, pattern, credit)
         self.members[server] = None
         self._patterns.add(pattern, server)
         return server
 
     def remove(self, server: QuestionServer) -> None:
-        """Forget a server, and tell of the questions that it had."""
+        """Remove a server, and report its questions as abandoned."""
         if server not in self.members:
             return
         del self.members[server]
@@ -119,24 +119,24 @@ class Servers:
             self._on_idle()
 
     def find(self, topic: str) -> tuple[QuestionServer | None, bool]:
-        """Find who has least to do of those who serve a topic.
+        """Find the free server of a topic that has the fewest questions.
 
         Returns:
-            The server, None if none is free; and whether anybody serves the topic.
+            The server, None if none is free; and whether the topic has any server.
         """
         servers = self._patterns.match(topic)
         free = [server for server in servers if server.is_free]
         return min(free, key=lambda server: len(server.questions), default=None), bool(servers)
 
-    def note(self, server: QuestionServer, question: TopicQuestion) -> None:
-        """Note who has a question."""
+    def assign(self, server: QuestionServer, question: TopicQuestion) -> None:
+        """Record which server has a question, until it times out."""
         name = question.question
         timer = self._call_later(question.timeout_ms / 1000, self.settle, name)
         self._held[name] = _GivenQuestion(server, timer)
         self._patterns.add(server.pattern, server)  # Round robin among equally busy servers.
 
     def settle(self, name: str, *, is_unused: bool = False) -> None:
-        """Note that a question is answered, or that nobody waits for it any more."""
+        """Forget a question that is answered, or that nobody waits for any more."""
         held = self._held.pop(name, None)
         if held is not None:
             held.timer.cancel()
