@@ -10,11 +10,10 @@ import pytest
 
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import records
-from coordinator.domains.topics.consumers.commands import (
+from coordinator.domains.topics.consumers.commands import KINDS, REMOVED_PER_ENTRY
+from coordinator.domains.topics.consumers.open_group import (
     DELAY_STEP_MS,
-    KINDS,
     PARKED_MAX,
-    REMOVED_PER_ENTRY,
     TOPICS_PER_TAKE,
 )
 from coordinator.domains.topics.model import message_view

@@ -18,8 +18,9 @@ from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Operation, Query, View
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
-from coordinator.domains.topics.consumers.commands import LETTERS_MAX, TOPICS_PER_TAKE
+from coordinator.domains.topics.consumers.commands import LETTERS_MAX
 from coordinator.domains.topics.consumers.feed import serve_follow
+from coordinator.domains.topics.consumers.open_group import TOPICS_PER_TAKE
 from coordinator.domains.topics.patterns import check_pattern, check_topic_name
 from coordinator.domains.topics.publishing import check_publish
 from coordinator.keyspace import check
