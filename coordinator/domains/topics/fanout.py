@@ -26,7 +26,7 @@ from coordinator.domains.topics import model
 from coordinator.domains.topics.outstanding import Outstanding
 from coordinator.domains.topics.patterns import Patterns
 from coordinator.domains.topics.replay import PublishedRecords, Replay
-from coordinator.domains.topics.selection import LOOKED_AT_MAX
+from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.kv import Event, EventType
 from coordinator_sdk.protocol.topics import (
@@ -353,7 +353,7 @@ class Fanout:
                 for group in groups:
                     if group.headers and not group.headers.items() <= message.headers.items():
                         group.filtered_out += 1
-                        if group.filtered_out == LOOKED_AT_MAX:
+                        if group.filtered_out == FILTER_SCAN_MAX:
                             self._flush_soon(group)
                         continue
                     if not group.pending:
@@ -400,7 +400,7 @@ class Fanout:
                 for message in batch:
                     group.positions[message.topic] = message.sequence
                 group.revision = batch[-1].revision
-            if group.filtered_out >= LOOKED_AT_MAX:
+            if group.filtered_out >= FILTER_SCAN_MAX:
                 self._send_progress(group)
         if later:
             self._pending += later

@@ -157,7 +157,7 @@ class Replay:
         delivered = scanned = last_revision = 0
         while self._heap and delivered != credit:
             revision, _, cursor = self._heap[0]
-            is_full = delivered >= count or size <= 0 or scanned >= selection.LOOKED_AT_MAX
+            is_full = delivered >= count or size <= 0 or scanned >= selection.FILTER_SCAN_MAX
             if is_full and revision != last_revision:
                 break
             scanned += 1
@@ -171,7 +171,7 @@ class Replay:
             size -= len(message.payload)
         if batch:
             items.append(TopicMessages(batch, batch[-1].revision))
-        if self._filtered_out >= (selection.LOOKED_AT_MAX if self._heap else 1):
+        if self._filtered_out >= (selection.FILTER_SCAN_MAX if self._heap else 1):
             self._filtered_out = 0
             items.append(TopicMessages([], self._heap[0][0] - 1 if self._heap else self._horizon))
         if not self._heap:

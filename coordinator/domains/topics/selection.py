@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
     from coordinator_sdk.protocol.topics import TopicLast, TopicMessage
 
-LOOKED_AT_MAX: Final = 1000
+FILTER_SCAN_MAX: Final = 1000
 """Most messages that one scan tests against a header filter."""
 
 
@@ -97,7 +97,7 @@ def selected(
         The messages, and the sequence to continue with.
     """
     wanted: list[KeyValue] = []
-    scan_limit = limit if not headers else LOOKED_AT_MAX
+    scan_limit = limit if not headers else FILTER_SCAN_MAX
     for stored in records.scan(*model.messages(namespace, topic, first), limit=scan_limit):
         first = model.sequence_of(stored.key) + 1
         if is_selected(stored, headers):

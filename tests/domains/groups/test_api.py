@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from coordinator.domains.groups import model
-from coordinator.domains.groups.api import TOLD_AT_ONCE_MAX
+from coordinator.domains.groups.api import UNTHROTTLED_MEMBERS_MAX
 from coordinator_sdk.errors import InvalidRequest, NotHeld
 from coordinator_sdk.protocol.groups import (
     RESERVE,
@@ -107,7 +107,7 @@ async def test_what_a_thousand_cost_that_join_grows_with_their_number(
 
     while latest() != {count}:  # noqa: ASYNC110 - nobody tells
         await asyncio.sleep(0.02)
-    at_once = TOLD_AT_ONCE_MAX * TOLD_AT_ONCE_MAX / 2
+    at_once = UNTHROTTLED_MEMBERS_MAX * UNTHROTTLED_MEMBERS_MAX / 2
     assert reads < at_once + 6 * count
 
 

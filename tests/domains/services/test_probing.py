@@ -128,7 +128,7 @@ async def test_who_hangs_holds_up_nobody(
     member: Running, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However many instances do not answer, the others are asked; there is a bound on both."""
-    monkeypatch.setattr(probing, "AT_ONCE", 2)
+    monkeypatch.setattr(probing, "PROBES_PER_LANE", 2)
     asked: dict[int, int] = dict.fromkeys(range(1, 9), 0)
     now, most = [0], [0]
 

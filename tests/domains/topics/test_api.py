@@ -245,7 +245,7 @@ async def test_a_read_is_bounded_in_bytes(small, monkeypatch):
 
 async def test_a_read_selects_messages(small, monkeypatch):
     """By headers and by time; it looks at a bounded number, and tells where to read on."""
-    monkeypatch.setattr(selection, "LOOKED_AT_MAX", 4)
+    monkeypatch.setattr(selection, "FILTER_SCAN_MAX", 4)
     connection = small.connect()
     for n in range(9):
         small.node.execute(TopicPublish(NS, "a", b"%d" % n, {"kind": "xyy"[n % 3]}))

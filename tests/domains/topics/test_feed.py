@@ -12,11 +12,11 @@ from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import feed, records
 from coordinator.domains.topics.consumers.feed import (
     GROUPS_AT_ONCE,
-    TOPICS_PER_LOOK,
+    TOPICS_PER_CHECK,
     FollowedGroup,
     Follower,
 )
-from coordinator.domains.topics.selection import LOOKED_AT_MAX
+from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupFollow,
     ConsumerGroupSet,
@@ -51,7 +51,7 @@ class Followed:
             namespace=NS,
             node=node,
             forget=lambda group: None,
-            have_look=lambda group: asyncio.get_running_loop().call_soon(group.look_now),
+            schedule_check=lambda group: asyncio.get_running_loop().call_soon(group.check_now),
         )
         self.group = FollowedGroup(cast("Any", served), GROUP, record)
 
@@ -77,13 +77,13 @@ async def test_nobody_looks_on_for_what_another_one_was_told_of(
 ) -> None:
     """Who waits beside a slow member costs nothing until something happens."""
     followed = Followed(monkeypatch, 1)
-    followed.group.note(followed.topics)
+    followed.group.mark(followed.topics)
     first, second = followed.join(1), followed.join(2)
     assert await followed.turn() == 0
-    followed.group.look()
+    followed.group.check_soon()
     assert await followed.turn() == 0
     assert followed.told == [(1, followed.topics)]
-    followed.group.look_anew()
+    followed.group.recheck()
     await followed.turn()
     assert followed.told == [(1, followed.topics), (2, followed.topics)]
     first.cancel()
@@ -92,8 +92,8 @@ async def test_nobody_looks_on_for_what_another_one_was_told_of(
 
 async def test_topics_that_stand_still_hide_no_others(monkeypatch: pytest.MonkeyPatch) -> None:
     """However many there are that nobody takes from, the others are found."""
-    followed = Followed(monkeypatch, 2 * TOPICS_PER_LOOK + 1)
-    followed.group.note(followed.topics)
+    followed = Followed(monkeypatch, 2 * TOPICS_PER_CHECK + 1)
+    followed.group.mark(followed.topics)
     followers = [followed.join(1)]
     told = set[str]()
     for number in range(2, 20):
@@ -177,7 +177,7 @@ async def test_very_many_groups_take_note_in_turns(monkeypatch: pytest.MonkeyPat
         small.node.execute(ConsumerGroupSet(NS, name, "orders.new"))
         member.send_request(ConsumerGroupFollow(NS, name))
     await turns()
-    monkeypatch.setattr(FollowedGroup, "note", lambda group, topics: noted.append(group.name))
+    monkeypatch.setattr(FollowedGroup, "mark", lambda group, topics: noted.append(group.name))
     follow = feed._FEEDS[cast("Any", small.node)][NS]
     follow._mark("orders.new", iter([(group, group.pattern) for group in follow._groups.values()]))
     assert noted == names[:2]
@@ -212,12 +212,12 @@ async def test_a_group_that_selects_is_told_of_its_own_messages(
         followed.told.clear()
         for _ in range(count):
             followed.machine.apply(TopicPublish(NS, topic, b"", {"kind": kind}))
-        followed.group.note([topic])
+        followed.group.mark([topic])
         await followed.turn()
         return followed.told
 
     followed.join(1)
-    assert await publish(LOOKED_AT_MAX - 1, "y") == []
+    assert await publish(FILTER_SCAN_MAX - 1, "y") == []
     assert await publish(1, "y") == [(1, [topic])]
     followed.join(2)
     assert await publish(1, "y") == []

@@ -10,7 +10,7 @@ from coordinator.domains.topics import model
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import holding, records
 from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
-from coordinator.domains.topics.selection import LOOKED_AT_MAX
+from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Exhausted, TopicFull
 from coordinator_sdk.protocol.consumers import (
@@ -211,13 +211,13 @@ def test_a_group_moves_over_what_it_does_not_want(machine) -> None:
     """A thousand messages cost one entry, and it has the next of its own then."""
     machine.apply(TopicCreate(NS, "orders", Retention(0, 0, 0)))
     make(machine, headers={"region": "eu"})
-    publish(machine, LOOKED_AT_MAX, region="us")
+    publish(machine, FILTER_SCAN_MAX, region="us")
     publish(machine, 3, region="eu")
     nothing = take(machine)
     assert (nothing.token, nothing.has_more) == (0, True)
-    assert sequences(take(machine, limit=2)) == [LOOKED_AT_MAX + 1, LOOKED_AT_MAX + 2]
+    assert sequences(take(machine, limit=2)) == [FILTER_SCAN_MAX + 1, FILTER_SCAN_MAX + 2]
     last = take(machine, limit=2)
-    assert (sequences(last), last.has_more) == ([LOOKED_AT_MAX + 3], False)
+    assert (sequences(last), last.has_more) == ([FILTER_SCAN_MAX + 3], False)
 
 
 def test_a_group_lacks_only_what_it_wants(machine) -> None:

@@ -15,7 +15,7 @@ from coordinator.domains.topics.planned.commands import (
     AHEAD_MS,
     DUE_BYTES_MAX,
     DUE_PER_ENTRY,
-    REFUSED_AGAIN_MS,
+    REFUSED_RETRY_MS,
     PlannedMessagesMove,
     PlannedMessagesPublish,
 )
@@ -290,7 +290,7 @@ def test_a_full_topic_holds_nobody_up(machine: FakeMachine) -> None:
     tell_time(machine, NOW_MS + 20)
     assert (payloads(machine, "full"), payloads(machine)) == ("first", "b")
     [waiting] = planned(machine)
-    assert waiting.at_ms == NOW_MS + 20 + REFUSED_AGAIN_MS
+    assert waiting.at_ms == NOW_MS + 20 + REFUSED_RETRY_MS
     machine.apply(ConsumerGroupRemove(NS, "slow"))
     tell_time(machine, waiting.at_ms)
     assert payloads(machine, "full") == "a"

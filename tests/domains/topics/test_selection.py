@@ -83,8 +83,8 @@ def test_all_that_is_wanted_comes_once(
     bench: Bench, monkeypatch: pytest.MonkeyPatch, start: str, headers: dict[str, str]
 ) -> None:
     """Whatever happens to connections, and whenever; in the order of revisions."""
-    monkeypatch.setattr(fanout, "LOOKED_AT_MAX", 3)
-    monkeypatch.setattr(selection, "LOOKED_AT_MAX", 3)
+    monkeypatch.setattr(fanout, "FILTER_SCAN_MAX", 3)
+    monkeypatch.setattr(selection, "FILTER_SCAN_MAX", 3)
     for seed in range(8):
         rng = random.Random(seed)
         sent: list[TopicMessage] = []
@@ -131,7 +131,7 @@ def test_all_that_is_wanted_comes_once(
 
 def test_what_was_left_out_is_no_gap(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """Retention may take what nobody wanted; what it takes of the rest is told."""
-    monkeypatch.setattr(fanout, "LOOKED_AT_MAX", 5)
+    monkeypatch.setattr(fanout, "FILTER_SCAN_MAX", 5)
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 3, 0)))
     reader = Reader(bench, headers={"kind": "x"})
     bench.settle()

@@ -21,7 +21,7 @@ from coordinator.api.reading import NowView
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.patterns import Patterns
-from coordinator.domains.topics.selection import LOOKED_AT_MAX, selected
+from coordinator.domains.topics.selection import FILTER_SCAN_MAX, selected
 from coordinator.keyspace import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound
@@ -250,7 +250,7 @@ class FollowedGroup:
         if messages:
             following = topics.sequence_of(messages[0].key)
         self._scanned_up_to[topic] = following
-        skipped = (following - first) // LOOKED_AT_MAX * LOOKED_AT_MAX
+        skipped = (following - first) // FILTER_SCAN_MAX * FILTER_SCAN_MAX
         if not messages and skipped:
             return first + skipped, 1  # A take moves the cursor, once per thousand skipped.
         return following, len(messages)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, DeadRecord, Item
-from coordinator.domains.topics.selection import LOOKED_AT_MAX, is_selected
+from coordinator.domains.topics.selection import FILTER_SCAN_MAX, is_selected
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound, NotHeld
 from coordinator_sdk.protocol.topics import TopicGap
@@ -101,7 +101,7 @@ class OpenGroup:
             gaps.append(TopicGap(topic, kept_from, first - 1))
         next_sequence = first = max(first, kept_from)
         taken: list[Item] = []
-        scan_limit = LOOKED_AT_MAX if self.record.headers else limit
+        scan_limit = FILTER_SCAN_MAX if self.record.headers else limit
         messages = txn.scan(*topics.messages(namespace, topic, first), limit=scan_limit)
         for message in messages:
             sequence = topics.sequence_of(message.key)
