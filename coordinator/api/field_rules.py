@@ -16,12 +16,6 @@ def invalid(field: str, rule: str) -> InvalidRequest:
     return InvalidRequest(f"{field}: {rule}", field=field)
 
 
-def check_between(field: str, value: int, low: int, high: int) -> None:
-    """Check that a number is from ``low`` to ``high``, both included."""
-    if not low <= value <= high:
-        raise invalid(field, f"from {low} to {high}")
-
-
 def check_choice(field: str, value: str, choices: Collection[str]) -> None:
     """Check that a value is one of ``choices``."""
     if value not in choices:

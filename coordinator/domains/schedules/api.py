@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 
-from coordinator.api.checks import refuse_controls
+from coordinator.api.checks import check_between, refuse_controls
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import check_between, check_bytes, check_choice
+from coordinator.api.field_rules import check_bytes, check_choice
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.registry import Change, KeyRange, ListQuery, Query, View

@@ -8,11 +8,10 @@ from collections.abc import Callable
 import msgspec
 
 from coordinator.api.auth.caller import Caller
-from coordinator.api.checks import NAMES
+from coordinator.api.checks import NAMES, check_between
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import (
-    check_between,
     check_bytes,
     check_choice,
     check_count,

@@ -6,13 +6,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
-from coordinator.api.field_rules import (
-    check_between,
-    check_bytes,
-    check_count,
-    check_session,
-    invalid,
-)
+from coordinator.api.checks import check_between
+from coordinator.api.field_rules import check_bytes, check_count, check_session, invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Operation, Query, View

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.auth.authentication import address_of
-from coordinator.api.field_rules import check_between
+from coordinator.api.checks import check_between
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
 from coordinator.domains.topics.patterns import check_pattern
