@@ -121,13 +121,11 @@ class _SocketConversation:
                 if self._handler is not None:
                     await self._call.tell(self._handler, messages)
                 else:
-                    self._ask(messages)
-                if len(data) > SMALL_BYTES and self._served.method.path in MAY_BE_LARGE:
-                    self._call.hold_large(len(data))
+                    self._ask(messages, len(data))
             except Exception as error:
                 self._call.fail(0, error)
 
-    def _ask(self, messages: Iterator[Message]) -> None:
+    def _ask(self, messages: Iterator[Message], size: int) -> None:
         for message in messages:
             if self._call.is_over:
                 break  # Refused, maybe: nothing may be done that the client does not know.
@@ -135,6 +133,8 @@ class _SocketConversation:
                 raise etcd_error(MORE_MESSAGES)
             self._is_asked = True
             self._call.ask(message)
+            if size > SMALL_BYTES and self._served.method.path in MAY_BE_LARGE:
+                self._call.hold_large(size)
 
 
 async def _refuse(send: Send, status: int, text: str) -> None:

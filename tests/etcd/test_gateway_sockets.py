@@ -115,6 +115,16 @@ async def test_other_calls_answer_once(member: Running, monkeypatch: pytest.Monk
         assert json.loads(await socket.recv())["code"] == 3
 
 
+async def test_blank_messages_take_nothing_of_the_budget(member: Running) -> None:
+    """Large messages without a request in them leave the budget of large changes as it was."""
+    async with opened(member, "kv/put") as socket:
+        for _ in range(2):
+            await socket.send(" " * 400_000)
+        await say(socket, key="YQ==", value="MQ==")
+        assert "revision" in json.loads(await socket.recv())["header"]
+    assert member.serving.large_change_budget.held_bytes == 0
+
+
 class Scripted:
     """A client's side of a socket, below the protocol: what it says is there at once.
 
