@@ -48,10 +48,11 @@ class Acceptor:
 
     def protocol(self) -> PeerConnection:
         """Make the protocol of the next connection."""
-        return _IncomingConnection(self, self._limits, self._connections)
+        connection = PeerConnection(self._limits, self._connections)
+        connection.on_open = self._begin
+        return connection
 
-    def begin(self, connection: PeerConnection) -> None:
-        """Begin with a new connection."""
+    def _begin(self, connection: PeerConnection) -> None:
         if self.is_closed or len(self._strangers) >= self._limits.handshakes_max:
             connection.abort(detail="too many connections that say nothing")
             return
@@ -89,18 +90,3 @@ class Acceptor:
     def warn(self, text: str) -> None:
         """Tell of an unwanted connection, unless there was one a moment ago."""
         self._notices.warn(text, asyncio.get_running_loop().time())
-
-
-class _IncomingConnection(PeerConnection):
-    """A connection that somebody else dialled."""
-
-    def __init__(
-        self, acceptor: Acceptor, limits: TransportLimits, connections: PeerConnections
-    ) -> None:
-        super().__init__(limits, connections)
-        self._acceptor = acceptor
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin to shake hands."""
-        super().connection_made(transport)
-        self._acceptor.begin(self)

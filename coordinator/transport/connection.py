@@ -35,6 +35,7 @@ class PeerConnection(asyncio.Protocol):
     """A connection, from its first byte on.
 
     Attributes:
+        on_open: Called with the connection once it is made.
         on_frame: Called with (kind, body) for every frame that is no ping.
         on_end: Called once, when nothing will come any more.
         on_drained: Called when half of the limit is left after more than that was unsent.
@@ -46,9 +47,10 @@ class PeerConnection(asyncio.Protocol):
     """
 
     def __init__(self, limits: TransportLimits, register: PeerConnections) -> None:
+        self.on_open: Callable[[PeerConnection], None] = lambda connection: None
         self.on_frame: Callable[[int, bytes], None] = _ignore
-        self.on_end: Callable[[], None] = _nothing
-        self.on_drained: Callable[[], None] = _nothing
+        self.on_end: Callable[[], object] = lambda: None
+        self.on_drained: Callable[[], None] = lambda: None
         self.is_full = False
         self.is_open = False
         self.ending = Ending.BY_US
@@ -77,6 +79,7 @@ class PeerConnection(asyncio.Protocol):
         self._abort_in(self._limits.handshake_s, Ending.SILENCE, "no hello in time")
         transport.write(PREAMBLE)
         self._register.add(self)
+        self.on_open(self)
 
     def data_received(self, data: bytes) -> None:
         """Deliver the frames that are complete."""
@@ -143,7 +146,7 @@ class PeerConnection(asyncio.Protocol):
         self._deadline.cancel()
         self._deadline = None
         self._is_known = True
-        self._reader.body_bytes_max = self._limits.frame_bytes_max
+        self.allow_large_frames()
 
     def allow_large_frames(self) -> None:
         """Take large frames while the time for the handshake still runs."""
@@ -264,10 +267,6 @@ _PING = encode(Kind.PING)
 
 def _ignore(kind: int, body: bytes) -> None:
     """Drop a frame."""
-
-
-def _nothing() -> None:
-    """Do nothing."""
 
 
 def _address(transport: asyncio.Transport) -> str:

@@ -66,19 +66,16 @@ class Dialler:
         Raises:
             PeerUnreachable: There was no answer in time.
         """
-        connection: PeerConnection | None = None
         try:
             async with asyncio.timeout(self.limits.handshake_s):
                 connection = await self._connect(url)
-                return connection, await self._greet(connection, hello, on_frame or _unexpected)
+                try:
+                    return connection, await self._greet(connection, hello, on_frame or _unexpected)
+                except BaseException:
+                    connection.abort()
+                    raise
         except TimeoutError:
-            if connection:
-                connection.abort()
             raise PeerUnreachable(f"{url}: no answer in time") from None
-        except BaseException:
-            if connection:
-                connection.abort()
-            raise
 
     async def _connect(self, url: str) -> PeerConnection:
         """Connect to whichever address answers of those that the host's name stands for."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import struct
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import google_crc32c
 import msgspec
@@ -34,6 +34,7 @@ PREAMBLE: Final = MAGIC + bytes([FRAMING])
 
 _HEADER: Final = struct.Struct(">IBI")
 HEADER_BYTES: Final = _HEADER.size
+_Struct = TypeVar("_Struct", bound=msgspec.Struct)
 
 
 class Kind(IntEnum):
@@ -106,6 +107,18 @@ def encode(kind: int, body: bytes = b"") -> bytes:
 _extend = google_crc32c.extend
 _SEEDS: Final = [google_crc32c.value(bytes([kind])) for kind in range(256)]
 """Checksum of the kind alone, from which that of the body goes on."""
+
+
+def decode(body: bytes, struct_type: type[_Struct], what: str) -> _Struct:
+    """Decode the MessagePack struct in the body of a frame.
+
+    Raises:
+        Violation: The body is not that struct; the message calls it `what`.
+    """
+    try:
+        return msgspec.msgpack.decode(body, type=struct_type)
+    except msgspec.MsgspecError as error:
+        raise Violation(f"an unreadable {what}: {error}") from None
 
 
 def stranger(start: bytes) -> str:

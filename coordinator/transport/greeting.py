@@ -6,31 +6,21 @@ from typing import Final
 
 import msgspec
 
-from coordinator.transport.frames import Violation
+from coordinator.transport.frames import decode
 from coordinator.transport.interfaces import PEER_FORMAT, PeerHello, Purpose
 
 REFUSAL_CHARACTERS_MAX: Final = 500
 """So that a hello with a refusal stays below the limit for hellos."""
 
-_encoder: Final = msgspec.msgpack.Encoder()
-_decoder: Final = msgspec.msgpack.Decoder(PeerHello)
-
 
 def encode_hello(hello: PeerHello) -> bytes:
     """Write a hello."""
-    return _encoder.encode(hello)
+    return msgspec.msgpack.encode(hello)
 
 
 def decode_hello(body: bytes) -> PeerHello:
-    """Read a hello.
-
-    Raises:
-        Violation: It is none.
-    """
-    try:
-        return _decoder.decode(body)
-    except msgspec.MsgspecError as error:
-        raise Violation(f"an unreadable hello: {error}") from None
+    """Decode a hello; raises `Violation` if it is none."""
+    return decode(body, PeerHello, "hello")
 
 
 def anonymous(purpose: Purpose) -> PeerHello:

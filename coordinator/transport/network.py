@@ -49,10 +49,6 @@ class StreamNetwork:
             `credentials`.
         limits: The bounds; the defaults suit a cluster within one site and between sites.
         credentials: What is shown and accepted at https addresses and URLs.
-        random: Jitter and ids of streams; the system's by default.
-
-    Attributes:
-        credentials: The same.
     """
 
     def __init__(
@@ -61,12 +57,11 @@ class StreamNetwork:
         *,
         limits: TransportLimits | None = None,
         credentials: TlsCredentials | None = None,
-        random: random.Random | None = None,
     ) -> None:
         self._listen = tuple(listen)
         self._limits = limits or TransportLimits()
         self.credentials = credentials
-        self._random = random or _system_random()
+        self._random = random.SystemRandom()
         self._connections = PeerConnections()
         self._dialler = Dialler(self._limits, self._connections, credentials)
         self._notices = LogThrottle(self._limits.log_interval_s)
@@ -185,8 +180,7 @@ class StreamNetwork:
             link = self._outgoing.get(member)
             if link is None:
                 self._traffic.setdefault(member, Traffic())
-                dialler = MemberDialler(member, self._dialler, self._handler)
-                dialler.urls = urls
+                dialler = MemberDialler(member, urls, self._dialler, self._handler)
                 link = OutgoingLink(dialler, self._links, self._random, self._tell)
                 self._outgoing[member] = link
             elif link.dialler.urls != urls:
@@ -309,7 +303,7 @@ class StreamNetwork:
         try:
             if problem := answer.refusal or problem_of_answer(answer, 0):
                 raise PeerRefused(problem)
-            connection.on_end = lambda: _cancel(description)
+            connection.on_end = description.cancel
             if not connection.is_open and not description.done():
                 raise PeerUnreachable(f"{url}: {connection.detail}")
             await asyncio.wait([description])  # ends in any case: the connection has a deadline
@@ -351,12 +345,3 @@ class StreamNetwork:
         for server in self._servers:
             with contextlib.suppress(OSError):
                 await server.wait_closed()
-
-
-def _system_random() -> random.Random:
-    return random.SystemRandom()
-
-
-def _cancel(description: asyncio.Future[bytes]) -> None:
-    if not description.done():
-        description.cancel()

@@ -30,17 +30,15 @@ class MemberDialler:
         urls: Where it listens; each try begins with the next one.
     """
 
-    def __init__(self, member: int, dialler: Dialler, handler: PeerHandler) -> None:
+    def __init__(
+        self, member: int, urls: tuple[str, ...], dialler: Dialler, handler: PeerHandler
+    ) -> None:
         self.member = member
-        self.urls: tuple[str, ...] = ()
+        self.urls = urls
         self.handler = handler
+        self.limits = dialler.limits
         self._dialler = dialler
         self._tries = 0
-
-    @property
-    def limits(self) -> TransportLimits:
-        """The bounds."""
-        return self._dialler.limits
 
     def hello(self, purpose: Purpose) -> PeerHello:
         """Say what we say to it."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from coordinator.transport.frames import Kind, SnapshotHead, SnapshotReady, Violation
+from coordinator.transport.frames import Kind, SnapshotHead, SnapshotReady, Violation, decode
 from coordinator.transport.log_throttle import logger
 
 if TYPE_CHECKING:
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from coordinator.transport.limits import TransportLimits
 
 REASON_CHARACTERS_MAX: Final = 2000
-
-_decode_head = msgspec.msgpack.Decoder(SnapshotHead).decode
 
 
 class IncomingSnapshots:
@@ -71,10 +69,7 @@ class IncomingSnapshots:
     def _begin(self, connection: PeerConnection, member: int, kind: int, body: bytes) -> None:
         if kind != Kind.HEAD:
             raise Violation(f"a frame of kind {kind} instead of a snapshot's head")
-        try:
-            head = _decode_head(body)
-        except msgspec.MsgspecError as error:
-            raise Violation(f"an unreadable snapshot head: {error}") from None
+        head = decode(body, SnapshotHead, "snapshot head")
         former = self._streams.get(member)
         if former and former.head.stream == head.stream:
             former.attach(connection)
@@ -124,7 +119,7 @@ class IncomingSnapshot:
     ) -> None:
         self.member = member
         self.head = head
-        self.on_forget: Callable[[], None] = _nothing
+        self.on_forget: Callable[[], None] = lambda: None
         self._handler = handler
         self._limits = limits
         self._connection: PeerConnection | None = None
@@ -145,7 +140,9 @@ class IncomingSnapshot:
         """Go on with a connection; one from before is over."""
         if not self.task.done():
             self.stop_expecting_sender()
-        self._detach()
+        if self._connection:
+            self._connection.on_end = lambda: None
+            self._connection.abort()
         self._connection = connection
         connection.on_frame = self._take
         connection.on_end = lambda: self._interrupted(connection)
@@ -161,13 +158,6 @@ class IncomingSnapshot:
         if self._timer:
             self._timer.cancel()
             self._timer = None
-
-    def _detach(self) -> None:
-        """Let go of the connection."""
-        if self._connection:
-            self._connection.on_end = lambda: None
-            self._connection.abort()
-            self._connection = None
 
     def give_up(self, reason: str) -> None:
         """End the stream before it is complete: the sink is aborted, the sender told why."""
@@ -269,7 +259,3 @@ class IncomingSnapshot:
                 self._connection.close()
             else:
                 self._connection.drain(self._limits.handshake_s)
-
-
-def _nothing() -> None:
-    """Do nothing."""

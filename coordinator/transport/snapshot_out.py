@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from coordinator.transport.errors import PeerRefused, PeerUnreachable
-from coordinator.transport.frames import Kind, SnapshotHead, SnapshotReady, Violation
+from coordinator.transport.frames import Kind, SnapshotHead, SnapshotReady, Violation, decode
 from coordinator.transport.interfaces import Purpose
 from coordinator.transport.log_throttle import logger
 from coordinator.transport.outgoing import Backoff, MemberDialler
@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from coordinator.transport.connection import PeerConnection
-
-_decode_ready = msgspec.msgpack.Decoder(SnapshotReady).decode
 
 
 class OutgoingSnapshot:
@@ -158,10 +156,7 @@ class OutgoingSnapshot:
         if kind == Kind.WRITTEN:
             self._forget(int.from_bytes(body, "big"))
         elif kind == Kind.READY:
-            try:
-                ready = _decode_ready(body)
-            except msgspec.MsgspecError as error:
-                raise Violation(f"an unreadable answer: {error}") from None
+            ready = decode(body, SnapshotReady, "answer")
             if not self._base <= ready.next <= self._base + len(self._kept) or ready.chunks_max < 1:
                 raise Violation("the stream cannot go on where the other side wants it to")
             self._next = ready.next
