@@ -22,15 +22,19 @@ from typing import Any, Final
 import msgspec
 
 from coordinator.storage import schema, tables
+from coordinator.storage.engine import connect_immutable, sqlite_errors, translate_sqlite
 from coordinator.storage.errors import ArchiveDamaged, SchemaTooNew, StateDamaged, StorageFailed
-from coordinator.storage.files import DiskFiles, discard, is_no_space, sync_file, translate
-from coordinator.storage.large_files import remove_large
-from coordinator.storage.migrate import (
-    connect_immutable,
+from coordinator.storage.files import (
+    DiskFiles,
     create_private_file,
-    schema_revision,
-    translate_sqlite,
+    discard,
+    is_no_space,
+    os_errors,
+    sync_file,
+    translate,
 )
+from coordinator.storage.large_files import remove_large
+from coordinator.storage.migrate import schema_revision
 from coordinator.storage.state import StateStore, decode_meta, encode_meta, select_meta
 from coordinator.storage.write_behind import WriteBehind
 
@@ -101,40 +105,32 @@ async def save_backup(
 
 
 def _begin_file(part: Path) -> None:
-    try:
+    with os_errors(f"writing {part}"):
         discard(DiskFiles(), str(part))
         create_private_file(part)
-    except OSError as error:
-        raise translate(error, f"writing {part}") from error
 
 
 def _add_facts(part: Path, facts: Mapping[str, object]) -> None:
-    try:
+    with sqlite_errors(f"writing {part}"):
         with closing(sqlite3.connect(part, isolation_level=None)) as connection:
             connection.execute("BEGIN")
             encoded = {name: encode_meta(fact) for name, fact in facts.items()}
             tables.set_facts(connection, encoded)
             connection.execute("COMMIT")
-    except sqlite3.Error as error:
-        raise translate_sqlite(error, f"writing {part}") from error
 
 
 def _seal_file(part: Path, final: Path) -> None:
     """Append the trailer, make the file durable and give it its name."""
     files = DiskFiles()
-    try:
+    with os_errors(f"writing {final}"):
         with part.open("r+b") as file:
-            digest = hashlib.sha256()
-            while chunk := file.read(_CHUNK_BYTES):
-                digest.update(chunk)
+            digest = hashlib.file_digest(file, "sha256")
             digest.update(MAGIC)
             file.write(MAGIC + digest.digest())
             file.flush()
             files.sync(file.fileno())
         files.rename(str(part), str(final))
         files.sync_directory(str(final.parent))
-    except OSError as error:
-        raise translate(error, f"writing {final}") from error
 
 
 def verify_backup(path: str | os.PathLike[str]) -> BackupStatus:

@@ -6,15 +6,14 @@ compacted when it was made. So it can become the state of each of these revision
 
 from __future__ import annotations
 
-import sqlite3
 from bisect import bisect_right
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from coordinator.storage.engine import connect_immutable, sqlite_errors
 from coordinator.storage.errors import StateDamaged
-from coordinator.storage.migrate import connect_immutable, translate_sqlite
 from coordinator.storage.state import decode_meta, select_meta
 
 SAMPLE_MS: Final = 1000
@@ -75,10 +74,7 @@ def read_history(path: Path) -> BackupHistory:
         StateDamaged: It is no backup.
         StorageFailed: It can't be read.
     """
-    try:
-        facts = select_meta(path)
-    except sqlite3.Error as error:
-        raise translate_sqlite(error, f"reading {path}") from error
+    facts = select_meta(path)
     if "keyspace" not in facts:
         raise StateDamaged(f"{path} is no backup, or an empty one")
     revision, compact_revision, *_ = decode_meta(facts["keyspace"])
@@ -116,14 +112,11 @@ def differences(path: Path, revision: int) -> Differences:
     then: dict[tuple[int, bytes], bool] = {}
     now: dict[tuple[int, bytes], bool] = {}
     leased: set[bytes] = set()
-    try:
-        with closing(connect_immutable(path)) as connection:
-            for space, key, mod_revision, version, lease in connection.execute(_VERSIONS):
-                if space and lease:
-                    leased.add(key)
-                (now if mod_revision > revision else then)[space, key] = bool(version)
-    except sqlite3.Error as error:
-        raise translate_sqlite(error, f"reading {path}") from error
+    with sqlite_errors(f"reading {path}"), closing(connect_immutable(path)) as connection:
+        for space, key, mod_revision, version, lease in connection.execute(_VERSIONS):
+            if space and lease:
+                leased.add(key)
+            (now if mod_revision > revision else then)[space, key] = bool(version)
     changes = Differences()
     for (space, key), is_live in sorted(now.items()):
         was_live = then.get((space, key), False)
@@ -132,13 +125,10 @@ def differences(path: Path, revision: int) -> Differences:
         if space:
             if key not in leased:
                 changes.records.append(key)
+        elif not is_live:
+            changes.back.append(key)
+        elif was_live:
+            changes.former.append(key)
         else:
-            kind = (
-                changes.former
-                if was_live and is_live
-                else changes.back
-                if was_live
-                else changes.gone
-            )
-            kind.append(key)
+            changes.gone.append(key)
     return changes

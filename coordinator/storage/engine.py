@@ -3,6 +3,10 @@
 Imports SQLAlchemy and aiosqlite.
 """
 
+import os
+import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -10,8 +14,7 @@ from urllib.parse import quote
 from sqlalchemy import URL, event, exc
 
 from coordinator.storage.connections import AsyncEngine
-from coordinator.storage.errors import StorageError
-from coordinator.storage.migrate import SHRINKABLE, translate_sqlite
+from coordinator.storage.errors import REMEDY, DiskFull, StateDamaged, StorageError, StorageFailed
 
 WAL_BYTES: Final = 32 << 20
 """What the write-ahead file keeps once everything in it has been moved into the database."""
@@ -23,6 +26,9 @@ CACHE: Final = f"cache_size = -{CACHE_BYTES >> 10}"
 SMALL_CACHE: Final = "cache_size = -1024"
 """For a copy, which is written when it does not fit in the cache."""
 BUSY_TIMEOUT: Final = "busy_timeout = 10000"
+
+SHRINKABLE: Final = "auto_vacuum = INCREMENTAL"
+"""The pragma with which a database can give pages back; it counts only before the first table."""
 
 SYNC_PRAGMAS: Final = ("synchronous = FULL", "fullfsync = ON", "checkpoint_fullfsync = ON")
 """Only with the last two a sync on macOS reaches the disk itself; elsewhere they change nothing."""
@@ -84,6 +90,45 @@ def _engine(url: URL, pragmas: tuple[str, ...]) -> AsyncEngine:
     return engine
 
 
-def translate_state(error: exc.SQLAlchemyError, doing: str) -> StorageError:
-    """Return the storage error for an error that came through SQLAlchemy."""
-    return translate_sqlite(getattr(error, "orig", None) or error, doing)
+def connect_immutable(path: str | os.PathLike[str]) -> sqlite3.Connection:
+    """Open a database that nobody writes to, without creating any file beside it."""
+    return sqlite3.connect(f"file:{quote(os.fspath(path))}?immutable=1", uri=True)
+
+
+def wal_bytes(path: Path) -> int:
+    """Return the size of a database's write-ahead file."""
+    try:
+        return os.stat(f"{path}-wal").st_size
+    except FileNotFoundError:
+        return 0
+
+
+def translate_sqlite(error: BaseException, doing: str) -> StorageError:
+    """Return the storage error for an error of SQLite.
+
+    Args:
+        error: What the driver raised, bare or wrapped by SQLAlchemy.
+        doing: What was tried, as in "writing the state database".
+    """
+    error = getattr(error, "orig", None) or error
+    code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+    if code == sqlite3.SQLITE_FULL:
+        return DiskFull(f"no space left while {doing}: {error}")
+    # SQLITE_ERROR: our statements are right, so a table or a column is missing.
+    if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR):
+        return StateDamaged(f"{doing} failed: {error}; {REMEDY}")
+    if str(error).startswith("Could not decode to UTF-8"):
+        # Python's own error, without a code. It quotes the row, which may be a secret.
+        return StateDamaged(f"{doing} failed: a text is not UTF-8; {REMEDY}")
+    if code == sqlite3.SQLITE_IOERR:
+        return StorageFailed(f"{doing} failed: {error}; the disk may be full, or it fails")
+    return StorageFailed(f"{doing} failed: {error}")
+
+
+@contextmanager
+def sqlite_errors(doing: str) -> Iterator[None]:
+    """Raise a database error of the block as the storage error that `translate_sqlite` makes."""
+    try:
+        yield
+    except (sqlite3.Error, exc.SQLAlchemyError) as error:
+        raise translate_sqlite(error, doing) from error

@@ -11,6 +11,7 @@ import contextlib
 import errno
 import os
 import sys
+from collections.abc import Iterator
 from typing import Final, Protocol
 
 from coordinator.storage.errors import DiskFull, StorageError, StorageFailed
@@ -166,6 +167,15 @@ def translate(error: OSError, doing: str) -> StorageError:
     return StorageFailed(f"{doing} failed: {error}")
 
 
+@contextlib.contextmanager
+def os_errors(doing: str) -> Iterator[None]:
+    """Raise an OSError of the block as the storage error that `translate` makes of it."""
+    try:
+        yield
+    except OSError as error:
+        raise translate(error, doing) from error
+
+
 def write_all(files: Files, fd: int, data: bytes, offset: int) -> None:
     """Write all of `data` at `offset`, however many calls that takes.
 
@@ -180,17 +190,17 @@ def write_all(files: Files, fd: int, data: bytes, offset: int) -> None:
         written += count
 
 
-def read_all(files: Files, fd: int) -> bytes:
+def read_file(files: Files, path: str) -> bytes:
     """Return the whole content of a file."""
-    size = files.size(fd)
     parts: list[bytes] = []
-    offset = 0
-    while offset < size:
-        part = files.read(fd, size - offset, offset)
-        if not part:
-            break
-        parts.append(part)
-        offset += len(part)
+    fd = files.open(path)
+    try:
+        offset, size = 0, files.size(fd)
+        while offset < size and (part := files.read(fd, size - offset, offset)):
+            parts.append(part)
+            offset += len(part)
+    finally:
+        files.close(fd)
     return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
@@ -201,6 +211,11 @@ def sync_file(files: Files, path: str) -> None:
         files.sync(fd)
     finally:
         files.close(fd)
+
+
+def create_private_file(path: os.PathLike[str]) -> None:
+    """Create an empty file of mode 0600 unless there is a file; SQLite would ask the umask."""
+    os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE))
 
 
 def discard(files: Files, path: str) -> None:

@@ -15,7 +15,8 @@ from typing import Final, NamedTuple
 
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError, StorageFailed
 from coordinator.storage.record import LogBatch, encode_batch
-from coordinator.storage.segments import BatchSpan, SegmentedLog, span_of
+from coordinator.storage.segments import SegmentedLog
+from coordinator.storage.term_runs import BatchSpan, span_of
 
 GROUP_BYTES: Final = 8 << 20
 """Most bytes of encoded batches in one record; a single batch may be larger."""

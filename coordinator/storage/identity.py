@@ -39,8 +39,8 @@ from coordinator.storage.files import (
     DiskFiles,
     Files,
     discard,
-    read_all,
-    translate,
+    os_errors,
+    read_file,
     write_file,
 )
 from coordinator.storage.segment import segment_sequence
@@ -118,7 +118,7 @@ class DataDirectory:
         """
         files = files or DiskFiles()
         folder = Path(path)
-        try:
+        with os_errors(f"opening data directory {folder}"):
             is_new = not folder.exists()
             if is_new and not folder.parent.exists():
                 raise StorageFailed(
@@ -141,8 +141,6 @@ class DataDirectory:
             except BaseException:
                 os.close(lock_fd)
                 raise
-        except OSError as error:
-            raise translate(error, f"opening data directory {folder}") from error
         return directory
 
     def create_identity(self, member_id: int, cluster_id: int = 0) -> MemberIdentity:
@@ -159,10 +157,7 @@ class DataDirectory:
         """
         if self.identity is not None:
             raise DirectoryForeign(f"{self.path} belongs to member {self.identity.member_id:016x}")
-        drawn = secrets.randbelow((1 << 63) - 1) + 1
-        return self._write_identity(
-            MemberIdentity(member_id=member_id, directory_id=drawn, cluster_id=cluster_id)
-        )
+        return self._write_identity(new_identity(member_id, cluster_id))
 
     def change_cluster(self, cluster_id: int) -> MemberIdentity:
         """Let the member be one of another cluster from now on, durably.
@@ -211,25 +206,19 @@ class DataDirectory:
             if self.state_path.exists():
                 raise StorageDamaged(f"{self.log_path} has lost its identity; {REMEDY}")
             return None
-        fd = self._files.open(str(self.log_path / _IDENTITY))
-        try:
-            content = read_all(self._files, fd)
-        finally:
-            self._files.close(fd)
-        decoded = decode_identity(self.log_path / _IDENTITY, content)
+        path = self.log_path / _IDENTITY
+        decoded = decode_identity(path, read_file(self._files, str(path)))
         if decoded is None:
-            raise StorageDamaged(f"{self.log_path / _IDENTITY} is damaged; {REMEDY}")
+            raise StorageDamaged(f"{path} is damaged; {REMEDY}")
         identity, self.format = decoded
         if not any(segment_sequence(name) for name in names):
             raise StorageDamaged(f"{self.log_path} has lost the log; {REMEDY}")
         return identity
 
     def _write_identity(self, identity: MemberIdentity) -> MemberIdentity:
-        try:
+        with os_errors(f"writing the identity of {self.path}"):
             content = encode_identity(identity, self.format)
             write_file(self._files, str(self.log_path), _IDENTITY, content)
-        except OSError as error:
-            raise translate(error, f"writing the identity of {self.path}") from error
         self.identity = identity
         return identity
 
@@ -274,6 +263,12 @@ def lock_directory(folder: Path) -> int:
         pid = int(holder) if holder.isdigit() else 0
         raise DirectoryInUse(str(folder), pid) from None
     return fd
+
+
+def new_identity(member_id: int, cluster_id: int) -> MemberIdentity:
+    """Make the identity of a new directory, with a random directory id."""
+    directory_id = secrets.randbelow((1 << 63) - 1) + 1
+    return MemberIdentity(member_id=member_id, directory_id=directory_id, cluster_id=cluster_id)
 
 
 def encode_identity(identity: MemberIdentity, format: int) -> bytes:

@@ -12,24 +12,19 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
-from urllib.parse import quote
 
-from coordinator.storage.errors import (
-    REMEDY,
-    DiskFull,
-    SchemaTooNew,
-    StateDamaged,
-    StorageError,
-    StorageFailed,
+from coordinator.storage.engine import (
+    SHRINKABLE,
+    connect_immutable,
+    sqlite_errors,
+    translate_sqlite,
 )
-from coordinator.storage.files import FILE_MODE
+from coordinator.storage.errors import SchemaTooNew, StateDamaged, StorageFailed
+from coordinator.storage.files import create_private_file
 from coordinator.storage.schema import SCHEMA_HEAD, SCHEMA_REVISIONS, create_statements
 
 if TYPE_CHECKING:
     from alembic.config import Config
-
-SHRINKABLE: Final = "auto_vacuum = INCREMENTAL"
-"""The pragma with which a database can give pages back; it counts only before the first table."""
 
 _PACKAGE: Final = Path(__file__).resolve().parent.parent
 
@@ -46,45 +41,6 @@ def migrations_directory() -> Path:
     raise StorageFailed("the migration scripts are missing: install the package again")
 
 
-def translate_sqlite(error: BaseException | None, doing: str) -> StorageError:
-    """Return the storage error for an error of SQLite.
-
-    Args:
-        error: What the driver raised.
-        doing: What was tried, as in "writing the state database".
-    """
-    code = getattr(error, "sqlite_errorcode", 0) & 0xFF
-    if code == sqlite3.SQLITE_FULL:
-        return DiskFull(f"no space left while {doing}: {error}")
-    # SQLITE_ERROR: our statements are right, so a table or a column is missing.
-    if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR):
-        return StateDamaged(f"{doing} failed: {error}; {REMEDY}")
-    if str(error).startswith("Could not decode to UTF-8"):
-        # Python's own error, without a code. It quotes the row, which may be a secret.
-        return StateDamaged(f"{doing} failed: a text is not UTF-8; {REMEDY}")
-    if code == sqlite3.SQLITE_IOERR:
-        return StorageFailed(f"{doing} failed: {error}; the disk may be full, or it fails")
-    return StorageFailed(f"{doing} failed: {error}")
-
-
-def create_private_file(path: Path) -> None:
-    """Create an empty file of mode 0600 unless there is a file; SQLite would ask the umask."""
-    os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE))
-
-
-def create_schema(connection: sqlite3.Connection) -> None:
-    """Give an empty database the newest schema, in one transaction."""
-    connection.execute("BEGIN IMMEDIATE")
-    for statement in create_statements():
-        connection.execute(statement)
-    connection.execute("COMMIT")
-
-
-def connect_immutable(path: str | os.PathLike[str]) -> sqlite3.Connection:
-    """Open a database that nobody writes to, without creating any file beside it."""
-    return sqlite3.connect(f"file:{quote(os.fspath(path))}?immutable=1", uri=True)
-
-
 def schema_revision(path: str | os.PathLike[str], *, is_immutable: bool = False) -> str | None:
     """Return the schema revision of a database; None if it is empty or absent.
 
@@ -98,12 +54,10 @@ def schema_revision(path: str | os.PathLike[str], *, is_immutable: bool = False)
     """
     if not Path(path).exists():
         return None
-    try:
+    with sqlite_errors(f"reading {os.fspath(path)}"):
         connect = connect_immutable if is_immutable else sqlite3.connect
         with closing(connect(path)) as connection:
             return _revision(connection, path)
-    except sqlite3.Error as error:
-        raise translate_sqlite(error, f"reading {os.fspath(path)}") from error
 
 
 def _revision(connection: sqlite3.Connection, path: str | os.PathLike[str]) -> str | None:
@@ -150,20 +104,18 @@ def _create(path: Path) -> None:
             connection.execute(f"PRAGMA {SHRINKABLE}").close()
             connection.execute("PRAGMA journal_mode = WAL").close()
             connection.execute("PRAGMA synchronous = FULL").close()
-            create_schema(connection)
+            connection.execute("BEGIN IMMEDIATE")
+            for statement in create_statements():
+                connection.execute(statement)
+            connection.execute("COMMIT")
     except sqlite3.Error as error:
         raise translate_sqlite(error, f"creating {path}") from error
     except OSError as error:
         raise StorageFailed(f"creating {path} failed: {error}") from error
 
 
-def run_migrations(path: str | os.PathLike[str], revision: str, *, down: bool = False) -> None:
-    """Run migration scripts, each in a transaction of its own.
-
-    Args:
-        path: An existing database.
-        revision: The schema revision to reach, or "base" for none.
-        down: Whether the way there leads back.
+def run_migrations(path: str | os.PathLike[str], revision: str) -> None:
+    """Run the migration scripts up to a revision, each in a transaction of its own.
 
     Raises:
         DiskFull: The disk is full.
@@ -173,10 +125,9 @@ def run_migrations(path: str | os.PathLike[str], revision: str, *, down: bool = 
 
     config = alembic_config(path)
     try:
-        (command.downgrade if down else command.upgrade)(config, revision)
+        command.upgrade(config, revision)
     except Exception as error:
-        cause = getattr(error, "orig", error)
-        raise translate_sqlite(cause, f"migrating {os.fspath(path)}") from error
+        raise translate_sqlite(error, f"migrating {os.fspath(path)}") from error
 
 
 def alembic_config(path: str | os.PathLike[str]) -> "Config":

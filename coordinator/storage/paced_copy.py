@@ -7,14 +7,9 @@ that would be all: every change would stand still for as long as the disk needs 
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from coordinator.storage.files import DiskFiles
-
-if TYPE_CHECKING:
-    from types import TracebackType
-
-    from coordinator.storage.files import Files
 
 UNSYNCED_BYTES_MAX: Final = 1 << 20
 """How much of a copy waits for the disk before it is synced."""
@@ -36,15 +31,14 @@ class PacedCopy:
 
     Args:
         path: The file, which exists.
-        files: How it is synced.
 
     Attributes:
         error: What went wrong when it was synced; the copy ends then.
     """
 
-    def __init__(self, path: str | os.PathLike[str], files: Files | None = None) -> None:
+    def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = os.fspath(path)
-        self._files = files or DiskFiles()
+        self._files = DiskFiles()
         self._fd = -1
         self._synced_bytes = 0
         self.error: OSError | None = None
@@ -53,12 +47,7 @@ class PacedCopy:
         self._fd = self._files.open(self._path)
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         fd, self._fd = self._fd, -1
         self._files.close(fd)
 

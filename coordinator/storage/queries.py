@@ -1,14 +1,12 @@
 """Statements on one connection of a state database, past the row objects of SQLAlchemy."""
 
-import sqlite3
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from sqlalchemy import exc
 
 from coordinator.storage.connections import AsyncConnection
-from coordinator.storage.engine import translate_state
-from coordinator.storage.migrate import translate_sqlite
+from coordinator.storage.engine import sqlite_errors
 
 LOAD_ROWS: Final = 10_000
 
@@ -17,10 +15,8 @@ async def execute(
     connection: AsyncConnection, query: str, parameters: tuple[Any, ...] = ()
 ) -> list[Any]:
     """Run one statement and return its rows as plain tuples."""
-    try:
+    with sqlite_errors("using the state database"):
         return await connection.execute(query, parameters)
-    except exc.SQLAlchemyError as error:
-        raise translate_state(error, "using the state database") from error
 
 
 async def stream_rows(
@@ -38,7 +34,7 @@ async def stream_rows(
     """
     driver = await connection.driver()
     count = batch_rows if not batch_bytes else 1
-    try:
+    with sqlite_errors("reading the state database"):
         async with driver.execute(query) as cursor:
             while rows := await cursor.fetchmany(count):
                 yield list(rows)
@@ -46,8 +42,6 @@ async def stream_rows(
                     # Values may have a megabyte each: only then is the next list made longer.
                     each = max(1, sum(map(row_bytes, rows)) // len(rows))
                     count = max(1, min(batch_rows, batch_bytes // each, count * 8))
-    except sqlite3.Error as error:
-        raise translate_sqlite(error, "reading the state database") from error
 
 
 def row_bytes(row: tuple[Any, ...]) -> int:

@@ -14,7 +14,7 @@ import msgspec
 
 from coordinator.storage import record, segment
 from coordinator.storage.errors import LogDamaged, SchemaTooNew
-from coordinator.storage.files import Files, read_all
+from coordinator.storage.files import Files, read_file
 from coordinator.storage.record import CutMark, StoredBatch
 from coordinator.storage.tail import Tail, is_lone_byte, judge_tail, used_length
 from coordinator.wire.raft import Entry, HardState, SnapshotMetadata
@@ -64,19 +64,17 @@ class RecoveredLog:
     """Everything an open log has to know to go on."""
 
     contents: LogContents
-    spans: list[SegmentSpan]
-    log_id: bytes
-    epoch: int
+    spans: list[SegmentSpan] = field(default_factory=list)
+    log_id: bytes = b""
+    epoch: int = 0
     """Epoch of the last record, or of the last segment if it has none."""
-    end: int
+    end: int = 0
     """Log position at which the last record ends."""
-    offset: int
+    offset: int = segment.RECORDS_START
     """Offset in the last segment at which the next record goes."""
-    first_segment: int
+    first_segment: int = 1
     """Sequence number of the oldest segment that is still needed; older ones can go."""
-    tail_bytes: int
-    """Bytes after `offset`, in the last segment, that are not zero: a torn batch to be wiped."""
-    last_record: bytes
+    last_record: bytes = b""
     """The record that ends at `offset`; empty if the last segment has none."""
 
 
@@ -175,44 +173,34 @@ class _Scan:
         self.files = files
         self.directory = directory
         self.replay = LogReplay(oldest_segment)
-        self.spans: list[SegmentSpan] = []
-        self.log_id = b""
-        self.epoch = 0
-        self.end = 0
-        self.offset = segment.RECORDS_START
-        self.tail_bytes = 0
-        self.last_record = b""
+        self.log = RecoveredLog(self.replay.contents)
 
     def read(self, sequence: int, *, is_last: bool) -> None:
         path = f"{self.directory}/{segment.segment_name(sequence)}"
-        fd = self.files.open(path)
-        try:
-            image = read_all(self.files, fd)
-        finally:
-            self.files.close(fd)
+        image = read_file(self.files, path)
         header = segment.decode_header(image)
         if header is None:
             format = segment.format_of(image)
             if format > segment.FORMAT:
                 raise SchemaTooNew(path, f"log format {format}", f"log format {segment.FORMAT}")
             raise LogDamaged(path, 0, "the header of the segment is not intact")
-        if self.spans:
+        if self.log.spans:
             self._join(path, header)
         else:
-            self.log_id = header.log_id
-            self.end = header.previous_end
-        self.epoch = max(self.epoch, header.epoch)
-        self.spans.append(SegmentSpan(sequence, path, header.base, header.size))
+            self.log.log_id = header.log_id
+            self.log.end = header.previous_end
+        self.log.epoch = max(self.log.epoch, header.epoch)
+        self.log.spans.append(SegmentSpan(sequence, path, header.base, header.size))
         if header.sequence != sequence:
             raise LogDamaged(path, 0, f"this is segment {header.sequence} under another name")
-        salt = record.salt_of(self.log_id, sequence)
+        salt = record.salt_of(self.log.log_id, sequence)
         image = image[: header.size]
         self._read_records(path, image, salt)
         self._look_at_padding(path, image)
-        used = max(self.offset, used_length(image))
+        used = max(self.log.offset, used_length(image))
         if is_last:
             self._judge_tail(path, image, salt, used)
-        elif used > self.offset and is_lone_byte(image, self.offset, used):
+        elif used > self.log.offset and is_lone_byte(image, self.log.offset, used):
             self._note_stray(path, used - 1)
 
     def _look_at_padding(self, path: str, image: bytes) -> None:
@@ -222,38 +210,38 @@ class _Scan:
             self._note_stray(path, segment.HEADER_BYTES + len(padding.rstrip(b"\0")) - 1)
 
     def _note_stray(self, path: str, offset: int) -> None:
-        self.replay.contents.strays.append(f"{path} at offset {offset}")
+        self.log.contents.strays.append(f"{path} at offset {offset}")
 
     def _join(self, path: str, header: segment.SegmentHeader) -> None:
         """Check that a segment follows the one before it, and vouches for all of it."""
-        before = self.spans[-1]
-        if header.log_id != self.log_id:
+        before = self.log.spans[-1]
+        if header.log_id != self.log.log_id:
             raise LogDamaged(path, 0, "the segment belongs to another log")
         if header.sequence != before.sequence + 1 or header.base != before.base + before.size:
             raise LogDamaged(path, 0, f"the segment does not follow segment {before.sequence}")
-        if header.previous_end != self.end:
+        if header.previous_end != self.log.end:
             reason = f"records up to log position {header.previous_end} were durable"
-            raise LogDamaged(before.path, self.offset, reason)
+            raise LogDamaged(before.path, self.log.offset, reason)
 
     def _read_records(self, path: str, image: bytes, salt: int) -> None:
-        base = self.spans[-1].base
+        base = self.log.spans[-1].base
         offset = segment.RECORDS_START
-        self.last_record = b""
+        self.log.last_record = b""
         while True:
             header = record.read_header(image, offset, salt)
-            if header is None or header.epoch < self.epoch:
+            if header is None or header.epoch < self.log.epoch:
                 break
-            if header.previous_end != self.end:
+            if header.previous_end != self.log.end:
                 raise LogDamaged(path, offset, "the record does not follow the one before it")
             body = record.read_body(image, offset, header, salt)
             if body is None:
                 break
             self._apply(path, offset, body)
-            self.epoch = header.epoch
+            self.log.epoch = header.epoch
             begin, offset = offset, offset + record.HEADER_BYTES + header.length
-            self.last_record = image[begin:offset]
-            self.end = base + offset
-        self.offset = offset
+            self.log.last_record = image[begin:offset]
+            self.log.end = base + offset
+        self.log.offset = offset
 
     def _apply(self, path: str, offset: int, body: bytes) -> None:
         try:
@@ -264,20 +252,20 @@ class _Scan:
             problem = self.replay.apply(batch)
             if problem is not None:
                 raise LogDamaged(path, offset, problem)
-            note_batch(self.spans, batch)
+            note_batch(self.log.spans, batch)
 
     def _judge_tail(self, path: str, image: bytes, salt: int, used: int) -> None:
         """Decide whether the end of the last segment is clean, torn or damaged."""
-        offset = self.offset
-        self.tail_bytes = used - offset
-        if not self.tail_bytes:
+        offset = self.log.offset
+        self.log.contents.torn_bytes = used - offset
+        if used == offset:
             return
-        later = record.find_header(image, offset + 1, salt, self.epoch)
+        later = record.find_header(image, offset + 1, salt, self.log.epoch)
         if later >= 0:
             reason = f"an intact record follows at offset {later}"
             raise LogDamaged(path, offset, reason)
         header = record.read_header(image, offset, salt)
-        if header is not None and header.epoch < self.epoch:
+        if header is not None and header.epoch < self.log.epoch:
             return
         tail = judge_tail(image, offset, used, header)
         if tail is Tail.ALTERED:
@@ -286,22 +274,11 @@ class _Scan:
             self._note_stray(path, used - 1)
 
     def finish(self) -> RecoveredLog:
-        contents = self.replay.contents
-        first = self.spans[0]
+        first = self.log.spans[0]
         if not self.replay.is_anchored or first.sequence > self.replay.first_segment:
             raise LogDamaged(first.path, 0, "older segments that are still needed are missing")
-        contents.torn_bytes = self.tail_bytes
-        return RecoveredLog(
-            contents=contents,
-            spans=self.spans,
-            log_id=self.log_id,
-            epoch=self.epoch,
-            end=self.end,
-            offset=self.offset,
-            first_segment=self.replay.first_segment,
-            tail_bytes=self.tail_bytes,
-            last_record=self.last_record,
-        )
+        self.log.first_segment = self.replay.first_segment
+        return self.log
 
 
 def note_batch(spans: list[SegmentSpan], batch: StoredBatch) -> None:

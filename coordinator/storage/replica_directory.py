@@ -11,11 +11,10 @@ Whatever is missing or damaged here is taken from the shared log.
 """
 
 import os
-import secrets
 from pathlib import Path
 
 from coordinator.storage.errors import DirectoryForeign
-from coordinator.storage.files import DiskFiles, Files, discard, read_all, translate, write_file
+from coordinator.storage.files import DiskFiles, Files, discard, os_errors, read_file, write_file
 from coordinator.storage.identity import (
     REPLICA,
     DataDirectory,
@@ -23,6 +22,7 @@ from coordinator.storage.identity import (
     decode_identity,
     encode_identity,
     lock_directory,
+    new_identity,
     refuse_foreign,
 )
 from coordinator.storage.snapshot import INSTALL_SUFFIX
@@ -51,7 +51,7 @@ class ReplicaDirectory(DataDirectory):
                 "`coordctl snapshot save`, and restore it into the shared log"
             )
         refuse_foreign(folder)
-        try:
+        with os_errors(f"opening data directory {folder}"):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             directory = cls(folder, lock_directory(folder), files)
             try:
@@ -59,19 +59,13 @@ class ReplicaDirectory(DataDirectory):
             except BaseException:
                 directory.close()
                 raise
-        except OSError as error:
-            raise translate(error, f"opening data directory {folder}") from error
         return directory
 
     def _find_identity(self) -> None:
         """Read whom it belongs to; without that, its state is of no use."""
-        name = str(self.path / REPLICA)
-        if os.path.exists(name):
-            fd = self._files.open(name)
-            try:
-                decoded = decode_identity(self.path / REPLICA, read_all(self._files, fd))
-            finally:
-                self._files.close(fd)
+        path = self.path / REPLICA
+        if os.path.exists(path):
+            decoded = decode_identity(path, read_file(self._files, str(path)))
             if decoded is not None:
                 self.identity, self.format = decoded
         if self.identity is None:
@@ -87,26 +81,12 @@ class ReplicaDirectory(DataDirectory):
         discard(self._files, str(self.path / REPLICA))
 
     def create_identity(self, member_id: int, cluster_id: int = 0) -> MemberIdentity:
-        """Say whom the directory belongs to.
-
-        Args:
-            member_id: The replica.
-            cluster_id: The cluster.
-
-        Raises:
-            DiskFull: The disk is full.
-            StorageFailed: The disk failed.
-        """
-        drawn = secrets.randbelow((1 << 63) - 1) + 1
-        return self._write_identity(
-            MemberIdentity(member_id=member_id, directory_id=drawn, cluster_id=cluster_id)
-        )
+        """See `DataDirectory.create_identity`; here it replaces an earlier identity."""
+        return self._write_identity(new_identity(member_id, cluster_id))
 
     def _write_identity(self, identity: MemberIdentity) -> MemberIdentity:
-        try:
+        with os_errors(f"writing the identity of {self.path}"):
             content = encode_identity(identity, min(self.format, FORMAT))
             write_file(self._files, str(self.path), REPLICA, content)
-        except OSError as error:
-            raise translate(error, f"writing the identity of {self.path}") from error
         self.identity = identity
         return identity

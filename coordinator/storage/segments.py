@@ -11,11 +11,11 @@ must not be used again.
 import os
 import threading
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 from coordinator.storage import record, segment
 from coordinator.storage.errors import LogDamaged, StorageFailed
-from coordinator.storage.files import Files, discard, translate, write_all
+from coordinator.storage.files import Files, discard, os_errors, translate, write_all
 from coordinator.storage.record import CutMark, LogBatch, StoredBatch
 from coordinator.storage.recovery import (
     LogContents,
@@ -24,125 +24,13 @@ from coordinator.storage.recovery import (
     limit_spans,
     recover,
 )
-from coordinator.wire.raft import Entry, HardState
+from coordinator.storage.term_runs import BatchSpan, TermRuns, span_of
 
 SEGMENT_BYTES: Final = 64 << 20
 FIRST_SEGMENT_BYTES: Final = 4 << 20
 
 _SPARE: Final = "spare"
 _TEMPORARY: Final = "new-segment.tmp"
-
-
-class BatchSpan(NamedTuple):
-    """What the log has to know of a batch once it is encoded."""
-
-    reset_index: int
-    """Index the log is reset to before the entries; -1 for none."""
-    reset_term: int
-    first_index: int
-    """Index of the first entry; 0 if there are no entries."""
-    last_index: int
-    runs: tuple[tuple[int, int], ...]
-    """(first index, term) of each run of entries of one term."""
-    hard_state: HardState | None
-
-
-def span_of(batch: LogBatch) -> BatchSpan:
-    """Return the span of a batch.
-
-    Raises:
-        ValueError: The indexes of the entries have gaps.
-    """
-    install = batch.install
-    reset = (-1, 0) if install is None else (install.index, install.term)
-    entries = batch.entries
-    if not entries:
-        return BatchSpan(*reset, 0, 0, (), batch.hard_state)
-    first, last = entries[0], entries[-1]
-    if last.index - first.index + 1 != len(entries):
-        raise ValueError(f"entries {first.index} to {last.index} have gaps")
-    runs: tuple[tuple[int, int], ...] = ((first.index, first.term),)
-    if last.term != first.term:
-        changes = [runs[0]]
-        for entry in entries:
-            if entry.term != changes[-1][1]:
-                changes.append((entry.index, entry.term))
-        runs = tuple(changes)
-    return BatchSpan(*reset, first.index, last.index, runs, batch.hard_state)
-
-
-class TermRuns:
-    """The terms of a log, kept as one pair per run of equal terms."""
-
-    def __init__(self, boundary_index: int, boundary_term: int) -> None:
-        """Start with an empty log after the boundary."""
-        self.boundary_index = boundary_index
-        self.boundary_term = boundary_term
-        self.last_index = boundary_index
-        self.last_term = boundary_term
-        """Term of the entry at `last_index`."""
-        self._runs: list[tuple[int, int]] = []
-
-    def check(self, spans: list[BatchSpan]) -> None:
-        """Check that batches continue the log, before anything is written.
-
-        Raises:
-            ValueError: Some entries do not continue it.
-        """
-        boundary, last = self.boundary_index, self.last_index
-        for span in spans:
-            if span.reset_index >= 0:
-                boundary = last = span.reset_index
-            if span.runs:
-                if not boundary < span.first_index <= last + 1:
-                    raise ValueError(
-                        f"entry {span.first_index} does not continue a log of "
-                        f"{boundary + 1} to {last}"
-                    )
-                last = span.last_index
-
-    def add(self, span: BatchSpan) -> None:
-        """Follow one batch that has been checked."""
-        runs = self._runs
-        if span.reset_index >= 0:
-            runs.clear()
-            self.boundary_index = self.last_index = span.reset_index
-            self.boundary_term = self.last_term = span.reset_term
-        if not span.runs:
-            return
-        while runs and runs[-1][0] >= span.first_index:
-            runs.pop()
-        for run in span.runs:
-            if not runs or runs[-1][1] != run[1]:
-                runs.append(run)
-        self.last_index = span.last_index
-        self.last_term = span.runs[-1][1]
-
-    def are_next(self, entries: list[Entry]) -> bool:
-        """Whether entries go on behind the last one, in its term: then only `last_index` moves."""
-        first, last, index = entries[0], entries[-1], self.last_index
-        return (
-            first.index == index + 1
-            and last.index == index + len(entries)
-            and first.term == last.term == self.last_term
-        )
-
-    def term(self, index: int) -> int:
-        """Return the term of the entry at `index`, which must be in the log or its boundary."""
-        if not self.boundary_index <= index <= self.last_index:
-            raise ValueError(f"index {index} is not in the log")
-        for first, term in reversed(self._runs):
-            if first <= index:
-                return term
-        return self.boundary_term
-
-    def cut(self, index: int) -> None:
-        """Drop everything up to `index`."""
-        term = self.term(index)
-        runs = self._runs
-        while len(runs) > 1 and runs[1][0] <= index + 1:
-            del runs[0]
-        self.boundary_index, self.boundary_term = index, term
 
 
 class SegmentedLog:
@@ -170,11 +58,6 @@ class SegmentedLog:
         self._dropped: list[str] = []
 
     @property
-    def last_index(self) -> int:
-        """Index of the last durable entry, or of the boundary if there is none."""
-        return self._terms.last_index
-
-    @property
     def room_bytes(self) -> int:
         """Bytes that records can still take in the current segment."""
         return self._spans[-1].size - self._offset
@@ -189,15 +72,11 @@ class SegmentedLog:
         """Whether `remove_dropped` has something to do."""
         return bool(self._dropped)
 
-    def has_room(self, pieces_bytes: int) -> bool:
-        """Whether a record of encoded batches of that size fits into the current segment."""
-        return record.record_bytes(pieces_bytes) <= self.room_bytes
-
     def fits(self, pieces_bytes: int) -> bool:
         """Whether a record of encoded batches of that size fits without any new disk space."""
-        if self.has_room(pieces_bytes):
-            return True
         size = record.record_bytes(pieces_bytes)
+        if size <= self.room_bytes:
+            return True
         return self.has_spare and size <= self._segment_bytes - segment.RECORDS_START
 
     def append(self, pieces: list[bytes], spans: list[BatchSpan], cut_index: int = -1) -> None:
@@ -305,7 +184,7 @@ class SegmentedLog:
         """Create a zeroed file under a temporary name and then give it its name, durably."""
         files = self._files
         temporary = f"{self._directory}/{name}.tmp"
-        try:
+        with os_errors("preparing a log segment"):
             discard(files, temporary)
             fd = segment.create_zeroed(files, temporary, size)
             try:
@@ -314,8 +193,6 @@ class SegmentedLog:
             except OSError:
                 files.close(fd)
                 raise
-        except OSError as error:
-            raise translate(error, "preparing a log segment") from error
         return fd
 
     def _begin_segment(self, record_size: int) -> None:
@@ -378,26 +255,21 @@ class SegmentedLog:
         while self._spans[0].sequence < mark.first_segment:
             self._dropped.append(self._spans.pop(0).path)
 
-    def remove_dropped(self) -> int:
+    def remove_dropped(self) -> None:
         """Remove the files of dropped segments, oldest first; another thread may call this.
-
-        Returns:
-            How many were removed.
 
         Raises:
             StorageFailed: The disk failed.
         """
-        removed = 0
+        if not self._dropped:
+            return
         try:
             while self._dropped:
                 discard(self._files, self._dropped[0])
                 del self._dropped[0]
-                removed += 1
-            if removed:
-                self._files.sync_directory(self._directory)
+            self._files.sync_directory(self._directory)
         except OSError as error:
             raise StorageFailed(f"removing a log segment failed: {error}") from error
-        return removed
 
     def close(self) -> None:
         """Close the files. Everything appended is durable already."""
@@ -484,7 +356,7 @@ def open_segments(
         DiskFull: There is no room for a new log.
         StorageFailed: The disk failed.
     """
-    try:
+    with os_errors(f"opening the log in {directory}"):
         files.make_directory(directory)
         state = recover(files, directory)
         if state is None:
@@ -495,12 +367,10 @@ def open_segments(
             assert state is not None
         log = SegmentedLog(files, directory, state, segment_bytes)
         try:
-            log.repair(state.first_segment, state.tail_bytes, state.last_record)
+            log.repair(state.first_segment, state.contents.torn_bytes, state.last_record)
         except BaseException:
             log.close()
             raise
-    except OSError as error:
-        raise translate(error, f"opening the log in {directory}") from error
     return log, state.contents
 
 

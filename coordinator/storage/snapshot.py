@@ -21,10 +21,10 @@ from sqlalchemy import exc
 
 from coordinator.storage import schema
 from coordinator.storage.connections import AsyncConnection
-from coordinator.storage.engine import open_engine, translate_state
+from coordinator.storage.engine import open_engine, sqlite_errors, translate_sqlite
 from coordinator.storage.errors import ArchiveDamaged, StateDamaged
-from coordinator.storage.files import DiskFiles, discard, sync_file, translate
-from coordinator.storage.migrate import create_private_file, schema_revision
+from coordinator.storage.files import DiskFiles, create_private_file, discard, os_errors, sync_file
+from coordinator.storage.migrate import schema_revision
 from coordinator.storage.state import StateStore, select_meta
 from coordinator.storage.stream import SnapshotHeader, SnapshotReader, SnapshotRows
 
@@ -83,10 +83,8 @@ class SnapshotInstaller:
         """
         header = self._reader.require_complete()
         assert self._connection is not None
-        try:
+        with sqlite_errors(f"writing {self._path}"):
             await self._connection.execute("COMMIT")
-        except exc.SQLAlchemyError as error:
-            raise translate_state(error, f"writing {self._path}") from error
         await self._close()
         await asyncio.to_thread(_sync_file, self._path)
         return header
@@ -105,7 +103,7 @@ class SnapshotInstaller:
         await asyncio.to_thread(_remove_install, self._path)
 
     async def _begin(self, header: SnapshotHeader) -> AsyncConnection:
-        try:
+        with sqlite_errors(f"writing {self._path}"), os_errors(f"writing {self._path}"):
             await asyncio.to_thread(_remove_install, self._path)
             await asyncio.to_thread(create_private_file, self._path)
             connection = await self._engine.connect()
@@ -115,10 +113,6 @@ class SnapshotInstaller:
             insert = schema.insert_statement(schema.meta)
             if header.facts:
                 await connection.execute(insert, list(header.facts.items()))
-        except exc.SQLAlchemyError as error:
-            raise translate_state(error, f"writing {self._path}") from error
-        except OSError as error:
-            raise translate(error, f"writing {self._path}") from error
         return connection
 
     async def _insert(self, connection: AsyncConnection, part: SnapshotRows) -> None:
@@ -129,7 +123,7 @@ class SnapshotInstaller:
         except (*_IMPOSSIBLE_ROWS, OverflowError) as error:
             raise ArchiveDamaged(f"the snapshot has impossible rows: {error}") from None
         except exc.SQLAlchemyError as error:
-            raise translate_state(error, f"writing {self._path}") from error
+            raise translate_sqlite(error, f"writing {self._path}") from error
 
     async def _close(self) -> None:
         if self._connection is not None:
@@ -140,11 +134,9 @@ class SnapshotInstaller:
 
 def _sync_file(path: Path) -> None:
     files = DiskFiles()
-    try:
+    with os_errors(f"syncing {path}"):
         sync_file(files, str(path))
         files.sync_directory(str(path.parent))
-    except OSError as error:
-        raise translate(error, f"syncing {path}") from error
 
 
 def _remove_install(path: Path) -> None:
@@ -173,7 +165,7 @@ def finish_install(state_path: str | os.PathLike[str], index: int | None) -> boo
     beside = Path(f"{path}{INSTALL_SUFFIX}")
     if not beside.exists():
         return False
-    try:
+    with os_errors(f"installing {path}"):
         if index is None or _applied_index(beside) != index:
             _remove_install(beside)
             return False
@@ -182,8 +174,6 @@ def finish_install(state_path: str | os.PathLike[str], index: int | None) -> boo
             discard(DiskFiles(), f"{path}{suffix}")
         os.replace(beside, path)
         DiskFiles().sync_directory(str(path.parent))
-    except OSError as error:
-        raise translate(error, f"installing {path}") from error
     return True
 
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sqlite3
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from itertools import chain
 from operator import itemgetter
@@ -20,16 +19,17 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
-from sqlalchemy import exc
 
 from coordinator.storage import schema, tables
 from coordinator.storage.engine import (
     BUSY_TIMEOUT,
     CACHE,
     SMALL_CACHE,
+    connect_immutable,
     open_engine,
     open_immutable,
-    translate_state,
+    sqlite_errors,
+    wal_bytes,
 )
 from coordinator.storage.errors import (
     REMEDY,
@@ -39,14 +39,9 @@ from coordinator.storage.errors import (
     StorageError,
 )
 from coordinator.storage.files import translate
-from coordinator.storage.migrate import connect_immutable, translate_sqlite, upgrade
+from coordinator.storage.migrate import upgrade
 from coordinator.storage.paced_copy import PacedCopy, steps_between_looks
-from coordinator.storage.queries import (
-    LOAD_ROWS,
-    execute,
-    roll_back,
-    stream_rows,
-)
+from coordinator.storage.queries import LOAD_ROWS, execute, roll_back, stream_rows
 from coordinator.storage.upkeep import make_shrinkable
 
 if TYPE_CHECKING:
@@ -164,7 +159,8 @@ class StateStore:
         self.path = path
         self.on_commit: Callable[[float], None] | None = None
         """Told how many seconds each transaction took that made changes durable."""
-        self._durable_index = 0
+        self.durable_index = 0
+        """Applied index of the last transaction on disk."""
         self._digests: tables.Digests | None = None
         self._engine = engine
         self._writer: AsyncConnection
@@ -209,14 +205,9 @@ class StateStore:
             index = (await store.load_meta()).get("applied_index", 0)
             if not isinstance(index, int):
                 raise StateDamaged(f"{store.path} has an applied index of {index!r}")
-            store._durable_index = index
+            store.durable_index = index
             opened.pop_all()
         return store
-
-    @property
-    def durable_index(self) -> int:
-        """Applied index of the last transaction on disk."""
-        return self._durable_index
 
     async def close(self) -> None:
         """Close all connections; SQLite then moves its own log into the database.
@@ -288,14 +279,9 @@ class StateStore:
         Raises:
             KeyError: There is no such table.
         """
-        table = schema.RECORD_TABLES[name]
-        key = table.primary_key.columns[0].name
         records: dict[Any, bytes] = {}
-        for start in range(0, len(keys), _PAIRS_PER_QUERY):
-            part = keys[start : start + _PAIRS_PER_QUERY]
-            marks = ", ".join("?" * len(part))
-            query = f"SELECT {key}, data FROM {name} WHERE {key} IN ({marks})"
-            records.update(await self._fetch(query, tuple(part)))
+        for query, part in tables.select_by_keys(schema.RECORD_TABLES[name], keys):
+            records.update(await self._fetch(query, part))
         return records
 
     async def fetch_revisions(self, first: int, last: int, limit: int) -> list[VersionRow]:
@@ -338,17 +324,6 @@ class StateStore:
                 query = schema.select_statement(table)
                 async for rows in stream_rows(connection, query, batch_bytes=batch_bytes):
                     yield str(table.name), rows
-
-    async def check(self) -> None:
-        """Read the whole database and check its structure.
-
-        Raises:
-            StateDamaged: Something is wrong; the message names the first problems.
-        """
-        async with self.snapshot() as connection:
-            rows = [tuple(row) for row in await execute(connection, "PRAGMA integrity_check(5)")]
-        if rows != [("ok",)]:
-            raise StateDamaged(f"{self.path} is damaged: {'; '.join(str(row[0]) for row in rows)}")
 
     async def verify(self) -> None:
         """Compare records and single facts with the digests that were written with them.
@@ -393,7 +368,7 @@ class StateStore:
             facts = {name: encode_meta(value) for name, value in batch.meta.items()}
             records[str(schema.meta.name)] = facts
         statements = list(_statements(batch, records))
-        index = batch.meta.get("applied_index", self._durable_index)
+        index = batch.meta.get("applied_index", self.durable_index)
         assert isinstance(index, int)
         # SQLAlchemy gives up a connection on which a statement was cancelled: let it finish.
         await asyncio.shield(self._commit(statements, records, index))
@@ -406,7 +381,7 @@ class StateStore:
     ) -> None:
         async with self._writing:
             started = perf_counter()
-            try:
+            with sqlite_errors(f"writing {self.path}"):
                 driver = await self._writer.driver()
                 await execute(self._writer, "BEGIN IMMEDIATE")
                 try:
@@ -421,11 +396,7 @@ class StateStore:
                 except BaseException:
                     await roll_back(self._writer)
                     raise
-            except exc.SQLAlchemyError as error:
-                raise translate_state(error, f"writing {self.path}") from error
-            except sqlite3.Error as error:
-                raise translate_sqlite(error, f"writing {self.path}") from error
-            self._durable_index, self._digests = index, digests
+            self.durable_index, self._digests = index, digests
             if self.on_commit is not None:
                 self.on_commit(perf_counter() - started)
 
@@ -448,19 +419,14 @@ class StateStore:
 
     def wal_bytes(self) -> int:
         """Return the size of the write-ahead file."""
-        try:
-            return os.stat(f"{self.path}-wal").st_size
-        except FileNotFoundError:
-            return 0
+        return wal_bytes(self.path)
 
     async def _maintain(self, script: str) -> None:
         async with self._writing:
             self._require_open()
-            try:
+            with sqlite_errors(f"shrinking {self.path}"):
                 # As a script: a single statement without columns would end after its first page.
                 await (await self._writer.driver()).executescript(script)
-            except sqlite3.Error as error:
-                raise translate_sqlite(error, f"shrinking {self.path}") from error
 
     async def vacuum_into(self, target: str | os.PathLike[str]) -> None:
         """Write a compact copy of the database to an empty file, in portions.
@@ -513,10 +479,8 @@ class StateStore:
             raise StorageClosed("the state database has been closed")
 
     async def _connect(self) -> AsyncConnection:
-        try:
+        with sqlite_errors(f"opening {self.path}"):
             return await self._engine.connect()
-        except exc.SQLAlchemyError as error:
-            raise translate_state(error, f"opening {self.path}") from error
 
     async def _fetch(self, query: str, parameters: tuple[Any, ...]) -> list[Any]:
         async with self._readers, self._lend() as connection:
@@ -551,11 +515,8 @@ def select_meta(path: Path) -> dict[str, Any]:
         StateDamaged: The file is not a state database, or is damaged.
         StorageFailed: It cannot be read.
     """
-    try:
-        with closing(connect_immutable(path)) as connection:
-            rows = connection.execute("SELECT name, value FROM meta").fetchall()
-    except sqlite3.Error as error:
-        raise translate_sqlite(error, f"reading {path}") from error
+    with sqlite_errors(f"reading {path}"), closing(connect_immutable(path)) as connection:
+        rows = connection.execute("SELECT name, value FROM meta").fetchall()
     return _decode_facts(rows)
 
 

@@ -21,8 +21,10 @@ from coordinator.storage.queries import stream_rows
 
 if TYPE_CHECKING:
     import sqlite3
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Mapping, Sequence
     from pathlib import Path
+
+    from sqlalchemy import Table
 
     from coordinator.storage.connections import AsyncConnection
 
@@ -65,6 +67,15 @@ def statements(name: str, records: Records) -> Iterable[tuple[str, list[Any]]]:
         yield schema.delete_statement(table), deletes
 
 
+def select_by_keys(table: Table, keys: Sequence[Any]) -> Iterable[tuple[str, tuple[Any, ...]]]:
+    """Yield the queries that read the records with these keys, each with its parameters."""
+    key, data = table.columns.keys()
+    for start in range(0, len(keys), _KEYS_PER_QUERY):
+        part = tuple(keys[start : start + _KEYS_PER_QUERY])
+        marks = ", ".join("?" * len(part))
+        yield f"SELECT {key}, {data} FROM {table.name} WHERE {key} IN ({marks})", part
+
+
 async def follow(
     connection: AsyncConnection, stored: Digests | None, tables: Mapping[str, Records], index: int
 ) -> Digests:
@@ -88,13 +99,9 @@ async def follow(
     driver = await connection.driver()
     replaced: dict[str, list[Any]] = {}
     for name, records in tables.items():
-        key, data = _TABLES[name].columns.keys()
-        keys, rows = list(records), replaced.setdefault(name, [])
-        for start in range(0, len(keys), _KEYS_PER_QUERY):
-            part = keys[start : start + _KEYS_PER_QUERY]
-            marks = ", ".join("?" * len(part))
-            query = f"SELECT {key}, {data} FROM {name} WHERE {key} IN ({marks})"
-            rows += await driver.execute_fetchall(query, part)
+        rows = replaced[name] = []
+        for query, keys in select_by_keys(_TABLES[name], list(records)):
+            rows += await driver.execute_fetchall(query, keys)
     return Digests(index, await asyncio.to_thread(_changed, before, tables, replaced))
 
 

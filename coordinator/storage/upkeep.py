@@ -9,16 +9,14 @@ A database that was made without this ability is copied once, before it is opene
 import asyncio
 import contextlib
 import logging
-import os
 import sqlite3
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from coordinator.storage.engine import WAL_BYTES
+from coordinator.storage.engine import SHRINKABLE, WAL_BYTES, translate_sqlite, wal_bytes
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError
-from coordinator.storage.files import DiskFiles, discard, sync_file, translate
-from coordinator.storage.migrate import SHRINKABLE, create_private_file, translate_sqlite
+from coordinator.storage.files import DiskFiles, create_private_file, discard, sync_file, translate
 
 if TYPE_CHECKING:
     from coordinator.storage.state import StateStore
@@ -137,7 +135,7 @@ def _replace_by_copy(path: Path, copy: Path) -> bool:
         connection.execute("VACUUM INTO ?", (str(copy),)).close()
         # What is in the write-ahead file must not be replayed onto the copy, nor get lost.
         is_busy, *_ = connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
-    if is_busy or _size(Path(f"{path}-wal")):
+    if is_busy or wal_bytes(path):
         files.unlink(str(copy))
         return False
     sync_file(files, str(copy))
@@ -146,10 +144,3 @@ def _replace_by_copy(path: Path, copy: Path) -> bool:
     files.rename(str(copy), str(path))
     files.sync_directory(str(path.parent))
     return True
-
-
-def _size(path: Path) -> int:
-    try:
-        return os.stat(path).st_size
-    except FileNotFoundError:
-        return 0

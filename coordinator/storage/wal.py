@@ -70,17 +70,7 @@ class LogWriter:
         space_retry_seconds: float = SPACE_RETRY_SECONDS,
         on_sync: Callable[[float], None] | None = None,
     ) -> None:
-        """Start the threads over an open log.
-
-        Args:
-            log: The log; owned from now on.
-            notify: Called from the writer thread, once per sync, with the function that runs the
-                callbacks.
-            on_state: Told of every change of `state`, where `notify` leads to.
-            space_retry_seconds: How long to wait before looking for disk space again.
-            on_sync: Told how many seconds it took to write a group and to sync it, by whichever
-                thread did that, one at a time.
-        """
+        """Take ownership of an open log and start the threads; `open_log` has the arguments."""
         self._on_sync = on_sync
         self._group = GroupCommit(log)
         self._notify = notify
@@ -312,14 +302,16 @@ def open_log(
 
     Args:
         directory: Where the segments are; its parent must exist.
-        notify: Runs a function in the caller's thread, as `loop.call_soon_threadsafe` does.
-        on_state: Told of every change of the writer's state.
+        notify: Runs a function in the caller's thread, as `loop.call_soon_threadsafe` does. The
+            writer thread calls it once per sync, with the function that runs the callbacks.
+        on_state: Called in the caller's thread with every new `LogWriter.state`.
         create: Begin a new log if there is none.
         segment_bytes: Size of new segments.
         first_segment_bytes: Size of the first segment of a new log.
         space_retry_seconds: How long to wait before looking for disk space again.
         files: The disk; the real one by default.
-        on_sync: Told how long each sync took, as for `LogWriter`.
+        on_sync: Called with the seconds that writing and syncing a group took, by the thread that
+            did it; never by two threads at once.
 
     Returns:
         The writer, and what the log holds.

@@ -82,7 +82,8 @@ class WriteBehind:
         self._has_written = asyncio.Condition()
         self._is_closing = False
         self._disk_full: DiskFull | None = None
-        self._error: StorageError | None = None
+        self.error: StorageError | None = None
+        """Why nothing is written any more, or None."""
         self._task: asyncio.Task[None] | None = None
 
     @property
@@ -100,11 +101,6 @@ class WriteBehind:
         """Applied index up to which the database is durable."""
         return self._store.durable_index
 
-    @property
-    def error(self) -> StorageError | None:
-        """Why nothing is written any more, or None."""
-        return self._error
-
     def start(self) -> None:
         """Start the task in the running loop."""
         assert self._task is None, "started twice"
@@ -121,7 +117,7 @@ class WriteBehind:
         if not batch:
             return
         self._added += 1
-        if self._error is not None:
+        if self.error is not None:
             return
         self._pending.add(batch)
         self._has_work.set()
@@ -145,12 +141,12 @@ class WriteBehind:
             await self._has_written.wait_for(
                 lambda: (
                     self._written >= ticket
-                    or self._error is not None
+                    or self.error is not None
                     or (self._disk_full is not None and not waits_for_space)
                 )
             )
-        if self._written < ticket and self._error is not None:
-            raise self._error
+        if self._written < ticket and self.error is not None:
+            raise self.error
         if self._written < ticket and self._disk_full is not None:
             raise self._disk_full
 
@@ -161,7 +157,7 @@ class WriteBehind:
         self._is_urgent.set()
         if self._task is not None:
             await self._task
-        if self._error is None:
+        if self.error is None:
             await self._end(StorageClosed("the write-behind queue has been closed"))
 
     async def discard(self) -> None:
@@ -291,7 +287,7 @@ class WriteBehind:
 
     async def _end(self, error: StorageError) -> None:
         async with self._has_written:
-            self._error = error
+            self.error = error
             self._has_written.notify_all()
 
 

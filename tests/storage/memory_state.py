@@ -118,19 +118,14 @@ class MemoryStateStore(StateStore):
         """Open a database; a new one by default."""
         self.database = database or MemoryDatabase()
         self._is_closed = False
-        self._durable_index = self._index()
-
-    @property
-    def durable_index(self) -> int:
-        """See `StateStore.durable_index`."""
-        return self._durable_index
+        self.durable_index = self._index()
 
     def apply(self, batch: StateBatch) -> None:
         """Write a batch; what `write` does, without a coroutine."""
         if self._is_closed:
             raise StorageClosed("the state database has been closed")
         self.database.write(batch)
-        self._durable_index = self._index()
+        self.durable_index = self._index()
 
     async def write(self, batch: StateBatch) -> None:
         """See `StateStore.write`."""
@@ -197,10 +192,6 @@ class MemoryStateStore(StateStore):
                     part, size = [], 0
             if part:
                 yield name, part
-
-    async def check(self) -> None:
-        """See `StateStore.check`; there is nothing to check here."""
-        self._rows()
 
     async def verify(self) -> None:
         """See `StateStore.verify`; nothing alters records in memory."""

@@ -24,7 +24,7 @@ from coordinator.storage.errors import ArchiveDamaged, SchemaTooNew, StorageErro
 from coordinator.storage.files import DiskFiles
 from coordinator.storage.state import StateStore
 from coordinator.storage.write_behind import WriteBehind
-from tests.storage.test_state_contract import all_versions, batch, row
+from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
 
 
 @pytest.fixture
@@ -221,7 +221,7 @@ async def test_restored_database_equals_the_original(
     assert await other.load_meta() == await store.load_meta()
     assert await all_versions(other) == await all_versions(store)
     assert await other.load_table("leases") == await store.load_table("leases")
-    await other.check()
+    await check_integrity(other)
     await other.verify()
     await other.close()
 

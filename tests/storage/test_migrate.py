@@ -12,12 +12,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from alembic import command
 from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 from alembic.script import ScriptDirectory
 from sqlalchemy import create_engine
 
 from coordinator.storage import migrate
+from coordinator.storage.engine import translate_sqlite
 from coordinator.storage.errors import DiskFull, SchemaTooNew, StateDamaged, StorageFailed
 from coordinator.storage.schema import SCHEMA_HEAD, SCHEMA_REVISIONS, metadata
 
@@ -77,7 +79,7 @@ def test_every_migration_can_be_undone_and_repeated(tmp_path: Path):
         schema_before = tables(path)
         migrate.run_migrations(path, revision)
         schema_after = tables(path)
-        migrate.run_migrations(path, before, down=True)
+        command.downgrade(migrate.alembic_config(path), before)
         lower = {name: sql for name, sql in tables(path).items() if name != "alembic_version"}
         assert lower == {k: v for k, v in schema_before.items() if k != "alembic_version"}
         migrate.run_migrations(path, revision)
@@ -241,4 +243,4 @@ def test_errors_of_sqlite_are_told_apart():
         (sqlite3.SQLITE_IOERR_FSYNC, StorageFailed),
         (sqlite3.SQLITE_BUSY, StorageFailed),
     ):
-        assert type(migrate.translate_sqlite(error(code), "x")) is expected
+        assert type(translate_sqlite(error(code), "x")) is expected

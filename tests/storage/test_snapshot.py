@@ -22,7 +22,7 @@ from coordinator.storage.stream import (
 )
 from coordinator.wire.command import FORMAT
 from tests.storage.memory_state import MemoryStateStore
-from tests.storage.test_state_contract import all_versions, batch, row
+from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
 
 
 async def chunks_of(index: int, count: int = 100) -> list[bytes]:
@@ -67,7 +67,7 @@ async def make_member(path: Path) -> None:
 async def index_of(path: Path) -> int:
     store = await StateStore.open(path)
     index = store.durable_index
-    await store.check()
+    await check_integrity(store)
     await store.close()
     return index
 

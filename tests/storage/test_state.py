@@ -17,7 +17,7 @@ from sqlalchemy import event, exc
 
 from coordinator.storage.errors import DiskFull, StateDamaged, StorageError, StorageFailed
 from coordinator.storage.state import StateBatch, StateStore
-from tests.storage.test_state_contract import all_versions, batch, row
+from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
 
 
 def full_batch(index: int) -> StateBatch:
@@ -45,7 +45,7 @@ async def assert_consistent(store: StateStore) -> int:
         if n or each == index
     ]
     assert await all_versions(store) == expected
-    await store.check()
+    await check_integrity(store)
     return index
 
 
@@ -217,7 +217,7 @@ async def test_cancelled_write_leaves_no_transaction_open(tmp_path: Path):
 async def open_and_check(path: Path) -> None:
     store = await StateStore.open(path)
     try:
-        await store.check()
+        await check_integrity(store)
     finally:
         await store.close()
 

@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from coordinator.storage import schema
-from coordinator.storage.errors import ArchiveDamaged, DiskFull, StorageClosed
+from coordinator.storage.errors import ArchiveDamaged, DiskFull, StateDamaged, StorageClosed
+from coordinator.storage.queries import execute
 from coordinator.storage.snapshot import SnapshotInstaller, finish_install
 from coordinator.storage.state import ROWS_AT_ONCE, StateBatch, StateStore, VersionRow
 from coordinator.storage.stream import read_snapshot
@@ -216,10 +217,12 @@ async def test_closed_database_refuses(bench: Bench):
         await bench.store.load_meta()
 
 
-async def test_check_passes_on_a_sound_database(bench: Bench):
-    """A sound database passes its check."""
-    await bench.store.write(batch(1, row(2)))
-    await bench.store.check()
+async def check_integrity(store: StateStore) -> None:
+    """Have SQLite read a whole database; raises StateDamaged if its structure is broken."""
+    async with store.snapshot() as connection:
+        rows = await execute(connection, "PRAGMA integrity_check(5)")
+    if rows != [("ok",)]:
+        raise StateDamaged(f"{store.path} is damaged: {rows}")
 
 
 async def snapshot_of(index: int, count: int, **facts: Any) -> list[bytes]:

@@ -12,7 +12,7 @@ import pytest
 from coordinator.storage import upkeep
 from coordinator.storage.state import StateBatch, StateStore
 from coordinator.storage.upkeep import Upkeep, give_back, make_shrinkable
-from tests.storage.test_state_contract import all_versions, batch, row
+from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
 
 ROWS = 60
 VALUE_BYTES = 50_000
@@ -48,7 +48,7 @@ async def test_what_compaction_took_comes_back(tmp_path: Path, monkeypatch: pyte
     await Upkeep(store).look()
     assert size(path) < 500_000
     assert len(await all_versions(store)) == 3 + 10
-    await store.check()
+    await check_integrity(store)
     await store.close()
 
 

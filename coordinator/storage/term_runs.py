@@ -1,0 +1,118 @@
+"""Track the indexes and terms of the log on disk, without keeping its entries."""
+
+from typing import NamedTuple
+
+from coordinator.storage.record import LogBatch
+from coordinator.wire.raft import Entry, HardState
+
+
+class BatchSpan(NamedTuple):
+    """What the log has to know of a batch once it is encoded."""
+
+    reset_index: int
+    """Index the log is reset to before the entries; -1 for none."""
+    reset_term: int
+    first_index: int
+    """Index of the first entry; 0 if there are no entries."""
+    last_index: int
+    runs: tuple[tuple[int, int], ...]
+    """(first index, term) of each run of entries of one term."""
+    hard_state: HardState | None
+
+
+def span_of(batch: LogBatch) -> BatchSpan:
+    """Return the span of a batch.
+
+    Raises:
+        ValueError: The indexes of the entries have gaps.
+    """
+    install = batch.install
+    reset = (-1, 0) if install is None else (install.index, install.term)
+    entries = batch.entries
+    if not entries:
+        return BatchSpan(*reset, 0, 0, (), batch.hard_state)
+    first, last = entries[0], entries[-1]
+    if last.index - first.index + 1 != len(entries):
+        raise ValueError(f"entries {first.index} to {last.index} have gaps")
+    runs: tuple[tuple[int, int], ...] = ((first.index, first.term),)
+    if last.term != first.term:
+        changes = [runs[0]]
+        for entry in entries:
+            if entry.term != changes[-1][1]:
+                changes.append((entry.index, entry.term))
+        runs = tuple(changes)
+    return BatchSpan(*reset, first.index, last.index, runs, batch.hard_state)
+
+
+class TermRuns:
+    """The terms of a log, kept as one pair per run of equal terms."""
+
+    def __init__(self, boundary_index: int, boundary_term: int) -> None:
+        """Start with an empty log after the boundary."""
+        self.boundary_index = boundary_index
+        self.boundary_term = boundary_term
+        self.last_index = boundary_index
+        self.last_term = boundary_term
+        """Term of the entry at `last_index`."""
+        self._runs: list[tuple[int, int]] = []
+
+    def check(self, spans: list[BatchSpan]) -> None:
+        """Check that batches continue the log, before anything is written.
+
+        Raises:
+            ValueError: Some entries do not continue it.
+        """
+        boundary, last = self.boundary_index, self.last_index
+        for span in spans:
+            if span.reset_index >= 0:
+                boundary = last = span.reset_index
+            if span.runs:
+                if not boundary < span.first_index <= last + 1:
+                    raise ValueError(
+                        f"entry {span.first_index} does not continue a log of "
+                        f"{boundary + 1} to {last}"
+                    )
+                last = span.last_index
+
+    def add(self, span: BatchSpan) -> None:
+        """Follow one batch that has been checked."""
+        runs = self._runs
+        if span.reset_index >= 0:
+            runs.clear()
+            self.boundary_index = self.last_index = span.reset_index
+            self.boundary_term = self.last_term = span.reset_term
+        if not span.runs:
+            return
+        while runs and runs[-1][0] >= span.first_index:
+            runs.pop()
+        for run in span.runs:
+            if not runs or runs[-1][1] != run[1]:
+                runs.append(run)
+        self.last_index = span.last_index
+        self.last_term = span.runs[-1][1]
+
+    def are_next(self, entries: list[Entry]) -> bool:
+        """Whether entries go on behind the last one, in its term: then only `last_index` moves."""
+        first, last, index = entries[0], entries[-1], self.last_index
+        return (
+            first.index == index + 1
+            and last.index == index + len(entries)
+            and first.term == last.term == self.last_term
+        )
+
+    def term(self, index: int) -> int:
+        """Return the term of the entry at `index`, which must be in the log or its boundary."""
+        if not self.boundary_index <= index <= self.last_index:
+            raise ValueError(f"index {index} is not in the log")
+        for first, term in reversed(self._runs):
+            if first <= index:
+                return term
+        return self.boundary_term
+
+    def cut(self, index: int) -> None:
+        """Drop everything up to `index`."""
+        term = self.term(index)
+        runs = self._runs
+        while len(runs) > 1 and runs[1][0] <= index + 1:
+            del runs[0]
+        self.boundary_index, self.boundary_term = index, term
