@@ -20,7 +20,8 @@ from coordinator_sdk.protocol.cluster import LeaderMove
 
 if TYPE_CHECKING:
     from coordinator.api.auth.caller import Caller
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.api.serving import Serving
+    from coordinator.etcd.calls import Call
     from coordinator.node.node import Node
 
 OPEN: Final = frozenset(
@@ -56,21 +57,18 @@ class AuthorizedCall(CallHandler):
     After it has expired, an open call is authorized by the permissions of its user.
 
     Args:
-        shared: What all services use.
+        serving: Has the quotas and the reauthorizer.
         call: The call.
         is_counted: Whether it counts as one stream of its user; if not, the service counts.
-
-    Attributes:
-        call: The same.
 
     Raises:
         Exhausted: Its user has too many streams.
     """
 
-    def __init__(self, shared: Shared, call: Call, *, is_counted: bool = True) -> None:
+    def __init__(self, serving: Serving, call: Call, *, is_counted: bool = True) -> None:
         self.call = call
-        self.quota_use = QuotaUse(shared.quotas, shared.quotas.streams, call.caller)
-        self._calls = shared.reauthorizer.calls
+        self.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, call.caller)
+        self._calls = serving.reauthorizer.calls
         self._timer: asyncio.TimerHandle | None = None
         if is_counted:
             self.quota_use.check(call.caller)

@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from coordinator.grpc.codes import Code
 from coordinator.metrics import Histogram
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from coordinator.grpc.classes import Method
+    from coordinator.grpc.codes import Code
     from coordinator.metrics import Labels, Sample
 
 BOUNDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """Buckets of a call, in seconds, as Prometheus' clients for Go have them."""
-_WORDS: Final = {Code.OK: "OK", Code.CANCELLED: "Canceled"}
 
 
+@dataclass(slots=True)
 class ClientBytes:
     """Counts the bytes on the connections of gRPC clients.
 
@@ -26,10 +27,8 @@ class ClientBytes:
         sent: What was given to the system.
     """
 
-    __slots__ = ("received", "sent")
-
-    def __init__(self) -> None:
-        self.received = self.sent = 0
+    received: int = 0
+    sent: int = 0
 
 
 class CallMetrics:
@@ -68,12 +67,7 @@ class CallMetrics:
     def handled(self) -> Iterator[Sample]:
         """Give how many have ended with each code."""
         for code, count in sorted(self._ended.items()):
-            yield ((*self.labels, ("grpc_code", _word(code))), count)
-
-
-def _word(code: Code) -> str:
-    """Write a code as gRPC for Go does."""
-    return _WORDS.get(code) or code.name.title().replace("_", "")
+            yield ((*self.labels, ("grpc_code", code.go_name)), count)
 
 
 def started(tallies: Iterable[CallMetrics]) -> list[Sample]:

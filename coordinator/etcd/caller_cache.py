@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import INVALID_TOKEN
 
 if TYPE_CHECKING:
-    import asyncio
-
     from coordinator.api.auth.authentication import Authenticator
     from coordinator.api.auth.caller import Caller
     from coordinator.api.limits.connection_slots import ConnectionSlot
@@ -19,61 +17,59 @@ AGAIN_SECONDS: Final = 2.0
 """How long a caller is cached. Simple tokens live on while they are used, so this is short."""
 
 
+class CallerLookup(NamedTuple):
+    """Finds out who is behind the credentials that one client sends.
+
+    A credential is the value of the ``token`` or ``authorization`` header, or empty. Both methods
+    raise `Unauthenticated` if it is wrong or has expired.
+
+    Attributes:
+        origin: The client's address, ``host:port``.
+        tls: The TLS object of its connection; None without TLS.
+    """
+
+    node: Node
+    authenticator: Authenticator
+    origin: str
+    tls: Any
+
+    def identify(self, credential: bytes) -> Caller:
+        """Identify a caller by the state that this member has applied."""
+        caller = self.authenticator.identify(credential, self.origin, self.tls)
+        return self._existing(caller, credential)
+
+    async def identify_linearizable(self, credential: bytes) -> Caller:
+        """Identify a caller by a state that includes every change acknowledged so far."""
+        caller = await self.authenticator.identify_linearizable(credential, self.origin, self.tls)
+        return self._existing(caller, credential)
+
+    def _existing(self, caller: Caller, credential: bytes) -> Caller:
+        """Refuse the token of a deleted user, with etcd's error."""
+        if credential and caller.actor and caller.actor not in self.node.machine.auth.users:
+            raise Unauthenticated(INVALID_TOKEN)
+        return caller
+
+
 class CallerCache:
     """Identifies the callers of one connection, and remembers the last one.
 
-    Args:
-        node: The member.
-        authenticator: Tells who asks.
-        transport: The connection.
-        origin: Where the client is, ``host:port``.
-        slot: What the connection takes of those that there may be.
-
-    Attributes:
-        origin: The same.
+    The methods raise as those of `CallerLookup` do. `caller` and `identify_linearizable` also count
+    the connection for the user, and raise `Exhausted` if that user may not have another one.
     """
 
-    __slots__ = (
-        "_caller",
-        "_credential",
-        "_authenticator",
-        "_node",
-        "_slot",
-        "_revision",
-        "_tls",
-        "_until_s",
-        "origin",
-    )
+    __slots__ = ("_caller", "_credential", "_lookup", "_node", "_revision", "_slot", "_until_s")
 
-    def __init__(
-        self,
-        node: Node,
-        authenticator: Authenticator,
-        transport: asyncio.BaseTransport,
-        origin: str,
-        slot: ConnectionSlot,
-    ) -> None:
-        self._node = node
-        self._authenticator = authenticator
+    def __init__(self, lookup: CallerLookup, slot: ConnectionSlot) -> None:
+        self._lookup = lookup
+        self._node = lookup.node
         self._slot = slot
-        self._tls: Any = transport.get_extra_info("ssl_object")
         self._credential: bytes | None = None
         self._caller: Caller | None = None
         self._revision = -1
         self._until_s = 0.0
-        self.origin = origin
 
     def caller(self, credential: bytes, now_s: float) -> Caller:
-        """Identify the caller of a call, from the cache if the credential is the same.
-
-        Args:
-            credential: The value of ``token`` or ``authorization``; empty without.
-            now_s: The time of the loop.
-
-        Raises:
-            Exhausted: The user has too many connections, or only root gets one more.
-            Unauthenticated: The credential is wrong, or has expired.
-        """
+        """Identify a caller, from the cache if the credential is the same; `now_s` is loop time."""
         revision = self._node.machine.auth.revision
         cached = self._caller
         if (
@@ -83,64 +79,20 @@ class CallerCache:
             and credential == self._credential
         ):
             return cached
-        self._caller = None
-        caller = identify_now(self._node, self._authenticator, credential, self.origin, self._tls)
+        caller = self.identify(credential)
         self._slot.take(caller)
         self._credential, self._revision = credential, revision
         self._until_s = now_s + AGAIN_SECONDS
         self._caller = caller
         return caller
 
-    def refreshed(self, credential: bytes) -> Caller:
-        """Identify the caller of a call, without the cache.
-
-        Raises:
-            Unauthenticated: The credential is wrong, or has expired.
-        """
+    def identify(self, credential: bytes) -> Caller:
+        """Empty the cache, and identify a caller by the state that this member has applied."""
         self._caller = None
-        return identify_now(self._node, self._authenticator, credential, self.origin, self._tls)
+        return self._lookup.identify(credential)
 
-    async def surely(self, credential: bytes) -> Caller:
-        """Identify the caller of a call by every change acknowledged before.
-
-        Raises:
-            Exhausted: The user has too many connections, or only root gets one more.
-            Unauthenticated: The credential is wrong, or has expired.
-        """
-        caller = await identify_linearizable(
-            self._node, self._authenticator, credential, self.origin, self._tls
-        )
+    async def identify_linearizable(self, credential: bytes) -> Caller:
+        """Identify a caller by a state that includes every change acknowledged so far."""
+        caller = await self._lookup.identify_linearizable(credential)
         self._slot.take(caller)
         return caller
-
-
-def identify_now(
-    node: Node, authenticator: Authenticator, credential: bytes, origin: str, tls: Any
-) -> Caller:
-    """Identify a caller by the state that this member has applied.
-
-    Raises:
-        Unauthenticated: The credential is wrong, or has expired.
-    """
-    caller = authenticator.identify(credential, origin, tls)
-    _check_tokens_user(node, caller, credential)
-    return caller
-
-
-async def identify_linearizable(
-    node: Node, authenticator: Authenticator, credential: bytes, origin: str, tls: Any
-) -> Caller:
-    """Identify a caller by every change acknowledged before.
-
-    Raises:
-        Unauthenticated: The credential is wrong, or has expired.
-    """
-    caller = await authenticator.identify_linearizable(credential, origin, tls)
-    _check_tokens_user(node, caller, credential)
-    return caller
-
-
-def _check_tokens_user(node: Node, caller: Caller, credential: bytes) -> None:
-    """Refuse the token of a deleted user, with etcd's error."""
-    if credential and caller.actor and caller.actor not in node.machine.auth.users:
-        raise Unauthenticated(INVALID_TOKEN)

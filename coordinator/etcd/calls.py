@@ -14,23 +14,18 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.auth.reauthorization import Reauthorizer
 from coordinator.api.connection import Responder
-from coordinator.api.dispatch import Dispatcher
-from coordinator.api.limits.quotas import Quotas
-from coordinator.api.limits.settings import Limits
 from coordinator.etcd.call_metrics import CallMetrics
 from coordinator.etcd.errors import StatusError, etcd_error, status_of
-from coordinator.etcd.service_records import ServiceRecords
-from coordinator.grpc.classes import METHODS, HeaderMessage, Message, Method
+from coordinator.grpc.classes import HeaderMessage, Message, Method
 from coordinator.grpc.texts import NO_LEADER
-from coordinator.node.node import Node
 from coordinator_sdk.errors import CoordinatorError, NoLeader
 from coordinator_sdk.protocol.kv import DeleteResult, LeaseListResult, RangeResult
 
 if TYPE_CHECKING:
     from coordinator.api.auth.caller import Caller
     from coordinator.api.leader_wait import LeaderWait
+    from coordinator.node.node import Node
 
 logger = logging.getLogger("coordinator.etcd")
 MAY_BE_LARGE = frozenset(("/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn"))
@@ -165,46 +160,27 @@ NO_METHOD = Served(Method("", HeaderMessage, HeaderMessage, False, False))
 
 
 def _portions(result: Any) -> Iterator[Any]:
-    """Cut a result with a long list into results with a part of the list each."""
+    """Split a result with a long list into results that each have a part of the list."""
     if type(result) is RangeResult:
-        kvs = result.kvs
-        for start in range(0, max(len(kvs), 1), ITEMS_PER_TURN):
-            portion = RangeResult(result.revision, kvs[start : start + ITEMS_PER_TURN])
-            if not start:
-                portion.more, portion.count = result.more, result.count
-            yield portion
+        slices = _slices(result.kvs)
+        yield RangeResult(result.revision, next(slices), result.more, result.count)
+        for kvs in slices:
+            yield RangeResult(result.revision, kvs)
     elif type(result) is LeaseListResult:
-        # Those that end first come first, as etcd lists them; of several, the lower id, as before.
+        # etcd lists leases in the order of their expiry. The sort is stable: ties stay in id order.
         leases = sorted(result.leases, key=attrgetter("remaining_ms"))
-        for start in range(0, max(len(leases), 1), ITEMS_PER_TURN):
-            yield LeaseListResult(leases[start : start + ITEMS_PER_TURN])
+        yield from map(LeaseListResult, _slices(leases))
     elif type(result) is DeleteResult:
-        records = result.prev_kvs
-        for start in range(0, max(len(records), 1), ITEMS_PER_TURN):
-            some = records[start : start + ITEMS_PER_TURN]
-            yield DeleteResult(result.revision, result.deleted, some)
+        for kvs in _slices(result.prev_kvs):
+            yield DeleteResult(result.revision, result.deleted, kvs)
     else:
         yield result
 
 
-def served_operation(
-    path: str, operations: Dispatcher, request: Callable[[Message], Any], encode: Encode
-) -> Served:
-    """Make a method that stands for one of our operations.
-
-    Args:
-        path: The method.
-        operations: Serves the operation.
-        request: Translates a message to the operation's request; raises for what etcd refuses.
-        encode: Encodes the answer.
-    """
-    table = operations.table
-
-    def unary(call: Call, message: Message) -> None:
-        body = request(message)
-        table[type(body)](call, 0, body)
-
-    return Served(METHODS[path], unary, encode)
+def _slices(items: list[Any]) -> Iterator[list[Any]]:
+    """Split a list into parts of `ITEMS_PER_TURN`; an empty list is one part."""
+    for start in range(0, max(len(items), 1), ITEMS_PER_TURN):
+        yield items[start : start + ITEMS_PER_TURN]
 
 
 def status_for(error: BaseException, path: str) -> StatusError:
@@ -232,22 +208,6 @@ async def until_read(call: Call) -> None:
         drained.clear()
 
 
-# ---------------------------------------------------------------- headers
-
-
-def varint(number: int) -> bytes:
-    """Encode an int64 or uint64 as protobuf does."""
-    number &= 0xFFFFFFFFFFFFFFFF
-    if number < 0x80:
-        return bytes((number,))
-    parts = bytearray()
-    while number > 0x7F:
-        parts.append(number & 0x7F | 0x80)
-        number >>= 7
-    parts.append(number)
-    return bytes(parts)
-
-
 class Headers:
     """Encodes the response header, which begins every answer.
 
@@ -272,26 +232,3 @@ class Headers:
     def now(self) -> bytes:
         """Encode the header with the current revision."""
         return self.at(self._node.revision)
-
-
-@dataclass(frozen=True)
-class Shared:
-    """What all services use: the member, its limits and its open streams.
-
-    Attributes:
-        node: The member.
-        headers: Writes the headers of answers.
-        operations: Serves our operations; requests have been checked by etcd's rules.
-        limits: What a client may ask.
-        reauthorizer: Ends open calls when their callers lose the permission.
-        quotas: What each user takes.
-        service_records: Shows services among the keys; None unless the member has zones for them.
-    """
-
-    node: Node
-    headers: Headers
-    operations: Dispatcher
-    limits: Limits
-    reauthorizer: Reauthorizer
-    quotas: Quotas
-    service_records: ServiceRecords | None = None

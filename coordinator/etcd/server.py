@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.registry import Change
 from coordinator.config.values import dns_zone
-from coordinator.etcd.call_metrics import ClientBytes
-from coordinator.etcd.calls import Headers, Served, Shared
+from coordinator.etcd.calls import Headers, Served
 from coordinator.etcd.http2.connection import Http2Connection
 from coordinator.etcd.http2.grpc_router import GrpcRouter
 from coordinator.etcd.service_records import ServiceRecords
@@ -22,15 +21,28 @@ from coordinator.etcd.services.leases import LeaseService
 from coordinator.etcd.services.locks import LockService
 from coordinator.etcd.services.maintenance import MaintenanceService
 from coordinator.etcd.services.members import MemberService
-from coordinator.etcd.services.range_streams import range_stream
+from coordinator.etcd.services.service import Shared
 from coordinator.etcd.services.watches import WatchService
 from coordinator_sdk.protocol.auth import AuthEnable
 
 if TYPE_CHECKING:
     from coordinator.api.operations.maintenance import Backups
     from coordinator.api.serving import MakeHttp2, Serving
+    from coordinator.etcd.call_metrics import ClientBytes
     from coordinator.etcd.calls import Call, CallHandler, Converse
     from coordinator.node.node import Node
+
+SERVICES = (
+    KVService,
+    WatchService,
+    LeaseService,
+    MemberService,
+    MaintenanceService,
+    AuthService,
+    LockService,
+    ElectionService,
+    HealthService,
+)
 
 
 def services(serving: Serving, backups: Backups) -> dict[str, Served]:
@@ -40,42 +52,18 @@ def services(serving: Serving, backups: Backups) -> dict[str, Served]:
         serving: What all connections share.
         backups: Makes the backups that snapshots are.
     """
-    node, authenticator = serving.node, serving.authenticator
-    service_records = _service_records(node)
-    shared = Shared(
-        node,
-        Headers(node),
-        _unchecked(serving.dispatcher, service_records),
-        serving.limits,
-        serving.reauthorizer,
-        serving.quotas,
-        service_records,
-    )
-    methods = [
-        *KVService(shared).methods(),
-        range_stream(shared),
-        *WatchService(shared).methods(),
-        *LeaseService(shared).methods(),
-        *MemberService(shared).methods(),
-        *MaintenanceService(shared, backups).methods(),
-        *AuthService(shared, authenticator).methods(),
-        *LockService(shared).methods(),
-        *ElectionService(shared).methods(),
-        *HealthService(shared).methods(),
-    ]
+    node = serving.node
+    zones = tuple(map(dns_zone, node.config.dns_zones))
+    service_records = ServiceRecords(node, zones) if zones else None
+    operations = _unchecked(serving.dispatcher, service_records)
+    shared = Shared(serving, Headers(node), operations, backups, service_records)
     return {
         served.method.path: served
         if served.converse is None
         else replace(served, converse=partial(_begin, node, served.converse))
-        for served in methods
+        for service in SERVICES
+        for served in service(shared).methods()
     }
-
-
-def _service_records(node: Node) -> ServiceRecords | None:
-    """Give what shows services as records of DNS, if the member has zones for them."""
-    if not node.config.dns_zones:
-        return None
-    return ServiceRecords(node, tuple(map(dns_zone, node.config.dns_zones)))
 
 
 def _unchecked(dispatcher: Dispatcher, service_records: ServiceRecords | None) -> Dispatcher:
@@ -104,9 +92,7 @@ def _begin(node: Node, converse: Converse, call: Call) -> CallHandler:
     return converse(call)
 
 
-def http2(
-    serving: Serving, served: dict[str, Served], client_bytes: ClientBytes | None = None
-) -> MakeHttp2:
+def http2(serving: Serving, served: dict[str, Served], client_bytes: ClientBytes) -> MakeHttp2:
     """Give the function that makes the protocol object of an HTTP/2 connection.
 
     It takes every connection of the server, as uvicorn keeps them, the client's host and port, and
@@ -115,4 +101,4 @@ def http2(
     face = GrpcRouter(served)
     serving.node.on_refusal.append(face.answer_nobody)
     serving.node.group.leader_watch.on_lost.append(face.leaderless)
-    return partial(Http2Connection, serving, face, client_bytes or ClientBytes())
+    return partial(Http2Connection, serving, face, client_bytes)

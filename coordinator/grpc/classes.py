@@ -155,6 +155,19 @@ def encoded(message: Message) -> bytes:
     return data
 
 
+def varint(number: int) -> bytes:
+    """Encode an int64 or uint64 as protobuf does."""
+    number &= 0xFFFFFFFFFFFFFFFF
+    if number < 0x80:
+        return bytes((number,))
+    parts = bytearray()
+    while number > 0x7F:
+        parts.append(number & 0x7F | 0x80)
+        number >>= 7
+    parts.append(number)
+    return bytes(parts)
+
+
 KeyValueMessage = SCHEMA.message("mvccpb.KeyValue")
 EventMessage = SCHEMA.message("mvccpb.Event")
 HeaderMessage = SCHEMA.message("etcdserverpb.ResponseHeader")

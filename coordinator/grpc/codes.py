@@ -25,3 +25,11 @@ class Code(IntEnum):
     UNAVAILABLE = 14
     DATA_LOSS = 15
     UNAUTHENTICATED = 16
+
+    @property
+    def go_name(self) -> str:
+        """The name as gRPC for Go spells it, such as ``NotFound``."""
+        return _GO_NAMES.get(self) or self.name.title().replace("_", "")
+
+
+_GO_NAMES = {Code.OK: "OK", Code.CANCELLED: "Canceled"}

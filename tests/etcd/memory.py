@@ -19,6 +19,7 @@ from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator.api.limits.quotas import Quotas
 from coordinator.api.limits.settings import Limits
 from coordinator.api.operations import auth, cluster, keyspace
+from coordinator.etcd.call_metrics import ClientBytes
 from coordinator.etcd.http2.connection import Http2Connection
 from coordinator.etcd.server import http2, services
 from coordinator.grpc import frames
@@ -148,7 +149,7 @@ class Memory:
         )
         backups: Any = None
         calls = services(serving, backups)
-        created = http2(serving, calls)(set(), ("127.0.0.1", 4000), slot)
+        created = http2(serving, calls, ClientBytes())(set(), ("127.0.0.1", 4000), slot)
         assert isinstance(created, Http2Connection)
         self.connection = created
         created.connection_made(self.transport)  # type: ignore[arg-type]

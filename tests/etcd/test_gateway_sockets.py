@@ -205,19 +205,20 @@ async def test_many_messages_take_turns_with_others(member: Running) -> None:
 
     served = services(member.serving, Backups(member.node))["/etcdserverpb.Lease/LeaseKeepAlive"]
     call = GatewayCall(member.serving, served)
-    saying = asyncio.ensure_future(call.tell(Echo(), [served.method.request()] * 1000))
+    call.handler = Echo()
+    saying = asyncio.ensure_future(call.feed([served.method.request()] * 1000))
     await asyncio.sleep(0)
-    assert len(call.items) == 100
+    assert len(call.payloads) == 100
     await saying
-    assert len(call.items) == 1000
+    assert len(call.payloads) == 1000
 
     async def hear_all() -> None:
-        while call.items:
-            await call.item()
+        while call.payloads:
+            await call.next_payload()
 
     hearing = asyncio.ensure_future(hear_all())
     await asyncio.sleep(0)
-    assert 900 <= len(call.items) < 1000
+    assert 900 <= len(call.payloads) < 1000
     await hearing
     call.close()
 

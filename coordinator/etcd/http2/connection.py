@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from coordinator.api.http.protocol import CLOSE_GRACE_SECONDS, HTTP2_PREFACE, close_gracefully
-from coordinator.etcd.caller_cache import CallerCache
+from coordinator.etcd.caller_cache import CallerCache, CallerLookup
 from coordinator.etcd.http2.headers import Head, HeadReader, check_trailers
 from coordinator.etcd.http2.outgoing import (
     PATIENCE,
@@ -92,9 +92,9 @@ class Http2Connection(Outgoing):
         self.transport = cast("asyncio.Transport", transport)
         self.transport.set_write_buffer_limits(high=WRITE_HIGH_BYTES)
         self._everyone.add(self)
-        self.caller_cache = CallerCache(
-            self.node, self._serving.authenticator, transport, self.address, self._slot
-        )
+        tls = transport.get_extra_info("ssl_object")
+        lookup = CallerLookup(self.node, self._serving.authenticator, self.address, tls)
+        self.caller_cache = CallerCache(lookup, self._slot)
         self._timer = self._loop.call_later(self.limits.header_s, self._no_settings)
         self._receive_window = CONNECTION_WINDOW
         self.transport.write(
@@ -114,10 +114,6 @@ class Http2Connection(Outgoing):
         self._slot.leave()
         self._end()
 
-    def eof_received(self) -> bool:
-        """Close, as the client has closed its half of the connection."""
-        return False
-
     def _end(self) -> None:
         if self._is_closed:
             return
@@ -126,7 +122,7 @@ class Http2Connection(Outgoing):
             self._timer.cancel()
         streams, self._streams = self._streams, {}
         for stream in streams.values():
-            stream.abandon()
+            stream.release()
         self._rest, self._block = b"", None
         self.count_held()
         self._blocked.clear()
@@ -417,7 +413,7 @@ class Http2Connection(Outgoing):
             raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many calls are reset")
         if open_stream.is_served:
             self._departed += 1
-        open_stream.abandon()
+        open_stream.release()
         self._leave()
 
     # ------------------------------------------------------------- the connection itself

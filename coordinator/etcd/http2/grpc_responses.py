@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.etcd.http2.compression import ENCODINGS
 from coordinator.grpc import frames
+from coordinator.grpc.classes import varint
 from coordinator.grpc.codes import Code
 
 if TYPE_CHECKING:
@@ -25,15 +26,7 @@ def literal(name: bytes, value: bytes) -> bytes:
 
 def _length(value: bytes) -> bytes:
     size = len(value)
-    if size < 127:
-        return bytes((size,))
-    parts = bytearray(b"\x7f")
-    size -= 127
-    while size > 127:
-        parts.append(size & 127 | 128)
-        size >>= 7
-    parts.append(size)
-    return bytes(parts)
+    return bytes((size,)) if size < 127 else b"\x7f" + varint(size - 127)
 
 
 NO_TABLE = b"\x20"

@@ -138,16 +138,12 @@ class GrpcStream(Call):
         try:
             self.caller = caller_cache.caller(self._credential, asyncio.get_running_loop().time())
         except CoordinatorError as error:
-            self.caller = Caller(origin=caller_cache.origin)
+            self.caller = Caller(origin=self._connection.address)
             self.token_error = None if path in OPEN else status_of(error)
 
     def identify_again(self) -> Caller:
-        """Identify the caller again, by the credential that came with the call.
-
-        Raises:
-            CoordinatorError: It proves nothing any more.
-        """
-        return self._connection.caller_cache.refreshed(self._credential)
+        """See `Call.identify_again`."""
+        return self._connection.caller_cache.identify(self._credential)
 
     # ------------------------------------------------------------- what comes in
 
@@ -258,13 +254,15 @@ class GrpcStream(Call):
 
     async def _ask_surely(self, unary: Unary, message: Any) -> None:
         """Check a refused credential again after catching up, and then serve the call."""
-        self.caller = await self._connection.caller_cache.surely(self._credential)
+        self.caller = await self._connection.caller_cache.identify_linearizable(self._credential)
         unary(self, message)
 
     async def converse_surely(self, converse: Converse) -> CallHandler:
         """Check a refused credential again after catching up, and then begin the conversation."""
         try:
-            self.caller = await self._connection.caller_cache.surely(self._credential)
+            self.caller = await self._connection.caller_cache.identify_linearizable(
+                self._credential
+            )
             self.token_error = None
         except CoordinatorError as error:
             if self.served.method.path not in REFUSED_IN_STREAM:
@@ -356,7 +354,9 @@ class GrpcStream(Call):
             return
         connection = self._connection
         if not self._has_headers:
-            self.send_headers()
+            self._has_headers = True
+            connection.write_headers(0, self.id, grpc_responses.HEADERS)
+            connection.answered(1)
         if connection.queued_bytes > connection.limits.output_bytes:
             connection.transport.abort()
             return
@@ -371,13 +371,6 @@ class GrpcStream(Call):
                 pass
             if self._pending:
                 connection.block(self)
-
-    def send_headers(self) -> None:
-        """Send the response headers of a stream before its first message."""
-        if not self._has_headers and not self.is_closed:
-            self._has_headers = True
-            self._connection.write_headers(0, self.id, grpc_responses.HEADERS)
-            self._connection.answered(1)
 
     def pump(self) -> bool:
         """Send one frame of what is queued; returns whether more could be sent at once."""
@@ -499,16 +492,13 @@ class GrpcStream(Call):
         if self._conversation is not None:
             self._end(etcd_error(STOPPED))
 
-    def abandon(self) -> None:
-        """Release everything, as the client has reset the stream or is gone."""
-        self._release()
-
     def _close(self) -> None:
         if not self.is_closed:
             self._connection.close_stream(self)
-            self._release()
+            self.release()
 
-    def _release(self) -> None:
+    def release(self) -> None:
+        """Release everything: the response is complete, or the stream was reset or lost."""
         if self.is_closed:
             return
         self.is_closed = True

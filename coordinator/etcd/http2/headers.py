@@ -40,7 +40,7 @@ class Head:
         self.timeout_s = _seconds(fields.get(b"grpc-timeout"))
 
 
-def timeout_s(text: bytes) -> float | None:
+def parse_timeout(text: bytes) -> float | None:
     """Parse the header ``grpc-timeout``; None if it is malformed."""
     match = _TIMEOUT.fullmatch(text)
     return min(int(match[1]) * _UNITS[match[2]], TIMEOUT_SECONDS_MAX) if match is not None else None
@@ -49,7 +49,7 @@ def timeout_s(text: bytes) -> float | None:
 def _seconds(text: bytes | None) -> float | None:
     if text is None:
         return None
-    timeout = timeout_s(text)
+    timeout = parse_timeout(text)
     if timeout is None:
         raise StreamBroken(H2Error.PROTOCOL_ERROR, "grpc-timeout is malformed")
     return timeout

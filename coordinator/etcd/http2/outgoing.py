@@ -49,7 +49,7 @@ class Http2Stream(Protocol):
     def pump(self) -> bool:
         """Send one frame of what is queued; returns whether more could be sent at once."""
 
-    def abandon(self) -> None:
+    def release(self) -> None:
         """Release everything, as the client has reset the stream or is gone."""
 
     def stop(self) -> None:
@@ -156,7 +156,7 @@ class Outgoing(asyncio.Protocol):
             if stream.is_served:
                 self._departed += 1
             self.write(frames.reset(stream.id, code))
-            stream.abandon()
+            stream.release()
 
     def block(self, stream: Http2Stream) -> None:
         """Register a stream that waits for the client's flow control window."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import binascii
 import re
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -37,12 +38,8 @@ _ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 _MESSAGE = "map[string]json.RawMessage"
 _LIST = "[]json.RawMessage"
 _GO_TYPES = {
-    FieldDescriptor.TYPE_BYTES: "[]uint8",
-    FieldDescriptor.TYPE_BOOL: "bool",
-    FieldDescriptor.TYPE_STRING: "string",
     FieldDescriptor.TYPE_INT64: "int64",
     FieldDescriptor.TYPE_UINT64: "uint64",
-    FieldDescriptor.TYPE_INT32: "int32",
     FieldDescriptor.TYPE_UINT32: "uint32",
 }
 
@@ -158,19 +155,10 @@ def _fill_list(target: Any, field: FieldDescriptor, values: list[Any], depth: in
             target.append(_value(field, value))
 
 
-_fields_by_message: dict[str, dict[str, FieldDescriptor]] = {}
-
-
+@cache
 def _fields(descriptor: Descriptor) -> dict[str, FieldDescriptor]:
     """Map both names of each field of a message to the field."""
-    fields = _fields_by_message.get(descriptor.full_name)
-    if fields is None:
-        fields = {}
-        for field in descriptor.fields:
-            fields[field.json_name] = field
-            fields[field.name] = field
-        _fields_by_message[descriptor.full_name] = fields
-    return fields
+    return {name: field for field in descriptor.fields for name in (field.json_name, field.name)}
 
 
 def _value(field: FieldDescriptor, value: Any) -> Any:

@@ -5,53 +5,42 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.etcd.calls import Served, served_operation
-from coordinator.grpc.classes import METHODS, Message, encoded
+from coordinator.etcd.services.service import EtcdService
+from coordinator.grpc.classes import Message, encoded
 from coordinator_sdk.protocol import auth
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.authentication import Authenticator
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call, Served
 
-_SERVICE = "/etcdserverpb.Auth/"
 EVERYTHING: Final = auth.KeyPermission(int(auth.Access.READWRITE), b"", b"\0")
 """What the role of root allows."""
 _Fill = Callable[[Message, Any], None]
 
 
-class AuthService:
+class AuthService(EtcdService):
     """Serves etcd's Auth calls; permissions other than those on keys are not shown."""
 
-    def __init__(self, shared: Shared, authenticator: Authenticator) -> None:
-        self._operations = shared.operations
-        self._headers = shared.headers
-        self._authenticator = authenticator
+    NAME = "etcdserverpb.Auth"
 
     def methods(self) -> list[Served]:
-        """Give the methods of the service."""
-        login = Served(METHODS[f"{_SERVICE}Authenticate"], self._authenticate)
-        return [login, *(self._row(name, *facts) for name, facts in _ROWS.items())]
+        """Return the methods of the service."""
+        rows = [self._row(name, translate, fill) for name, (translate, fill) in _ROWS.items()]
+        return [self.task("Authenticate", self._authenticate), *rows]
 
-    def _row(self, name: str, request: Callable[[Message], Any], fill: _Fill | None) -> Served:
-        response = METHODS[_SERVICE + name].response
-
+    def _row(self, name: str, translate: Callable[[Message], Any], fill: _Fill | None) -> Served:
         def encode(revision: int, result: Any) -> bytes:
-            header = self._headers.now()
-            if fill is None:
-                return header
-            answer = response()
-            fill(answer, result)
-            return header + encoded(answer)
+            answer = self.method(name).response()
+            if fill is not None:
+                fill(answer, result)
+            return self.headers.now() + encoded(answer)
 
-        return served_operation(_SERVICE + name, self._operations, request, encode)
+        return self.operation(name, translate, encode)
 
-    def _authenticate(self, call: Call, m: Message) -> None:
-        call.spawn(0, self._log_in(call, m.name, m.password))
-
-    async def _log_in(self, call: Call, name: str, password: str) -> None:
-        result = await self._authenticator.login(name, password, call.caller.origin)
-        answer = METHODS[f"{_SERVICE}Authenticate"].response(token=result.token)
-        call.reply(self._headers.now() + encoded(answer))
+    async def _authenticate(self, call: Call, m: Message) -> bytes:
+        authenticator = self.shared.serving.authenticator
+        result = await authenticator.login(m.name, m.password, call.caller.origin)
+        answer = self.method("Authenticate").response(token=result.token)
+        return self.headers.now() + encoded(answer)
 
 
 def _role_grant(m: Message) -> auth.RoleGrant:
@@ -94,10 +83,7 @@ _ROWS: dict[str, tuple[Callable[[Message], Any], _Fill | None]] = {
         lambda answer, result: answer.users.extend(result.users),
     ),
     "UserDelete": (lambda m: auth.UserDelete(m.name), None),
-    "UserChangePassword": (
-        lambda m: auth.UserChangePassword(m.name, m.password),
-        None,
-    ),
+    "UserChangePassword": (lambda m: auth.UserChangePassword(m.name, m.password), None),
     "UserGrantRole": (lambda m: auth.UserGrantRole(m.user, m.role), None),
     "UserRevokeRole": (lambda m: auth.UserRevokeRole(m.name, m.role), None),
     "RoleAdd": (lambda m: auth.RoleAdd(m.name), None),

@@ -6,70 +6,52 @@ not help.
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from coordinator.etcd.calls import CallHandler, Served
-from coordinator.etcd.errors import MORE_MESSAGES, StatusError, etcd_error
-from coordinator.grpc.classes import METHODS, encoded
+from coordinator.etcd.calls import Served
+from coordinator.etcd.errors import StatusError
+from coordinator.etcd.services.service import EtcdService
+from coordinator.grpc.classes import encoded
 from coordinator.grpc.codes import Code
 
 if TYPE_CHECKING:
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call
     from coordinator.grpc.classes import Message
 
-_SERVICE: Final = "/grpc.health.v1.Health/"
-_CheckResponse = METHODS[f"{_SERVICE}Check"].response
-_ListResponse = METHODS[f"{_SERVICE}List"].response
 _SERVING, _NOT_SERVING, _SERVICE_UNKNOWN = 1, 2, 3
 WHOLE_SERVER: Final = ""
 """The one name that has a status, as with etcd: services are not told apart."""
 
 
-class HealthService:
+class HealthService(EtcdService):
     """Serves gRPC's health checks."""
 
-    def __init__(self, shared: Shared) -> None:
-        self._node = shared.node
+    NAME = "grpc.health.v1.Health"
 
     def methods(self) -> list[Served]:
-        """Give the methods of the service."""
+        """Return the methods of the service."""
         return [
-            Served(METHODS[f"{_SERVICE}Check"], self._check),
-            Served(METHODS[f"{_SERVICE}List"], self._list),
-            Served(METHODS[f"{_SERVICE}Watch"], converse=partial(_HealthWatch, self)),
+            Served(self.method("Check"), self._check),
+            Served(self.method("List"), self._list),
+            self.server_stream("Watch", self._watch),
         ]
 
-    def status(self, service: str) -> int:
-        """Give the status of a service."""
+    def _status(self, service: str) -> int:
         if service != WHOLE_SERVER:
             return _SERVICE_UNKNOWN
-        return _SERVING if self._node.failure is None else _NOT_SERVING
+        return _SERVING if self.node.failure is None else _NOT_SERVING
 
     def _check(self, call: Call, m: Message) -> None:
-        status = self.status(m.service)
+        status = self._status(m.service)
         if status == _SERVICE_UNKNOWN:
             raise StatusError(Code.NOT_FOUND, "unknown service")
-        call.reply(encoded(_CheckResponse(status=status)))
+        call.reply(encoded(self.method("Check").response(status=status)))
 
     def _list(self, call: Call, m: Message) -> None:
-        answer = _ListResponse()
-        answer.statuses.add(key=WHOLE_SERVER).value.status = self.status(WHOLE_SERVER)
+        answer = self.method("List").response()
+        answer.statuses.add(key=WHOLE_SERVER).value.status = self._status(WHOLE_SERVER)
         call.reply(encoded(answer))
 
-
-class _HealthWatch(CallHandler):
-    """A stream that sends the status once, and stays open until the member ends."""
-
-    def __init__(self, health: HealthService, call: Call) -> None:
-        self._health = health
-        self._call = call
-        self._is_told = False
-
-    def received(self, message: Message) -> None:
-        """Send the status."""
-        if self._is_told:
-            raise etcd_error(MORE_MESSAGES)
-        self._is_told = True
-        status = self._health.status(message.service)
-        self._call.send(encoded(_CheckResponse(status=status)))
+    def _watch(self, call: Call, m: Message) -> None:
+        """Send the status once; the stream stays open until the member stops."""
+        call.send(encoded(self.method("Watch").response(status=self._status(m.service))))

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.etcd.calls import Served
 from coordinator.etcd.errors import etcd_error
 from coordinator.etcd.messages import translate
-from coordinator.grpc.classes import METHODS
+from coordinator.etcd.services.range_streams import stream_range
+from coordinator.etcd.services.service import EtcdService
 from coordinator.grpc.texts import TOO_LARGE
 from coordinator.keyspace import check, only_reads
 from coordinator.replica.commands import is_large
@@ -24,21 +26,20 @@ from coordinator_sdk.protocol.kv import (
 )
 
 if TYPE_CHECKING:
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call
+    from coordinator.etcd.services.service import Shared
     from coordinator.grpc.classes import Message
 
-_SERVICE = "/etcdserverpb.KV/"
 
-
-class KVService:
+class KVService(EtcdService):
     """Serves etcd's calls for keys, transactions and compaction."""
 
+    NAME = "etcdserverpb.KV"
+
     def __init__(self, shared: Shared) -> None:
-        self._node = shared.node
-        self._headers = shared.headers
-        self._ops_max = shared.limits.txn_ops
-        self._bytes_max = shared.limits.request_bytes
-        self._operations = shared.operations
+        super().__init__(shared)
+        self._ops_max = shared.serving.limits.txn_ops
+        self._bytes_max = shared.serving.limits.request_bytes
         table = shared.operations.table
         self._serve_put, self._serve_range = table[Put], table[Range]
         self._serve_delete, self._serve_txn = table[Delete], table[Txn]
@@ -47,14 +48,12 @@ class KVService:
     def methods(self) -> list[Served]:
         """Give the methods of the service."""
         return [
-            Served(METHODS[_SERVICE + name], unary, self._encode)
-            for name, unary in (
-                ("Range", self._range),
-                ("Put", self._put),
-                ("DeleteRange", self._delete),
-                ("Txn", self._txn),
-                ("Compact", self._compact),
-            )
+            Served(self.method("Range"), self._range, self._encode),
+            Served(self.method("Put"), self._put, self._encode),
+            Served(self.method("DeleteRange"), self._delete, self._encode),
+            Served(self.method("Txn"), self._txn, self._encode),
+            Served(self.method("Compact"), self._compact, self._encode),
+            self.server_stream("RangeStream", partial(stream_range, self.shared)),
         ]
 
     def _range(self, call: Call, m: Message) -> None:
@@ -80,13 +79,13 @@ class KVService:
 
     async def _delete_and_show(self, call: Call, op: Delete) -> None:
         """Delete a range, and answer with the records that it had, however many."""
-        revision, result = await self._operations.call(op, call.caller)
+        revision, result = await self.operations.call(op, call.caller)
         await call.answer_long(0, revision, result)
 
     def _txn(self, call: Call, m: Message) -> None:
         op = translate.txn_of(m)
         check.check(op, self._ops_max, strict=False)
-        if not only_reads(op) or is_large(self._node.machine, op):
+        if not only_reads(op) or is_large(self.node.machine, op):
             self._refuse_large(m)
         self._serve_txn(call, 0, op)
 
@@ -98,7 +97,7 @@ class KVService:
             raise etcd_error(TOO_LARGE)
 
     def _encode(self, revision: int, result: Any) -> bytes:
-        header = self._headers.at(result.revision)
+        header = self.headers.at(result.revision)
         kind = type(result)
         if kind is PutResult:
             if result.prev_kv is None:

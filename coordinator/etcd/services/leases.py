@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.auth.authorization import authorize
 from coordinator.etcd.authorization import AuthorizedCall, require_unexpired
-from coordinator.etcd.calls import Served, served_operation, varint
+from coordinator.etcd.calls import Served
 from coordinator.etcd.errors import etcd_error
-from coordinator.grpc.classes import METHODS, encoded
+from coordinator.etcd.services.service import EtcdService
+from coordinator.grpc.classes import encoded, varint
 from coordinator.grpc.texts import TOO_MANY_REQUESTS, TTL_TOO_LARGE
 from coordinator.keyspace.leases import SESSION, TTL_MS_MAX
 from coordinator_sdk.errors import CoordinatorError
@@ -25,71 +26,58 @@ from coordinator_sdk.protocol.kv import (
 )
 
 if TYPE_CHECKING:
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call
     from coordinator.grpc.classes import Message
 
 TTL_SECONDS_MAX = TTL_MS_MAX // 1000
 KEEPALIVES_MAX = 4096
 """Renewals of one stream that may be under way; more wait until they are answered."""
 
-_TimeToLive = METHODS["/etcdserverpb.Lease/LeaseTimeToLive"].response
-_Leases = METHODS["/etcdserverpb.Lease/LeaseLeases"].response
-_SERVICE = "/etcdserverpb.Lease/"
 _ID, _TTL = b"\x10", b"\x18"
 """The tags of both numbers in the answers to a grant and to a renewal."""
 
 
-class LeaseService:
+class LeaseService(EtcdService):
     """Serves etcd's Lease calls."""
 
-    def __init__(self, shared: Shared) -> None:
-        self.shared = shared
-        self.node = shared.node
-        self.headers = shared.headers
-        # A lease must outlive an election: shorter ones are raised, as etcd does.
-        self._ttl_min = -(-3 * shared.node.config.election_timeout_ms // 2000)
+    NAME = "etcdserverpb.Lease"
 
     def methods(self) -> list[Served]:
-        """Give the methods of the service."""
-        operations = self.shared.operations
+        """Return the methods of the service."""
         return [
-            served_operation(f"{_SERVICE}LeaseGrant", operations, self._grant, self._granted),
-            served_operation(
-                f"{_SERVICE}LeaseRevoke",
-                operations,
+            self.operation("LeaseGrant", self._grant, self._granted),
+            self.operation(
+                "LeaseRevoke",
                 lambda m: LeaseRevoke(max(m.ID, 0)),
                 lambda revision, result: self.headers.at(revision),
             ),
-            served_operation(
-                f"{_SERVICE}LeaseTimeToLive",
-                operations,
-                lambda m: LeaseTimeToLive(m.ID, m.keys),
-                self._time_to_live,
+            self.operation(
+                "LeaseTimeToLive", lambda m: LeaseTimeToLive(m.ID, m.keys), self._time_to_live
             ),
-            served_operation(
-                f"{_SERVICE}LeaseLeases", operations, lambda m: LeaseList(), self._leases
-            ),
-            Served(METHODS[f"{_SERVICE}LeaseKeepAlive"], converse=partial(_Renewals, self)),
+            self.operation("LeaseLeases", lambda m: LeaseList(), self._leases),
+            Served(self.method("LeaseKeepAlive"), converse=partial(_Renewals, self)),
         ]
 
     def _grant(self, m: Message) -> LeaseGrant:
         if m.TTL > TTL_SECONDS_MAX:
             raise etcd_error(TTL_TOO_LARGE)
-        return LeaseGrant(max(m.TTL, self._ttl_min) * 1000, m.ID)
+        # A lease must outlive an election: like etcd, raise its TTL to 1.5 election timeouts.
+        ttl_min = -(-3 * self.node.config.election_timeout_ms // 2000)
+        return LeaseGrant(max(m.TTL, ttl_min) * 1000, m.ID)
 
     def _granted(self, revision: int, result: LeaseGrantResult) -> bytes:
         ttl_s = result.ttl_ms // 1000
         return self.headers.now() + _ID + varint(result.lease) + _TTL + varint(ttl_s)
 
     def _time_to_live(self, revision: int, lease: LeaseInfo) -> bytes:
-        answer = _TimeToLive(ID=lease.lease, TTL=-1)
+        answer = self.method("LeaseTimeToLive").response(ID=lease.lease, TTL=-1)
         if lease.remaining_ms >= 0:
             answer.TTL, answer.grantedTTL = lease.remaining_ms // 1000, lease.ttl_ms // 1000
             answer.keys.extend(lease.keys)
         return self.headers.at(revision) + encoded(answer)
 
     def _leases(self, revision: int, result: LeaseListResult) -> bytes:
-        answer = _Leases()
+        answer = self.method("LeaseLeases").response()
         for lease in result.leases:
             if lease.remaining_ms >= 0:
                 answer.leases.add(ID=lease.lease)
@@ -100,7 +88,7 @@ class _Renewals(AuthorizedCall):
     """A stream of lease renewals."""
 
     def __init__(self, leases: LeaseService, call: Call) -> None:
-        super().__init__(leases.shared, call)
+        super().__init__(leases.shared.serving, call)
         self._leases = leases
         self._under_way = 0
         self._is_half_closed = False

@@ -7,45 +7,29 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.etcd.calls import Served
 from coordinator.etcd.services.recipes import Recipe
-from coordinator.grpc.classes import METHODS, encoded
-from coordinator.keyspace import check
+from coordinator.etcd.services.service import EtcdService
+from coordinator.grpc.classes import encoded
 from coordinator_sdk.protocol.kv import Delete
 
 if TYPE_CHECKING:
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call, Served
     from coordinator.grpc.classes import Message
 
-_LockResponse = METHODS["/v3lockpb.Lock/Lock"].response
 
-
-class LockService:
+class LockService(EtcdService):
     """Serves etcd's lock calls on user keys."""
 
-    def __init__(self, shared: Shared) -> None:
-        self._shared = shared
-        self._headers = shared.headers
+    NAME = "v3lockpb.Lock"
 
     def methods(self) -> list[Served]:
-        """Give the methods of the service."""
-        return [
-            Served(METHODS["/v3lockpb.Lock/Lock"], self._lock),
-            Served(METHODS["/v3lockpb.Lock/Unlock"], self._unlock),
-        ]
+        """Return the methods of the service."""
+        return [self.task("Lock", self._lock), self.task("Unlock", self._unlock)]
 
-    def _lock(self, call: Call, m: Message) -> None:
-        call.spawn(0, self._locked(call, m.name, m.lease))
+    async def _lock(self, call: Call, m: Message) -> bytes:
+        key, _, _, revision = await Recipe(self.shared, call, m.name).acquire(m.lease, b"")
+        return self.headers.at(revision) + encoded(self.method("Lock").response(key=key))
 
-    async def _locked(self, call: Call, name: bytes, lease: int) -> None:
-        key, _, _, revision = await Recipe(self._shared, call, name).acquire(lease, b"")
-        answer = _LockResponse(key=key)
-        call.reply(self._headers.at(revision) + encoded(answer))
-
-    def _unlock(self, call: Call, m: Message) -> None:
-        check.check(Delete(m.key), strict=False)
-        call.spawn(0, self._unlocked(call, m.key))
-
-    async def _unlocked(self, call: Call, key: bytes) -> None:
-        result = await Recipe(self._shared, call, b"").change(Delete(key))
-        call.reply(self._headers.at(result.revision))
+    async def _unlock(self, call: Call, m: Message) -> bytes:
+        result = await Recipe(self.shared, call, b"").change(Delete(m.key))
+        return self.headers.at(result.revision)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.operations.cluster import check_urls
-from coordinator.etcd.calls import Served, served_operation
+from coordinator.etcd.calls import Served
 from coordinator.etcd.errors import etcd_error
-from coordinator.grpc.classes import METHODS, encoded
+from coordinator.etcd.services.service import EtcdService
+from coordinator.grpc.classes import encoded
 from coordinator.grpc.texts import BAD_URLS
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest
 from coordinator_sdk.protocol.cluster import (
@@ -22,19 +23,14 @@ from coordinator_sdk.protocol.cluster import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call
     from coordinator.grpc.classes import Message
 
-_SERVICE = "/etcdserverpb.Cluster/"
 
-
-class MemberService:
+class MemberService(EtcdService):
     """Serves etcd's Cluster calls. As with etcd, their response headers have no revision."""
 
-    def __init__(self, shared: Shared) -> None:
-        self._node = shared.node
-        self._headers = shared.headers
-        self._operations = shared.operations
+    NAME = "etcdserverpb.Cluster"
 
     def methods(self) -> list[Served]:
         """Give the methods of the service."""
@@ -43,7 +39,7 @@ class MemberService:
             self._row("MemberRemove", lambda m: MemberRemove(m.ID)),
             self._row("MemberUpdate", lambda m: MemberUpdate(m.ID, list(m.peerURLs))),
             self._row("MemberPromote", lambda m: MemberPromote(m.ID)),
-            Served(METHODS[f"{_SERVICE}MemberList"], self._list),
+            Served(self.method("MemberList"), self._list),
         ]
 
     def _row(self, name: str, request: Callable[[Message], Any]) -> Served:
@@ -57,29 +53,29 @@ class MemberService:
             return body
 
         def encode(revision: int, result: MemberChangeResult) -> bytes:
-            answer = METHODS[_SERVICE + name].response()
+            answer = self.method(name).response()
             if name == "MemberAdd":
                 _fill(answer.member, result.member)
             return self._encode(answer, result.members)
 
-        return served_operation(_SERVICE + name, self._operations, checked, encode)
+        return self.operation(name, checked, encode)
 
     def _list(self, call: Call, m: Message) -> None:
         def ready(error: CoordinatorError | None) -> None:
             if error is not None:
                 call.fail(0, error)
             else:
-                answer = METHODS[f"{_SERVICE}MemberList"].response()
-                call.reply(self._encode(answer, self._node.members()))
+                answer = self.method("MemberList").response()
+                call.reply(self._encode(answer, self.node.members()))
 
         # For everybody, as with etcd. etcd 3.4 lists what the member knows; later clients may ask
         # for more.
-        self._node.read(ready, serializable=not m.linearizable)
+        self.node.read(ready, serializable=not m.linearizable)
 
     def _encode(self, answer: Message, members: list[MemberInfo]) -> bytes:
         for member in members:
             _fill(answer.members.add(), member)
-        return self._headers.at(0) + encoded(answer)
+        return self.headers.at(0) + encoded(answer)
 
 
 def _fill(message: Message, member: MemberInfo) -> None:

@@ -2,17 +2,10 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.etcd.calls import (
-    ITEMS_PER_TURN,
-    PORTION_BYTES,
-    CallHandler,
-    Served,
-    until_read,
-)
-from coordinator.etcd.errors import MORE_MESSAGES, StatusError, etcd_error
+from coordinator.etcd.calls import ITEMS_PER_TURN, PORTION_BYTES, until_read
+from coordinator.etcd.errors import StatusError
 from coordinator.etcd.messages import translate
 from coordinator.grpc.classes import METHODS, encoded
 from coordinator.grpc.codes import Code
@@ -23,55 +16,40 @@ from coordinator_sdk.protocol.kv import KeyValue, Range, SortOrder, SortTarget
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call
+    from coordinator.etcd.services.service import Shared
     from coordinator.grpc.classes import Message
 
 _METHOD: Final = METHODS["/etcdserverpb.KV/RangeStream"]
 
 
-def range_stream(shared: Shared) -> Served:
-    """Give the method."""
-    return Served(_METHOD, converse=partial(_RangeStream, shared))
+def stream_range(shared: Shared, call: Call, message: Message) -> None:
+    """Check a RangeStream request, and start to send its keys."""
+    op = translate.range_of(message)
+    check.check(op, strict=False)
+    is_ascending = op.sort_target == SortTarget.KEY and op.sort_order == SortOrder.ASCEND
+    if op.sort_order != SortOrder.NONE and not is_ascending:
+        raise _unserved("custom sort orders")
+    if is_filtered(op):
+        raise _unserved("revision filters")
+    call.spawn(0, _send(shared, call, op))
 
 
-class _RangeStream(CallHandler):
-    """Sends the keys of one range."""
-
-    def __init__(self, shared: Shared, call: Call) -> None:
-        self._shared = shared
-        self._call = call
-        self._is_begun = False
-
-    def received(self, message: Message) -> None:
-        """Begin to send."""
-        if self._is_begun:
-            raise etcd_error(MORE_MESSAGES)
-        self._is_begun = True
-        op = translate.range_of(message)
-        check.check(op, strict=False)
-        is_ascending = op.sort_target == SortTarget.KEY and op.sort_order == SortOrder.ASCEND
-        if op.sort_order != SortOrder.NONE and not is_ascending:
-            raise _unserved("custom sort orders")
-        if is_filtered(op):
-            raise _unserved("revision filters")
-        self._call.spawn(0, self._send(op))
-
-    async def _send(self, op: Range) -> None:
-        """Read the whole range at once, at one revision, and encode it in portions."""
-        shared, call = self._shared, self._call
-        revision, result = await shared.operations.call(op, call.caller)
-        last: Any = _METHOD.response()
-        last.range_response.more, last.range_response.count = result.more, result.count
-        last.range_response.header.MergeFromString(shared.headers.at(revision)[2:])
-        for portion in portions(result.kvs):
-            answer = _METHOD.response() if portion[-1] is not result.kvs[-1] else last
-            answer.range_response.kvs.extend(map(translate.key_value, portion))
-            await until_read(call)
-            call.send(encoded(answer))
-            await shared.node.turns.next()
-        if not result.kvs:
-            call.send(encoded(last))
-        call.finish()
+async def _send(shared: Shared, call: Call, op: Range) -> None:
+    """Read the whole range at once, at one revision, and encode it in portions."""
+    revision, result = await shared.operations.call(op, call.caller)
+    last: Any = _METHOD.response()
+    last.range_response.more, last.range_response.count = result.more, result.count
+    last.range_response.header.MergeFromString(shared.headers.at(revision)[2:])
+    for portion in portions(result.kvs):
+        answer = _METHOD.response() if portion[-1] is not result.kvs[-1] else last
+        answer.range_response.kvs.extend(map(translate.key_value, portion))
+        await until_read(call)
+        call.send(encoded(answer))
+        await call.node.turns.next()
+    if not result.kvs:
+        call.send(encoded(last))
+    call.finish()
 
 
 def portions(kvs: list[KeyValue]) -> Iterator[list[KeyValue]]:

@@ -35,12 +35,18 @@ from coordinator_sdk.protocol.kv import (
 )
 
 if TYPE_CHECKING:
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call
+    from coordinator.etcd.services.service import Shared
 
 SESSION_TTL_SECONDS: Final = 60
 """The TTL of the lease that is granted when a call has none."""
 AGAIN_MS: Final = 1000
 """After how long, at most, a renewal without an answer is tried again."""
+
+
+def created_at(key: bytes, revision: int) -> Compare:
+    """Make the compare that holds if a key was created at a revision; 0 means it is absent."""
+    return Compare(int(CompareTarget.CREATE), int(CompareResult.EQUAL), key, revision)
 
 
 def _settle(answer: asyncio.Future[Any], value: Any) -> None:
@@ -59,10 +65,10 @@ class Recipe:
 
     def __init__(self, shared: Shared, call: Call, name: bytes) -> None:
         self.shared = shared
-        self._node = shared.node
+        self._node = shared.serving.node
         self._call = call
         self.prefix = name + b"/"
-        self._end = prefix_end(self.prefix)
+        self.end = prefix_end(self.prefix)
 
     async def ask(self, op: Any) -> Any:
         """Perform an operation, and give its result.
@@ -87,7 +93,7 @@ class Recipe:
         Raises:
             CoordinatorError: It may not.
         """
-        authorize(self._node, self._call.caller, Watch(self.prefix, self._end))
+        authorize(self._node, self._call.caller, Watch(self.prefix, self.end))
         return 1
 
     async def _enter(self, lease: int, value: bytes) -> tuple[bytes, int, int]:
@@ -97,8 +103,7 @@ class Recipe:
             The key, its create revision, and the revision of the answer.
         """
         key = self.prefix + b"%x" % lease
-        absent = Compare(int(CompareTarget.CREATE), int(CompareResult.EQUAL), key)
-        txn = Txn([absent], [Put(key, value, lease)], [Range(key)])
+        txn = Txn([created_at(key, 0)], [Put(key, value, lease)], [Range(key)])
         result: TxnResult = await self.change(txn)
         first = result.responses[0]
         if isinstance(first, PutResult):
@@ -146,20 +151,10 @@ class Recipe:
         keeping = asyncio.ensure_future(self._keep(lease))
         try:
             while True:
-                result = await self.ask(
-                    Range(
-                        self.prefix,
-                        self._end,
-                        limit=1,
-                        sort_order=int(SortOrder.DESCEND),
-                        sort_target=int(SortTarget.CREATE),
-                        max_create_revision=created - 1,
-                    )
-                )
-                if not result.kvs:
+                earlier, revision = await self._first(SortOrder.DESCEND, created - 1)
+                if earlier is None:
                     break
-                earlier, revision = result.kvs[0].key, result.revision + 1
-                await self.changed(Watch(earlier, start_revision=revision, no_put=True))
+                await self.changed(Watch(earlier.key, start_revision=revision + 1, no_put=True))
         finally:
             waiting.cancelled()
             keeping.cancel()
@@ -170,10 +165,9 @@ class Recipe:
 
     def _leave(self, key: bytes, created: int) -> None:
         """Delete the call's key, as the caller waits no more."""
-        same = Compare(int(CompareTarget.CREATE), int(CompareResult.EQUAL), key, created)
         caller = self._call.caller
         self._node.propose(
-            Txn([same], [Delete(key)]),
+            Txn([created_at(key, created)], [Delete(key)]),
             done=lambda outcome: None,
             actor=caller.actor,
             origin=caller.origin,
@@ -183,15 +177,19 @@ class Recipe:
 
     async def first_at(self) -> tuple[KeyValue | None, int]:
         """Give the oldest key, which is the owner's, and the revision at which it was read."""
-        result = await self.ask(
-            Range(
-                self.prefix,
-                self._end,
-                limit=1,
-                sort_order=int(SortOrder.ASCEND),
-                sort_target=int(SortTarget.CREATE),
-            )
+        return await self._first(SortOrder.ASCEND)
+
+    async def _first(self, order: SortOrder, created_max: int = 0) -> tuple[KeyValue | None, int]:
+        """Read the first key in the order of creation, among those created up to a revision."""
+        op = Range(
+            self.prefix,
+            self.end,
+            limit=1,
+            sort_order=int(order),
+            sort_target=int(SortTarget.CREATE),
+            max_create_revision=created_max,
         )
+        result = await self.ask(op)
         return (result.kvs[0] if result.kvs else None), result.revision
 
     async def changed(self, op: Watch) -> list[Event]:
@@ -230,7 +228,7 @@ class _WaitingCall(AuthorizedCall):
     """A call that waits for its turn; it ends when the caller may not read the keys any more."""
 
     def __init__(self, recipe: Recipe, call: Call) -> None:
-        super().__init__(recipe.shared, call)
+        super().__init__(recipe.shared.serving, call)
         self._recipe = recipe
 
     def authorize_again(self) -> int:

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.api.auth.authorization import authorize
 from coordinator.etcd.authorization import AuthorizedCall, require_unexpired
-from coordinator.etcd.calls import Served, varint
+from coordinator.etcd.calls import Served
 from coordinator.etcd.errors import DUPLICATE_WATCH_ID, StatusError, etcd_error, status_of
 from coordinator.etcd.messages import translate
-from coordinator.grpc.classes import METHODS, WatchResponse, encoded
+from coordinator.etcd.services.service import EtcdService
+from coordinator.grpc.classes import WatchResponse, encoded, varint
 from coordinator.grpc.codes import Code
 from coordinator.grpc.texts import COMPACTED, TOO_MANY_REQUESTS
 from coordinator.keyspace import check
@@ -19,7 +20,8 @@ from coordinator_sdk.errors import CoordinatorError, Exhausted, InvalidRequest, 
 from coordinator_sdk.protocol.kv import Event, WatchCancelled, WatchEvents
 
 if TYPE_CHECKING:
-    from coordinator.etcd.calls import Call, Shared
+    from coordinator.etcd.calls import Call
+    from coordinator.etcd.services.service import Shared
     from coordinator.grpc.classes import Message
     from coordinator.keyspace.watcher import Watcher
     from coordinator_sdk.protocol.kv import Watch, WatchItem
@@ -34,26 +36,24 @@ _NOBODY = _WATCH_ID + varint(-1)
 """The watch id -1."""
 
 
-class WatchService:
+class WatchService(EtcdService):
     """Serves etcd's Watch call."""
 
-    def __init__(self, shared: Shared) -> None:
-        self._shared = shared
+    NAME = "etcdserverpb.Watch"
 
     def methods(self) -> list[Served]:
-        """Give the methods of the service."""
-        converse = partial(WatchCall, self._shared)
-        return [Served(METHODS["/etcdserverpb.Watch/Watch"], converse=converse)]
+        """Return the methods of the service."""
+        return [Served(self.method("Watch"), converse=partial(WatchCall, self.shared))]
 
 
 class WatchCall(AuthorizedCall):
     """A stream of watches, which receives their events from the watch hub."""
 
     def __init__(self, shared: Shared, call: Call) -> None:
-        super().__init__(shared, call, is_counted=False)
-        self._node = shared.node
+        super().__init__(shared.serving, call, is_counted=False)
+        self._node = call.node
         self._headers = shared.headers
-        self._watches_max = shared.limits.streams_per_connection
+        self._watches_max = call.limits.streams_per_connection
         self._service_records = shared.service_records
         self._watchers: dict[int, Watcher] = {}
         self._ops: dict[int, Watch] = {}
@@ -229,8 +229,7 @@ class WatchCall(AuthorizedCall):
 
 def _reason(status: StatusError) -> str:
     """Format an error as the reason why a watch ends, as etcd's Go clients parse it."""
-    name = status.code.name.title().replace("_", "")
-    return f"rpc error: code = {name} desc = {status.message}"
+    return f"rpc error: code = {status.code.go_name} desc = {status.message}"
 
 
 def _without_compacted(item: WatchEvents, compacted: int) -> WatchEvents:
