@@ -251,7 +251,7 @@ class GatewayCall(Call):
 
     def finish(self) -> None:
         """End the call, with status OK unless `fail` has set an error."""
-        if not self.is_over:
+        if not self.is_over and not self.is_closed:
             self._record_end(Code.OK if self.error is None else self.error.code)
         self.is_over = True
         self._wake.set()

@@ -276,3 +276,14 @@ async def test_limits_hold_for_sockets(tmp_path: Path) -> None:
             member.server.stop()
             async with asyncio.timeout(10):
                 await socket.wait_closed()
+
+
+async def test_an_abandoned_call_is_counted_once(member: Running) -> None:
+    """A call whose client is gone counts as cancelled, and not again when it is answered."""
+    served = services(member.serving, Backups(member.node))[PUT]
+    call = GatewayCall(member.serving, served)
+    call.close()
+    call.reply(b"")
+    assert [(labels[-1][1], count) for labels, count in served.metrics.handled()] == [
+        ("Canceled", 1)
+    ]
