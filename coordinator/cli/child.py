@@ -10,7 +10,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli.errors import CommandError
-from coordinator.cli.output import tell
+from coordinator.cli.output import notify
 from coordinator.cli.values import seconds
 
 if TYPE_CHECKING:
@@ -26,10 +26,8 @@ NOT_EXECUTABLE = 126
 def loss_flags(parser: Parser) -> None:
     """Add the flags that choose how a command is stopped when its lock or leadership is lost."""
     add_flag = parser.add_argument
-    add_flag("--on-lost", choices=ON_LOST, default="term", help="what becomes of the command")
-    add_flag(
-        "--kill-after", type=seconds, default=5.0, help="SIGKILL follows SIGTERM after so long"
-    )
+    add_flag("--on-lost", choices=ON_LOST, default="term", help="how to stop the command on loss")
+    add_flag("--kill-after", type=seconds, default=5.0, help="delay between SIGTERM and SIGKILL")
 
 
 async def spawn(
@@ -59,7 +57,7 @@ async def exit_status(process: asyncio.subprocess.Process) -> int:
 class Child:
     """A child process that runs the user's command.
 
-    It is in a process group of its own, so that stopping it reaches what it started; on a
+    It runs in its own process group, so that signals also reach its children. On a
     terminal it stays in the foreground group, where the keyboard's signals reach it anyway.
     """
 
@@ -105,19 +103,19 @@ class Child:
         """Wait for the exit, and stop the command if the lock or leadership is lost.
 
         Args:
-            context: Its signals go on to the command, its flags are those of `loss_flags`.
-            lost: Set when what it needs is lost.
-            why: Tells what was lost, for the person at the terminal.
+            context: Its signals are forwarded to the command; it has the flags of `loss_flags`.
+            lost: Set when the lock or leadership is lost.
+            why: Returns the message to print on loss.
 
         Returns:
-            Its exit code, 128 + n if signal n ended it.
+            The exit code, or 128 + n if signal n ended the command.
         """
         running = asyncio.ensure_future(self.wait_and_forward(context.signals))
         losing = asyncio.ensure_future(lost.wait())
         await asyncio.wait({running, losing}, return_when=asyncio.FIRST_COMPLETED)
         losing.cancel()
         if not running.done():
-            tell(why())
+            notify(why())
             if context.flags.on_lost == "term":
                 await self.stop(signal.SIGTERM, context.flags.kill_after)
             elif context.flags.on_lost == "kill":
@@ -130,21 +128,21 @@ class Child:
         """Wait for the exit, and forward signals that coordctl gets to the command.
 
         Args:
-            signals: Where they come from.
-            before_stop: What has to be done before the command gets SIGTERM; repeated ones are
+            signals: The source of the signals.
+            before_stop: Awaited before SIGTERM is forwarded; further SIGTERMs are
                 ignored meanwhile.
         """
         queue = signals.catch()
-        ending = asyncio.ensure_future(self.wait())
+        exited = asyncio.ensure_future(self.wait())
         stopping: asyncio.Future[None] | None = None
         try:
             while True:
-                news = asyncio.ensure_future(queue.get())
-                await asyncio.wait({ending, news}, return_when=asyncio.FIRST_COMPLETED)
-                if ending.done():
-                    news.cancel()
-                    return ending.result()
-                number = news.result()
+                next_signal = asyncio.ensure_future(queue.get())
+                await asyncio.wait({exited, next_signal}, return_when=asyncio.FIRST_COMPLETED)
+                if exited.done():
+                    next_signal.cancel()
+                    return exited.result()
+                number = next_signal.result()
                 if number == signal.SIGTERM and before_stop is not None:
                     if stopping is None:
                         stopping = asyncio.ensure_future(before_stop())
@@ -152,6 +150,6 @@ class Child:
                 elif self._has_group or number != signal.SIGINT:
                     self.send(number)
         finally:
-            ending.cancel()
+            exited.cancel()
             if stopping is not None:
                 stopping.cancel()

@@ -34,12 +34,12 @@ class Parser(HelpfulParser):
     """An argument parser that takes flags at any place and reports errors in one line.
 
     Flags and arguments may be mixed in any order; what follows ``--`` are arguments only.
-    Arguments arrive in ``args``; ``dashed`` is the number of those before ``--``, None if
-    there is none.
+    Arguments end up in ``args``; ``dashed`` is the number of arguments before ``--``, or None
+    without ``--``.
 
     Attributes:
-        is_raw: Whether everything is an argument, for a command that runs another one.
-        lacks_globals: Whether it takes the global flags, and has none of them yet.
+        is_raw: Whether flags are left unparsed, for a command that runs another one.
+        lacks_globals: Whether the global flags still have to be added.
     """
 
     def __init__(self, **kwargs: Any) -> None:
@@ -48,14 +48,14 @@ class Parser(HelpfulParser):
         self.lacks_globals = False
 
     def complete(self) -> Self:
-        """Add the global flags: of more than a hundred parsers, only those in use need them."""
+        """Add the global flags, lazily: a run uses few of the more than 100 parsers."""
         if self.lacks_globals:
             self.lacks_globals = False
             _add_globals(self)
         return self
 
     def add_word(self, word: str, run: Run, usage: str) -> Parser:
-        """Make a word a command of its own, if it is the first argument."""
+        """Add a subcommand that is recognized only as the first argument, as in ``lock ls``."""
         prog = f"{self.prog} {word}"
         parser = Parser(prog=prog, usage=f"{prog} [flags] {usage}")
         parser.set_defaults(run=run, text_args=None, formats=DEFAULT_FORMATS)
@@ -64,7 +64,7 @@ class Parser(HelpfulParser):
         return parser
 
     def format_help(self) -> str:
-        """Write the page, with the examples of this command."""
+        """Format the help, with the examples of this command."""
         self.complete().examples = examples.of(self.prog)
         return super().format_help()
 
@@ -75,13 +75,13 @@ class Parser(HelpfulParser):
     def parse_known_args(  # type: ignore[override]
         self, args: Sequence[str] | None = None, namespace: argparse.Namespace | None = None
     ) -> tuple[argparse.Namespace, list[str]]:
-        """Parse the rest of the command line; a parser with commands below leaves it to them."""
+        """Parse the rest of the command line; a parser with subcommands delegates to them."""
         self.complete()
         words = list(args or ())
         if self._subparsers is not None:
-            at = self._leading(words)
-            plain = [*self._plain(words[:at]), *words[at:]]
-            return super().parse_known_args(plain, namespace)
+            at = self._command_index(words)
+            normalized = [*self._normalize_switches(words[:at]), *words[at:]]
+            return super().parse_known_args(normalized, namespace)
         if words and words[0] in self.words:
             return self.words[words[0]].parse_known_args(words[1:], namespace)
         if self.is_raw and words[:1] not in (["-h"], ["--help"]):
@@ -92,7 +92,7 @@ class Parser(HelpfulParser):
         if dashed:
             at = words.index("--")
             flags, after = words[:at], words[at + 1 :]
-        parsed, rest = super().parse_known_args(self._plain(flags), namespace)
+        parsed, rest = super().parse_known_args(self._normalize_switches(flags), namespace)
         for word in rest:
             if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
                 self.error(f"unknown flag: {word.split('=')[0]}")
@@ -101,15 +101,15 @@ class Parser(HelpfulParser):
         return parsed, []
 
     def command_of(self, words: Sequence[str]) -> str:
-        """Give the command that a command line names; empty if it asks for help, or for none."""
-        at = self.complete()._leading(list(words))
+        """Return the command that a command line names; empty if it has none or asks for help."""
+        at = self.complete()._command_index(list(words))
         asks_for_help = {"-h", "--help"} & {*words[:at]}
         return words[at] if at < len(words) and not asks_for_help else ""
 
-    def _leading(self, words: list[str]) -> int:
+    def _command_index(self, words: list[str]) -> int:
         """Count the words before the name of a command.
 
-        An unknown flag is refused here: its value would be taken for a command, and shown as one.
+        An unknown flag is rejected here, or its value would be reported as an unknown command.
         """
         at = 0
         while at < len(words) and words[at].startswith("-"):
@@ -121,7 +121,7 @@ class Parser(HelpfulParser):
             at += 2 if takes_next else 1
         return at
 
-    def _plain(self, words: list[str]) -> list[str]:
+    def _normalize_switches(self, words: list[str]) -> list[str]:
         """Remove ``=true`` and ``=false`` from boolean flags."""
         switches = {
             name
@@ -130,40 +130,40 @@ class Parser(HelpfulParser):
             for name in action.option_strings
             if name.startswith("--")
         }
-        plain = []
+        normalized = []
         for word in words:
             name, equals, value = word.partition("=")
             if not equals or name not in switches:
-                plain.append(word)
+                normalized.append(word)
             elif value.lower() in TRUE:
-                plain.append(name)
+                normalized.append(name)
             elif value.lower() not in ("false", "0", "f"):
                 self.error(f"{name}: {value!r} is neither true nor false")
             elif f"--no-{name[2:]}" in switches:
-                plain.append(f"--no-{name[2:]}")
-        return plain
+                normalized.append(f"--no-{name[2:]}")
+        return normalized
 
 
-class _LeftOut(Parser):
-    """Stands for a command that nobody has asked for, and forgets its flags."""
+class _SkippedParser(Parser):
+    """A no-op parser for the commands that were not invoked, so that they cost no time."""
 
     def __init__(self) -> None:
-        """Make nothing."""
+        """Skip the costly setup of argparse."""
 
-    def add_argument(self, *_: Any, **how: Any) -> argparse.Action:
-        """Forget a flag."""
-        return _FORGOTTEN
+    def add_argument(self, *_: Any, **options: Any) -> argparse.Action:
+        """Ignore the flag."""
+        return _IGNORED_ACTION
 
     def add_word(self, word: str, run: Run, usage: str) -> Parser:
-        """Forget a word."""
+        """Ignore the subcommand."""
         return self
 
     def set_defaults(self, **_: Any) -> None:
-        """Forget what holds."""
+        """Ignore the defaults."""
 
 
-_FORGOTTEN = argparse.Action([], "forgotten")
-_LEFT_OUT = _LeftOut()
+_IGNORED_ACTION = argparse.Action([], "ignored")
+_SKIPPED = _SkippedParser()
 
 
 class Nouns:
@@ -179,7 +179,7 @@ class Nouns:
         self._wanted = wanted
         self._section = ""
         self._children = None
-        if parser is not _LEFT_OUT:
+        if parser is not _SKIPPED:
             self._children = parser.add_subparsers(
                 metavar="<command>", required=True, parser_class=Parser, prog=parser.prog
             )
@@ -191,7 +191,7 @@ class Nouns:
 
     def _add_parser(self, name: str, usage: str, summary: str) -> Parser:
         if self._children is None or self._wanted not in ("", name):
-            return _LEFT_OUT
+            return _SKIPPED
         if self._section:
             self._parser.sections[name] = self._section
         parser = self._children.add_parser(
@@ -204,7 +204,7 @@ class Nouns:
         return parser
 
     def section(self, title: str) -> None:
-        """Put what is added from now on under a title of the help."""
+        """Start a new section of the help for the commands that follow."""
         self._section = title
 
     def command(
@@ -241,12 +241,12 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
     """Add the flags that every command takes, before or after its name."""
     flags = parser.add_argument_group(GLOBAL_FLAGS)
 
-    def add(*names: str, **how: Any) -> None:
-        flags.add_argument(*names, default=argparse.SUPPRESS, **how)
+    def add(*names: str, **options: Any) -> None:
+        flags.add_argument(*names, default=argparse.SUPPRESS, **options)
 
     add("--endpoints", metavar="URL,...", help=f"members to talk to [{DEFAULT_ADDRESS}]")
-    add("--dial-timeout", type=seconds, help="how long connecting may take [2s]")
-    add("--command-timeout", type=seconds, help="how long a call may take [5s]")
+    add("--dial-timeout", type=seconds, help="timeout for connecting [2s]")
+    add("--command-timeout", type=seconds, help="timeout for each call [5s]")
     add(
         "-w",
         "--write-out",
@@ -254,11 +254,11 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
         help=f"{', '.join(ALL_FORMATS)}; not all commands have all [simple]",
     )
     add("--hex", action="store_true", help="print bytes as hexadecimal digits")
-    add("--namespace", metavar="NAME", help="of services, locks, topics and so on [default]")
+    add("--namespace", metavar="NAME", help="namespace of services, locks, topics etc. [default]")
     add("--debug", action="store_true", help="show a traceback with an error")
     add("--cacert", metavar="FILE", help="certificates to trust")
     add("--cert", metavar="FILE", help="certificate to show")
-    add("--key", metavar="FILE", help="its private key")
+    add("--key", metavar="FILE", help="private key of --cert")
     add("--insecure-skip-tls-verify", action="store_true", help="trust every certificate")
     add("--insecure-transport", action="store_true", help="=false: endpoints are https://")
     add(
@@ -267,19 +267,19 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
         action="store_false",
         help=argparse.SUPPRESS,
     )
-    add("--user", metavar="NAME[:PASSWORD]", help="who you are; asks for the password")
-    add("--password", metavar="TEXT", help="of --user; others may see it in the process list")
+    add("--user", metavar="NAME[:PASSWORD]", help="user to log in as; prompts for the password")
+    add("--password", metavar="TEXT", help="password of --user; visible in the process list")
     add("--token", metavar="TOKEN", help="a bearer token in place of --user")
     add("--api-key", metavar="KEY", help="an API key in place of --user")
-    add("-d", "--discovery-srv", metavar="DOMAIN", help="domain whose SRV records name members")
+    add("-d", "--discovery-srv", metavar="DOMAIN", help="domain whose SRV records list members")
     add("--discovery-srv-name", metavar="NAME", help="tells clusters of one domain apart")
     add(
         "--insecure-discovery",
         action=argparse.BooleanOptionalAction,
-        help="follow SRV records without TLS as well; the default",
+        help="also use SRV records without TLS; the default",
     )
     for name in ("--keepalive-time", "--keepalive-timeout"):
-        add(name, type=seconds, help="taken, as with etcdctl; the server sets the pace here")
+        add(name, type=seconds, help="accepted as in etcdctl; the server sets the interval")
 
 
 # ---------------------------------------------------------------- running
@@ -289,7 +289,7 @@ class Signals:
     """Handles SIGINT, SIGTERM and SIGHUP: they cancel the command, or go into a queue.
 
     Attributes:
-        number: The signal that came, 0 before.
+        number: The last signal received, or 0.
     """
 
     def __init__(self) -> None:
@@ -318,19 +318,19 @@ class Signals:
 
 
 class ReadOptions(TypedDict):
-    """How a listing reads: at which revision, and whether any member may answer."""
+    """The revision at which a listing reads, and whether the read is serializable."""
 
     revision: int
     serializable: bool
 
 
 def reads(parser: Parser) -> None:
-    """Make a command a listing, which `at` can run for the past and any member may answer."""
+    """Mark a command as a listing: it works with ``at``, and takes ``--consistency``."""
     parser.set_defaults(reads_past=True)
     parser.add_argument(
         "--consistency",
         default="l",
-        help="l (linearizable), or s (serializable): what any member has, also without a leader",
+        help="l (linearizable) or s (serializable: any member answers, even without a leader)",
     )
 
 
@@ -350,26 +350,26 @@ def is_serializable(flags: argparse.Namespace) -> bool:
 
 @dataclass
 class Context:
-    """One run of coordctl: the parsed flags, and the connection to the cluster.
+    """One run of coordctl: the parsed command line, and how to connect to the cluster.
 
     Attributes:
         flags: The flags of the command, by name.
-        args: Its arguments.
-        dashed: How many of them stand before ``--``; None if there is no ``--``.
+        args: Its positional arguments.
+        dashed: The number of arguments before ``--``; None without ``--``.
         endpoints: URLs of members.
-        dial_timeout: Seconds that connecting may take.
-        command_timeout: Seconds that a call may take.
-        write_out: ``simple`` or ``json``, or another one that the command has in ``formats``.
+        dial_timeout: Timeout for connecting, in seconds.
+        command_timeout: Timeout for each call, in seconds.
+        write_out: The output format, one of the command's ``formats``.
         hex: Whether bytes are printed as hexadecimal digits.
-        namespace: Of services, locks, elections, jobs and topics.
-        tls: Whom to trust; None for what is usual.
-        credential: Who this is; None for nobody.
-        asks_password_of: The user whose password has to be asked for, or nothing.
-        signals: What becomes of signals.
-        revision: What listings are to be as of; 0 for now.
-        domain: Whose SRV records name the members; empty if endpoints are given.
-        domain_name: Tells clusters of one domain apart.
-        is_insecure_taken: Whether SRV records without TLS are followed.
+        namespace: The namespace of services, locks, elections, jobs and topics.
+        tls: The TLS options; None for the defaults.
+        credential: What to log in with; None to stay anonymous.
+        prompt_user: The user whose password must be prompted for; empty for none.
+        signals: The signal handlers.
+        revision: The revision at which listings read; 0 for the current one.
+        srv_domain: The domain whose SRV records list the members; empty if endpoints are given.
+        srv_name: Suffix of the SRV service name, for several clusters in one domain.
+        allow_insecure: Whether SRV records without TLS are used.
     """
 
     flags: argparse.Namespace
@@ -383,16 +383,16 @@ class Context:
     namespace: str
     tls: TLS | None = None
     credential: Credential | None = None
-    asks_password_of: str = ""
+    prompt_user: str = ""
     signals: Signals = field(default_factory=Signals)
     revision: int = 0
-    domain: str = ""
-    domain_name: str = ""
-    is_insecure_taken: bool = True
+    srv_domain: str = ""
+    srv_name: str = ""
+    allow_insecure: bool = True
 
     @property
     def reading(self) -> ReadOptions:
-        """Give the options with which a listing reads."""
+        """The read options of a listing."""
         return {"revision": self.revision, "serializable": is_serializable(self.flags)}
 
     @property
@@ -418,17 +418,17 @@ class Context:
 
     def prepare(self) -> None:
         """Ask for passwords at the terminal before anything else starts."""
-        asks_first = getattr(self.flags, "asks_first", None)
-        if asks_first is not None:
-            asks_first(self)
-        if self.asks_password_of and getattr(self.flags, "connects", True):
+        prompts = getattr(self.flags, "prompts", None)
+        if prompts is not None:
+            prompts(self)
+        if self.prompt_user and getattr(self.flags, "connects", True):
             password = prompt.ask("Password: ", sys.stderr)
             if not password:
                 raise UsageError("empty password")
-            self.credential = Password(self.asks_password_of, password)
+            self.credential = Password(self.prompt_user, password)
 
     def arguments(self, least: int, most: int | None, complaint: str) -> list[str]:
-        """Give the positional arguments, after checking their number."""
+        """Return the positional arguments, after checking their number."""
         if len(self.args) < least or (most is not None and len(self.args) > most):
             raise UsageError(complaint)
         return self.args

@@ -38,12 +38,7 @@ autoload -U +X bashcompinit && bashcompinit
 
 
 def add(nouns: Nouns, build: Callable[[], Parser]) -> None:
-    """Add the command.
-
-    Args:
-        nouns: Where to.
-        build: Makes the parser of all commands.
-    """
+    """Add the command; ``build`` returns the parser of all commands."""
     from coordinator.cli import output
     from coordinator.cli.errors import UsageError
 
@@ -54,11 +49,11 @@ def add(nouns: Nouns, build: Callable[[], Parser]) -> None:
         output.write(script(shell, build()).encode())
 
     usage = "|".join(SHELLS)
-    nouns.command("completion", run, usage, "print what completes commands in a shell")
+    nouns.command("completion", run, usage, "print a shell completion script")
 
 
 def script(shell: str, parser: HelpfulParser) -> str:
-    """Give the script that completes the commands of a program in a shell."""
+    """Return the script that completes the commands of a program in a shell."""
     program = parser.prog
     tree = list(walk(parser, ""))
     if shell == "fish":
@@ -67,38 +62,38 @@ def script(shell: str, parser: HelpfulParser) -> str:
         f'            {shlex.quote(path)}) path="$path $word" ;;' for path, *_ in tree if path
     )
     words = "\n".join(
-        f"        {shlex.quote(path)}) words={shlex.quote(' '.join([*below, *flags]))} ;;"
-        for path, below, flags in tree
+        f"        {shlex.quote(path)}) words={shlex.quote(' '.join([*subcommands, *flags]))} ;;"
+        for path, subcommands, flags in tree
     )
     bash = _BASH.format(program=program, paths=paths, words=words)
     return _ZSH.format(program=program) + bash if shell == "zsh" else bash
 
 
 def walk(parser: HelpfulParser, path: str) -> Iterator[tuple[str, dict[str, str], list[str]]]:
-    """Give each command: its path, the words below it with what they do, and its flags."""
-    below: dict[str, str] = {}
+    """Yield each command: its path, its subcommands with their summaries, and its flags."""
+    subcommands: dict[str, str] = {}
     children: dict[str, HelpfulParser] = {}
     flags = []
     for action in parser.complete()._actions:
         if isinstance(action, argparse._SubParsersAction):
             children |= action.choices
-            below |= {choice.dest: choice.help or "" for choice in action._choices_actions}
+            subcommands |= {choice.dest: choice.help or "" for choice in action._choices_actions}
         elif action.help != argparse.SUPPRESS:
             flags += [name for name in action.option_strings if name.startswith("--")]
-    below |= dict.fromkeys(parser.words, "")
-    yield path, below, flags
+    subcommands |= dict.fromkeys(parser.words, "")
+    yield path, subcommands, flags
     for name, child in (children | parser.words).items():
         yield from walk(child, f"{path} {name}")
 
 
 def _fish(program: str, tree: list[tuple[str, dict[str, str], list[str]]]) -> str:
     lines = [f"# fish completion of {program}: {program} completion fish | source"]
-    for path, below, flags in tree:
+    for path, subcommands, flags in tree:
         names = path.split()
         seen = " ".join(f"__fish_seen_subcommand_from {name}; and" for name in names)
-        none = f"not __fish_seen_subcommand_from {' '.join(below)}" if below else "true"
+        none = f"not __fish_seen_subcommand_from {' '.join(subcommands)}" if subcommands else "true"
         condition = shlex.quote(f"{seen} {none}".strip())
-        for word, summary in below.items():
+        for word, summary in subcommands.items():
             description = f" -d {shlex.quote(summary)}" if summary else ""
             lines.append(f"complete -c {program} -f -n {condition} -a {word}{description}")
         lines += [f"complete -c {program} -n {condition} -l {flag[2:]}" for flag in flags if names]

@@ -2,8 +2,8 @@
 
 The commands for keys, leases, members and endpoints are those of etcdctl, with its flags and
 its output; services, locks, elections, jobs, topics and sessions are our own. Exit codes: 0 done,
-1 failed, 2 no connection, 3 wrong input, 4 an unsupported value, 128 wrong arguments; a
-command that a signal ended ends by that signal.
+1 failed, 2 no connection, 3 wrong input, 4 an unsupported value, 128 wrong arguments. A command
+that is interrupted by a signal exits by that signal.
 """
 
 from __future__ import annotations
@@ -62,13 +62,13 @@ SECTIONS: Final[Mapping[str, Sequence[ModuleType]]] = {
         *(doctor, monitoring, top, endpoint, member, drain, snapshot, upgrade, maintenance),
         *(check, mirror),
     ),
-    "who may do what, and who did it": (auth, user, role, api_key, certs, blame),
+    "access control and audit": (auth, user, role, api_key, certs, blame),
 }
 """The commands, in the order of the help."""
 
 
 def build_parser(words: Sequence[str] = ()) -> Parser:
-    """Make the parser tree; for a command line, only the branch that it needs."""
+    """Build the parser tree; given a command line, only the branch that it needs."""
     parser = Parser(
         prog=PROGRAM,
         usage=f"{PROGRAM} <command> [arguments] [flags]",
@@ -100,7 +100,7 @@ async def show_version(context: Context) -> None:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run one command; gives its exit code."""
+    """Run one command; return its exit code."""
     words = list(sys.argv[1:] if argv is None else argv)
     context: Context | None = None
     try:
@@ -116,14 +116,14 @@ def main(argv: Sequence[str] | None = None) -> int:
     except (CoordinatorError, StorageError) as error:
         status = _fail(errors.message_of(error), errors.status_of(error), words)
         if (hint := errors.hint(error)) and sys.stderr.isatty():
-            output.tell(hint)
+            output.notify(hint)
         return status
     except BrokenPipeError:
-        # Whoever read the output has gone: end as other programs do, without a complaint.
+        # The reader closed the pipe: exit silently by SIGPIPE, as other programs do.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return _end_by(signal.SIGPIPE)
+        return _exit_by_signal(signal.SIGPIPE)
     except (KeyboardInterrupt, asyncio.CancelledError):
-        return _end_by(context.signals.number if context else signal.SIGINT)
+        return _exit_by_signal(context.signals.number if context else signal.SIGINT)
 
 
 def _check_environment() -> None:
@@ -137,13 +137,13 @@ def _check_environment() -> None:
 class Notices(logging.Handler):
     """Prints notices of the SDK, such as a lost connection, if the command still waits.
 
-    A command that ends at once tells the same as its own error.
+    The delay avoids duplicates: a command that fails at once reports the same error itself.
     """
 
     def emit(self, record: logging.LogRecord) -> None:
         """Print a notice after a moment, unless the command has ended by then."""
         text = " ".join(record.getMessage().split())
-        asyncio.get_running_loop().call_later(NOTICE_SECONDS, output.tell, text)
+        asyncio.get_running_loop().call_later(NOTICE_SECONDS, output.notify, text)
 
 
 async def _perform(context: Context) -> int | None:
@@ -152,17 +152,17 @@ async def _perform(context: Context) -> int | None:
     logging.getLogger("coordinator_sdk").addHandler(notices)
     try:
         return await _run(context)
-    finally:  # A program that calls `main` has no use for it afterwards.
+    finally:  # Leave no handler behind in a program that calls `main`.
         logging.getLogger("coordinator_sdk").removeHandler(notices)
 
 
 async def _run(context: Context) -> int | None:
-    if context.domain:
-        from coordinator.cli import srv  # Reads the settings of the server, which takes a while.
+    if context.srv_domain:
+        from coordinator.cli import srv  # Slow to import: it loads the server's settings.
 
         context.endpoints = list(
             await srv.endpoints_of(
-                context.domain, context.domain_name, is_insecure_taken=context.is_insecure_taken
+                context.srv_domain, context.srv_name, allow_insecure=context.allow_insecure
             )
         )
     status: int | None = await context.flags.run(context)
@@ -172,11 +172,11 @@ async def _run(context: Context) -> int | None:
 def _fail(message: str, status: int, words: list[str]) -> int:
     if "--debug" in words:
         traceback.print_exc()
-    output.tell(f"Error: {' '.join(message.split())}")
+    output.notify(f"Error: {' '.join(message.split())}")
     return status
 
 
-def _end_by(number: int) -> int:
+def _exit_by_signal(number: int) -> int:
     """End the process by the signal itself, so that shells see the right status."""
     signal.signal(number or signal.SIGINT, signal.SIG_DFL)
     os.kill(os.getpid(), number or signal.SIGINT)

@@ -25,7 +25,7 @@ SDK_ADVICE = (
         "is encrypted: write it without a password, with `openssl pkey -in FILE -out NEW_FILE`",
     ),
 )
-"""What errors of the SDK advise, word for word, and how it is done with coordctl."""
+"""Advice in the SDK's error messages, verbatim, and its equivalent for coordctl."""
 
 
 class CommandError(Exception):
@@ -51,7 +51,7 @@ class UsageError(CommandError):
 
 
 def message_of(error: Exception) -> str:
-    """Give the error message to print; for a refused login it is etcd's."""
+    """Return the error message to print; for a refused login it is etcd's."""
     if isinstance(error, Unauthenticated) and error.details.get("reply"):
         return str(error.details["reply"])
     if isinstance(error, InvalidRequest) and (flag := _FLAGS.get(error.details.get("field", ""))):

@@ -1,8 +1,8 @@
 """The command ``coordinator-etcd``: a member behind etcd's own command line.
 
-For scripts and test suites that start etcd: its flags with one dash or two, its environment
-(``ETCD_NAME`` for ``--name``), and the lines that tell that it is ready. As etcd does by default,
-it serves everybody who reaches its addresses, and says so.
+For scripts and test suites that start etcd. It has etcd's flags (with one dash or two), environment
+(``ETCD_NAME`` for ``--name``) and readiness log lines. Like etcd by default, it serves every
+client that can reach it, and warns about that.
 """
 
 from __future__ import annotations
@@ -59,10 +59,10 @@ SWITCHES = frozenset(
     stop-grpc-service-on-defrag compact-hash-check-enabled next-cluster-version-compatible
     """.split()
 )
-"""Flags that may stand without a value; with or without `EXPERIMENTAL`, as all others."""
+"""Flags that need no value. Like all flags, they may have the prefix `EXPERIMENTAL`."""
 
 EXPERIMENTAL = "experimental-"
-"""Begins the name that many flags had at first, and have in older releases of etcd."""
+"""The prefix that many flags have in older releases of etcd."""
 
 IGNORED = {
     "wal-dir": "the log lies in the data directory",
@@ -81,9 +81,9 @@ IGNORED = {
     "raft-read-timeout": "members notice by --heartbeat-interval that a connection is dead",
     "raft-write-timeout": "members notice by --heartbeat-interval that a connection is dead",
 }
-"""Flags that do not apply, with the reason where there is one to tell."""
+"""Flags that are ignored, each with the reason to log."""
 
-IGNORED_PLAIN = frozenset(
+IGNORED_WITHOUT_REASON = frozenset(
     """
     listen-client-http-urls backend-batch-interval backend-batch-limit backend-bbolt-freelist-type
     grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout discovery-fallback
@@ -102,22 +102,22 @@ IGNORED_PLAIN = frozenset(
 )
 
 OWN = frozenset(("config-file", "auth-token-ttl", "debug"))
-"""Flags that become others here."""
+"""Flags that are translated to other flags."""
 
 LOG_LEVELS = {"warn": "warning", "dpanic": "error", "panic": "error", "fatal": "error"}
 """Levels of etcd's log that have another name here."""
 
 DEFAULTS = {"auto-compaction-retention": "0", "auth-token": "simple", "allowed-hosts": "*"}
-"""Where etcd's default is another one than ours."""
+"""etcd's defaults, where they differ from ours."""
 
 
-class Given(NamedTuple):
-    """The flags and arguments of a command line.
+class Translation(NamedTuple):
+    """The result of translating etcd's flags.
 
     Attributes:
         flags: The settings of ``coordinator serve``.
-        warnings: What was not taken over, and why.
-        problems: What is wrong.
+        warnings: The flags that were ignored or adjusted, and why.
+        problems: Errors that prevent the start.
     """
 
     flags: dict[str, str]
@@ -127,7 +127,7 @@ class Given(NamedTuple):
 
 def is_known(flag: str) -> bool:
     """Whether etcd has such a flag."""
-    groups = (SAME, RENAMED, SWITCHES, IGNORED, IGNORED_PLAIN, OWN)
+    groups = (SAME, RENAMED, SWITCHES, IGNORED, IGNORED_WITHOUT_REASON, OWN)
     return any(flag.removeprefix(EXPERIMENTAL) in group for group in groups)
 
 
@@ -135,12 +135,12 @@ def read_arguments(arguments: Sequence[str]) -> dict[str, str]:
     """Parse a command line by the rules of Go's ``flag`` package.
 
     Raises:
-        ConfigError: Something in it is no flag of etcd.
+        ConfigError: An argument is not a flag of etcd, or lacks its value.
     """
     flags: dict[str, str] = {}
-    left = list(arguments)
-    while left:
-        word = left.pop(0)
+    remaining = list(arguments)
+    while remaining:
+        word = remaining.pop(0)
         if not word.startswith("-") or word in ("-", "--"):
             raise ConfigError([f"{word!r} is not a valid flag"])
         flag, equals, value = word.lstrip("-").partition("=")
@@ -149,57 +149,53 @@ def read_arguments(arguments: Sequence[str]) -> dict[str, str]:
         if not equals:
             if flag.removeprefix(EXPERIMENTAL) in SWITCHES:
                 value = "true"
-            elif not left:
+            elif not remaining:
                 raise ConfigError([f"flag needs an argument: -{flag}"])
             else:
-                value = left.pop(0)
+                value = remaining.pop(0)
         flags[flag] = value
     return flags
 
 
-def translate(arguments: Sequence[str], environment: Mapping[str, str]) -> Given:
+def translate(arguments: Sequence[str], environment: Mapping[str, str]) -> Translation:
     """Translate etcd's flags and environment to our settings.
 
     Raises:
-        ConfigError: Something is no flag of etcd.
+        ConfigError: A flag or a key of the file is unknown to etcd.
     """
     etcd_flags = read_arguments(arguments)
     path = etcd_flags.get("config-file") or environment.get("ETCD_CONFIG_FILE", "")
     if path:
-        # As with etcd, a file stands for everything else.
+        # As in etcd, a file replaces all other flags and the environment.
         etcd_flags = _checked(read_file(path), path)
     else:
         given = {flag.removeprefix(EXPERIMENTAL) for flag in etcd_flags}
         for name, value in sorted(environment.items()):
             flag = name.removeprefix("ETCD_").lower().replace("_", "-")
-            is_given = flag.removeprefix(EXPERIMENTAL) in given  # By its earlier name, maybe.
+            is_given = flag.removeprefix(EXPERIMENTAL) in given  # Possibly under its older name.
             if name.startswith("ETCD_") and value.strip() and is_known(flag) and not is_given:
                 etcd_flags[flag] = value.rstrip("\r\n")
-    translation = Given({}, [], [])
+    translation = Translation({}, [], [])
     if path:
         translation.warnings.append(
             "--config-file is given: other flags and the environment are ignored"
         )
     _replace_own(etcd_flags)
     for flag, value in etcd_flags.items():
-        plain = flag.removeprefix(EXPERIMENTAL)
-        if plain in SAME:
-            translation.flags[plain] = _within_range(plain, value, translation.warnings)
-        elif plain == "host-whitelist" or (plain in RENAMED and value != "*"):
-            translation.flags[RENAMED[plain]] = value
+        bare_flag = flag.removeprefix(EXPERIMENTAL)
+        if bare_flag in SAME:
+            translation.flags[bare_flag] = _clamped(bare_flag, value, translation.warnings)
+        elif bare_flag == "host-whitelist" or (bare_flag in RENAMED and value != "*"):
+            translation.flags[RENAMED[bare_flag]] = value
         else:
-            reason = IGNORED.get(plain, "it means nothing here")
+            reason = IGNORED.get(bare_flag, "it means nothing here")
             translation.warnings.append(f"--{flag} is ignored: {reason}")
-    _complete(translation)
+    _add_defaults(translation)
     return translation
 
 
 def _checked(flags: dict[str, str], path: str) -> dict[str, str]:
-    """Refuse a configuration file with an unknown key.
-
-    Raises:
-        ConfigError: It does.
-    """
+    """Return the flags of a configuration file; raise `ConfigError` for unknown keys."""
     unknown = [flag for flag in flags if not is_known(flag) or flag == "config-file"]
     if unknown:
         raise ConfigError([f"--config-file {path}: {flag} is no setting" for flag in unknown])
@@ -207,7 +203,7 @@ def _checked(flags: dict[str, str], path: str) -> dict[str, str]:
 
 
 def _replace_own(etcd_flags: dict[str, str]) -> None:
-    """Replace etcd's flags by ours."""
+    """Rewrite ``--debug``, ``--log-level`` and ``--auth-token-ttl`` in place to our equivalents."""
     if etcd_flags.pop("debug", "false").lower() in ("true", "1", "t"):
         etcd_flags["log-level"] = "debug"
     if "log-level" in etcd_flags:
@@ -217,8 +213,8 @@ def _replace_own(etcd_flags: dict[str, str]) -> None:
         etcd_flags["auth-token"] = f"simple,ttl={ttl}s"
 
 
-def _within_range(flag: str, value: str, warnings: list[str]) -> str:
-    """Give the nearest value that is possible here: tests of etcd's clients use very small ones."""
+def _clamped(flag: str, value: str, warnings: list[str]) -> str:
+    """Clamp a number to our range; the tests of etcd's clients use very small values."""
     least, greatest = RANGES.get(flag.replace("-", "_"), (0, 0))
     if not greatest or not re.fullmatch(r"-?[0-9]{1,30}", value):
         return value
@@ -233,7 +229,7 @@ def _within_range(flag: str, value: str, warnings: list[str]) -> str:
     return nearest
 
 
-def _complete(translation: Given) -> None:
+def _add_defaults(translation: Translation) -> None:
     """Add etcd's defaults."""
     flags = translation.flags
     for flag, value in DEFAULTS.items():

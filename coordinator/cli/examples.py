@@ -1,6 +1,6 @@
 """An example of every command of ``coordctl``, for its help.
 
-A noun such as ``service`` shows those of its commands. Each line is a whole command without the
+A group such as ``service`` shows those of its commands. Each line is a whole command without the
 name of the program; a test parses them all.
 """
 
@@ -18,7 +18,7 @@ service show orders
 topic subscribe 'orders.>' --start earliest
 doctor
 """
-"""What the help of the program itself shows."""
+"""The examples in the top-level help."""
 
 EXAMPLES: Final = """
 put greeting hello
@@ -187,7 +187,7 @@ version
 
 
 def of(program: str) -> list[str]:
-    """Give the examples of a command, such as ``coordctl service``, and of all below it."""
+    """Return the examples of a command, such as ``coordctl service``, and of its subcommands."""
     name, _, command = program.partition(" ")
     lines = (EXAMPLES if command else FIRST).strip().splitlines()
     begins = re.compile(rf"{re.escape(command)}(?=\s|$)" if command else "")

@@ -77,8 +77,8 @@ def head_lines(head: Mapping[str, int]) -> list[str]:
     )
 
 
-def record_lines(kv: KeyValue, before: str = "") -> list[str]:
-    """Format a key-value record; ``before`` is the prefix of each name."""
+def record_lines(kv: KeyValue, prefix: str = "") -> list[str]:
+    """Format a key-value record; ``prefix`` is prepended to each name."""
     values: dict[str, Any] = {
         "Key": kv.key,
         "CreateRevision": kv.create_revision,
@@ -87,7 +87,7 @@ def record_lines(kv: KeyValue, before: str = "") -> list[str]:
         "Value": kv.value,
         "Lease": kv.lease,
     }
-    return [line(before + name, value) for name, value in values.items()]
+    return [line(prefix + name, value) for name, value in values.items()]
 
 
 def response_lines(response: Response, head: Mapping[str, int]) -> list[str]:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 PREFIXES = ("COORDCTL_", "COORDINATOR_", "ETCDCTL_")
 SECRETS = frozenset(("user", "password", "token", "api_key", "new_user_password"))
-"""Flags whose values are never repeated."""
+"""Flags whose values never appear in messages."""
 
 
 def context_of(parsed: argparse.Namespace) -> Context:
@@ -30,15 +30,15 @@ def context_of(parsed: argparse.Namespace) -> Context:
     write_out = settings.own("write_out", "simple")
     formats = parsed.formats
     if write_out not in formats:
-        usable = " or ".join((", ".join(formats[:-1]), formats[-1]))
+        supported = " or ".join((", ".join(formats[:-1]), formats[-1]))
         problem = f"{write_out!r} is an unsupported output format"
         if write_out in ALL_FORMATS:
             problem = f"{write_out} not supported as output format here"
-        raise CommandError(f"--write-out: {problem}; use {usable}", UNSUPPORTED)
+        raise CommandError(f"--write-out: {problem}; use {supported}", UNSUPPORTED)
     addresses = settings.text("endpoints")
     try:
         tls = tls_of(settings)
-        credential, asks_password_of = credential_of(settings)
+        credential, prompt_user = credential_of(settings)
         if tls is not None or not settings.switch("insecure_transport", True):
             addresses = _with_https(addresses or DEFAULT_ADDRESS)
         endpoints = [endpoint.url for endpoint in endpoints_of((addresses,) if addresses else ())]
@@ -56,15 +56,15 @@ def context_of(parsed: argparse.Namespace) -> Context:
         settings.own("namespace", "default"),
         tls,
         credential,
-        asks_password_of,
-        domain="" if addresses else settings.own("discovery_srv"),
-        domain_name=settings.own("discovery_srv_name"),
-        is_insecure_taken=settings.switch("insecure_discovery", True),
+        prompt_user,
+        srv_domain="" if addresses else settings.own("discovery_srv"),
+        srv_name=settings.own("discovery_srv_name"),
+        allow_insecure=settings.switch("insecure_discovery", True),
     )
 
 
 def _check_text(parsed: argparse.Namespace) -> None:
-    """Refuse what is no text where only text can be meant: everywhere but in keys and payloads."""
+    """Reject invalid UTF-8 everywhere except in keys and payloads."""
     args = parsed.args[: parsed.text_args]
     for name, value in (*vars(parsed).items(), *(("argument", arg) for arg in args)):
         for text in value if isinstance(value, list) and name != "args" else [value]:
@@ -79,14 +79,14 @@ def _check_text(parsed: argparse.Namespace) -> None:
 
 
 def _duration(settings: Settings, name: str, default: str) -> float:
-    length = settings.flag(name)
+    duration = settings.flag(name)
     try:
-        length = seconds(settings.own(name, default)) if length is None else length
-        if length <= 0:
+        duration = seconds(settings.own(name, default)) if duration is None else duration
+        if duration <= 0:
             raise argparse.ArgumentTypeError("must be positive")
     except argparse.ArgumentTypeError as error:
         raise UsageError(f"--{name.replace('_', '-')}: {error}") from None
-    return float(length)
+    return float(duration)
 
 
 class Settings:
@@ -96,21 +96,21 @@ class Settings:
         self._parsed = parsed
 
     def flag(self, name: str) -> Any:
-        """Give the value of a flag; None if it was not given."""
+        """Return the value of a flag; None if it was not given."""
         return getattr(self._parsed, name, None)
 
     def own(self, name: str, default: str = "") -> str:
-        """Give a text setting of coordctl, which the SDK and servers do not share."""
+        """Return a text setting of coordctl alone, ignoring the ``COORDINATOR_`` variables."""
         return self.text(name, default, ("COORDCTL_", "ETCDCTL_"))
 
     def text(self, name: str, default: str = "", prefixes: Sequence[str] = PREFIXES) -> str:
-        """Give a text setting; ``default`` if it is not set."""
+        """Return a text setting; ``default`` if it is not set."""
         if (value := self.flag(name)) is not None:
             return str(value)
         return next(filter(None, (self.variable(prefix, name) for prefix in prefixes)), default)
 
     def switch(self, name: str, default: bool) -> bool:
-        """Give a boolean setting."""
+        """Return a boolean setting."""
         if (value := self.flag(name)) is not None:
             return bool(value)
         text = self.text(name)
@@ -135,17 +135,17 @@ def tls_of(settings: Settings) -> TLS | None:
         InvalidRequest: There is a key without a certificate.
     """
     ca, cert, key = (settings.text(name) or None for name in ("cacert", "cert", "key"))
-    skips = settings.switch("insecure_skip_tls_verify", False)
+    skips_verify = settings.switch("insecure_skip_tls_verify", False)
     if key and not cert:
         raise InvalidRequest("--key: goes with --cert", field="tls.key")
-    return TLS(ca, cert, key, verify=not skips) if ca or cert or skips else None
+    return TLS(ca, cert, key, verify=not skips_verify) if ca or cert or skips_verify else None
 
 
 def credential_of(settings: Settings) -> tuple[Credential | None, str]:
     """Build the credential with which coordctl logs in.
 
     Returns:
-        The credential, or None; and the user whose password has to be asked for, or nothing.
+        The credential or None, and the user whose password must be prompted for, if any.
 
     Raises:
         InvalidRequest: More than one is given.

@@ -10,10 +10,10 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 GLOBAL_FLAGS: Final = "global flags"
-"""The title of the flags that every command takes; only the first page lists them."""
+"""The title of the flags that every command takes; only the top-level help lists them."""
 WIDTH_MAX: Final = 100
-KINDS: Final = {"seconds": "DURATION", "whole": "N", "int": "N"}
-"""What a value is called, by the function that reads it."""
+KINDS: Final = {"seconds": "DURATION", "integer": "N", "int": "N"}
+"""The metavar of a flag, by the name of the function that parses it."""
 
 
 class Formatter(argparse.HelpFormatter):
@@ -38,11 +38,11 @@ class Formatter(argparse.HelpFormatter):
         elif not isinstance(default, str | int) or isinstance(default, bool):
             return text
         if str(default) in text:
-            return text  # It says so itself.
+            return text  # The help already mentions the default.
         return f"{text} [{str(default).replace('%', '%%')}]"
 
     def add_examples(self, lines: Sequence[str]) -> None:
-        """Add commands to copy, each in a line as it is."""
+        """Add example commands, one per line and unwrapped."""
         text = "\n".join(["examples:", *(f"  {line}" for line in lines)])
         self._add_item(lambda: f"{text}\n\n", [])
 
@@ -55,12 +55,12 @@ class EpilogFormatter(Formatter):
 
 
 class HelpfulParser(argparse.ArgumentParser):
-    """A parser whose help begins with what people do most.
+    """A parser whose help begins with examples.
 
     Attributes:
         examples: Whole command lines.
-        sections: The title above each command, by its name; the others come last.
-        words: Commands that may stand as the very first argument, each with its own parser.
+        sections: The section title of each command, by name; commands without one come last.
+        words: Subcommands that are recognized only as the first argument, with their parsers.
     """
 
     def __init__(self, *, examples: Sequence[str] = (), **kwargs: Any) -> None:
@@ -70,29 +70,29 @@ class HelpfulParser(argparse.ArgumentParser):
         self.words: dict[str, HelpfulParser] = {}
 
     def complete(self) -> Self:
-        """Add what is made only when it is needed; give the parser."""
+        """Add the flags that are built lazily, and return the parser."""
         return self
 
     def format_help(self) -> str:
-        """Write the page."""
+        """Format the help."""
         formatter = self._get_formatter()
         assert isinstance(formatter, Formatter)
         formatter.add_usage(self.usage, self._actions, self._mutually_exclusive_groups)
         formatter.add_text(self.description)
         if self.examples:
             formatter.add_examples(self.examples)
-        is_first_page = " " not in self.prog
+        is_top_level = " " not in self.prog
         for action in self._actions:
             if isinstance(action, argparse._SubParsersAction):
                 self._add_commands(formatter, action)
         for group in self._action_groups:
             flags = [action for action in group._group_actions if action.option_strings]
-            if flags and (is_first_page or group.title != GLOBAL_FLAGS):
+            if flags and (is_top_level or group.title != GLOBAL_FLAGS):
                 formatter.start_section(group.title)
                 formatter.add_text(group.description)
                 formatter.add_arguments(flags)
                 formatter.end_section()
-        if not is_first_page and any(group.title == GLOBAL_FLAGS for group in self._action_groups):
+        if not is_top_level and any(group.title == GLOBAL_FLAGS for group in self._action_groups):
             program = self.prog.partition(" ")[0]
             formatter.add_text(f"More flags, such as --endpoints and --user: {program} --help")
         formatter.add_text(self.epilog)

@@ -30,7 +30,7 @@ Response = PutResult | RangeResult | DeleteResult | TxnResult
 
 
 def write(data: bytes) -> None:
-    """Print bytes as they are, at once."""
+    """Write bytes to standard output, and flush."""
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()
 
@@ -40,20 +40,20 @@ def say(*lines: str) -> None:
     write("".join(f"{line}\n" for line in lines).encode("utf-8", "backslashreplace"))
 
 
-def tell(line: str) -> None:
+def notify(line: str) -> None:
     """Print a message for people to standard error."""
     print(line, file=sys.stderr, flush=True)
 
 
 def read_input(what: str) -> bytes:
-    """Read standard input to its end; somebody at a terminal is told that this is awaited."""
+    """Read all of standard input; on a terminal, first say what is expected."""
     if sys.stdin.isatty():
-        tell(f"{what} is read from standard input; Ctrl-D ends it")
+        notify(f"{what} is read from standard input; Ctrl-D ends it")
     return sys.stdin.buffer.read()
 
 
 def json_text(value: Any) -> str:
-    """Encode a value as one line of JSON."""
+    """Encode a value as one line of JSON; structs and bytes are converted by `plain`."""
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False, default=plain)
 
 
@@ -115,8 +115,8 @@ def header(client: Client, revision: int | None = None) -> dict[str, int]:
     """Build the response header of etcd.
 
     Args:
-        client: The client that asked.
-        revision: The revision of the answer; the current one unless given.
+        client: The client that made the request.
+        revision: The revision of the answer; the current one by default.
     """
     last_header = client.cluster.header
     return {
@@ -269,14 +269,14 @@ def span(seconds: float) -> str:
     return f"{days}d{hours % 24}h"
 
 
-class FromProcess(Protocol):
-    """Somebody of whom the cluster knows the process: a holder, a waiter, a session."""
+class ProcessIdentity(Protocol):
+    """A holder, waiter or session: anything that identifies a client process."""
 
     application: str
     host: str
     pid: int
 
 
-def process(client: FromProcess) -> str:
+def process(client: ProcessIdentity) -> str:
     """Format the identity of a process: application, host and process id."""
     return f"{client.application or '?'}@{client.host or '?'}/{client.pid}"

@@ -20,12 +20,7 @@ USAGE = "<revision | 10m | 2030-01-31T12:00> <command …>"
 
 
 def add(nouns: Nouns, build: Callable[[], Parser]) -> None:
-    """Add the command.
-
-    Args:
-        nouns: Where to.
-        build: Makes the parser of all commands.
-    """
+    """Add the command; ``build`` returns the parser of all commands."""
 
     async def run(context: Context) -> int | None:
         return await at(context, build())
@@ -51,7 +46,7 @@ async def at(context: Context, parser: Parser) -> int | None:
         )
     inner = context_of(parsed)
     inner.signals, inner.credential = context.signals, context.credential
-    if context.domain:
+    if context.srv_domain:
         inner.endpoints = context.endpoints
     inner.revision = await _revision(inner, words[0])
     status: int | None = await parsed.run(inner)
@@ -59,8 +54,10 @@ async def at(context: Context, parser: Parser) -> int | None:
 
 
 def _globals(flags: argparse.Namespace) -> argparse.Namespace:
-    own = {"args", "dashed", "run", "text_args", "formats"}
-    return argparse.Namespace(**{name: v for name, v in vars(flags).items() if name not in own})
+    command_specific = {"args", "dashed", "run", "text_args", "formats"}
+    return argparse.Namespace(
+        **{name: v for name, v in vars(flags).items() if name not in command_specific}
+    )
 
 
 async def _revision(context: Context, text: str) -> int:
@@ -76,8 +73,8 @@ async def _revision(context: Context, text: str) -> int:
     return result.revision
 
 
-def moment_of(text: str, now: float, asked_by: str = "at") -> float:
-    """Parse a time: a duration ago, or a date with time; gives Unix time."""
+def moment_of(text: str, now: float, label: str = "at") -> float:
+    """Parse a duration ago, or a date with time, to Unix time."""
     try:
         return now - seconds(text.removeprefix("-"))
     except argparse.ArgumentTypeError:
@@ -86,6 +83,6 @@ def moment_of(text: str, now: float, asked_by: str = "at") -> float:
         return datetime.fromisoformat(text).timestamp()
     except ValueError:
         raise UsageError(
-            f"{asked_by}: {text!r} is neither a revision, nor a length of time such as 10m, nor a "
+            f"{label}: {text!r} is neither a revision, nor a length of time such as 10m, nor a "
             "date with time such as 2030-01-31T12:00"
         ) from None

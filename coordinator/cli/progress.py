@@ -11,24 +11,24 @@ if TYPE_CHECKING:
 
 
 @contextlib.contextmanager
-def bar(what: str, total: float) -> Iterator[Callable[[float], None]]:
+def bar(label: str, total: float) -> Iterator[Callable[[float], None]]:
     """Show a progress bar on standard error while the context is open.
 
     Args:
-        what: What is done.
-        total: How much there is to do.
+        label: The label of the bar.
+        total: The amount of work.
 
     Yields:
-        Takes how much is done by now.
+        A function to call with the amount completed so far.
     """
     if not sys.stderr.isatty():
         yield lambda done: None
         return
     from rich.console import Console
     from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn
-    from rich.progress import TimeRemainingColumn as Left
+    from rich.progress import TimeRemainingColumn as Remaining
 
-    columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), Left())
-    with Progress(*columns, console=Console(stderr=True), transient=True) as shown:
-        task = shown.add_task(what, total=total)
-        yield lambda done: shown.update(task, completed=done)
+    columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), Remaining())
+    with Progress(*columns, console=Console(stderr=True), transient=True) as progress:
+        task = progress.add_task(label, total=total)
+        yield lambda done: progress.update(task, completed=done)

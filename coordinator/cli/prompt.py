@@ -20,13 +20,13 @@ def ask(prompt: str, out: TextIO | None = None) -> str:
 
     Args:
         prompt: The question.
-        out: Where it is asked; standard output unless given.
+        out: The stream for the prompt; standard output by default.
 
     Raises:
-        InvalidRequest: The answer is no text.
+        InvalidRequest: The input cannot be decoded.
     """
     out = sys.stdout if out is None else out
-    with _unseen(0):  # before the question: whoever answers it at once is not to be shown
+    with _without_echo(0):  # before the prompt, so that a quick answer is not echoed
         out.write(prompt)
         out.flush()
         try:
@@ -40,7 +40,7 @@ def read_line() -> str:
     """Read one line of standard input, unbuffered: the rest belongs to the command.
 
     Raises:
-        InvalidRequest: It is no text.
+        InvalidRequest: The input cannot be decoded.
     """
     line = bytearray()
     while byte := os.read(0, 1):
@@ -54,15 +54,15 @@ def read_line() -> str:
 
 
 @contextlib.contextmanager
-def _unseen(descriptor: int) -> Iterator[None]:
+def _without_echo(descriptor: int) -> Iterator[None]:
     if not os.isatty(descriptor):
         yield
         return
-    before = termios.tcgetattr(descriptor)
-    silent = list(before)
+    original = termios.tcgetattr(descriptor)
+    silent = list(original)
     silent[3] &= ~termios.ECHO
     termios.tcsetattr(descriptor, termios.TCSAFLUSH, silent)
     try:
         yield
     finally:
-        termios.tcsetattr(descriptor, termios.TCSAFLUSH, before)
+        termios.tcsetattr(descriptor, termios.TCSAFLUSH, original)

@@ -19,7 +19,7 @@ from coordinator.cli.help import HelpfulParser
 from coordinator.cli.server import import_etcd, log_lines
 from coordinator.cli.server.open_files import fit_connections
 from coordinator.cli.server.settings import add_settings
-from coordinator.cli.server.systemd import Systemd, waiting
+from coordinator.cli.server.systemd import Systemd, reporting_startup
 from coordinator.config import Config, ConfigError, resolve, rules, setting_fields, shown
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 M_MMAP_THRESHOLD = -3
-"""What glibc calls it, in ``malloc.h``."""
+"""The ``mallopt`` parameter of that name in glibc's ``malloc.h``."""
 LARGE_BLOCK_BYTES = 131_072
 _BEGAN = time.monotonic()
 logger = logging.getLogger("coordinator")
@@ -50,7 +50,7 @@ SERVE_EXAMPLES = (
 SOURCES = """\
 Every flag can also be set by the environment (COORDINATOR_DATA_DIR for --data-dir) and in a
 TOML file named by --config-file; the command line wins, then the environment, then the file.
-`coordinator config show --origin` tells what holds and why.
+`coordinator config show --origin` prints each effective value and where it came from.
 """
 
 
@@ -73,7 +73,7 @@ def build_parser() -> HelpfulParser:
         "serve",
         help="run a member",
         usage=f"{PROGRAM} serve [flags]",
-        description="Run a member until it is told to stop (Ctrl-C, SIGTERM).",
+        description="Run a member until Ctrl-C or SIGTERM.",
         epilog=SOURCES,
         examples=SERVE_EXAMPLES,
     )
@@ -83,35 +83,35 @@ def build_parser() -> HelpfulParser:
     actions = config.add_subparsers(dest="action", metavar="ACTION", required=True)
     show = actions.add_parser(
         "show",
-        help="print every setting that would hold",
+        help="print the effective settings",
         usage=f"{PROGRAM} config show [flags]",
-        description="Print every setting that would hold with these flags.",
+        description="Print the settings that would be in effect with these flags.",
         examples=examples,
     )
-    show.add_argument("--origin", action="store_true", help="also tell where each came from")
+    show.add_argument("--origin", action="store_true", help="also print the source of each")
     add_settings(show)
     migrate = commands.add_parser(
         "migrate",
-        help="bring a data directory to the schema of this release",
-        description="Bring the state database of a stopped member to the schema of this release. "
+        help="upgrade a data directory to the schema of this release",
+        description="Upgrade the state database of a stopped member to this release's schema. "
         "`coordinator serve` does the same at every start.",
         examples=("coordinator migrate --data-dir /var/lib/coordinator",),
     )
     migrate.add_argument(
-        "--data-dir", default="default.coordinator", metavar="DIR", help="where its data lies"
+        "--data-dir", default="default.coordinator", metavar="DIR", help="the data directory"
     )
-    bring = commands.add_parser(
+    importer = commands.add_parser(
         "import-etcd",
         help="copy a live etcd into a backup",
         description="Read the keys, leases, users and roles of a live etcd, and write a backup of "
-        "them, which `coordctl snapshot restore` makes a data directory of. It begins above the "
+        "them for `coordctl snapshot restore`. The restored cluster starts above the "
         "revision of etcd. Passwords are not copied.",
         examples=("coordinator import-etcd --from http://10.0.0.9:2379 etcd.db",),
     )
-    import_etcd.add_arguments(bring)
+    import_etcd.add_arguments(importer)
     complete = commands.add_parser(
         "completion",
-        help="print what completes commands in a shell",
+        help="print a shell completion script",
         examples=("source <(coordinator completion bash)",),
     )
     complete.add_argument("shell", choices=completion.SHELLS)
@@ -119,10 +119,10 @@ def build_parser() -> HelpfulParser:
 
 
 def settings_of(arguments: argparse.Namespace, environment: Mapping[str, str]) -> Config:
-    """Resolve the settings that a parsed command line, the environment and a file give.
+    """Resolve the settings from a parsed command line, the environment and the config file.
 
     Raises:
-        ConfigError: They are not acceptable.
+        ConfigError: The settings are invalid.
     """
     texts = {flag: getattr(arguments, setting.name) for flag, setting in setting_fields().items()}
     texts["config-file"] = arguments.config_file
@@ -153,7 +153,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             print(f"{PROGRAM}: {problem}", file=sys.stderr)
         return 2
     except BrokenPipeError:
-        # Whoever read the settings has gone: nothing is left to say, not even at exit.
+        # The reader closed the pipe: discard all further output, including the flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 128 + signal.SIGPIPE
 
@@ -199,7 +199,7 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
 
     Args:
         config: Its settings.
-        announce: Called once it serves; says so by default.
+        announce: Called once the member serves; by default, logs that it is ready.
 
     Returns:
         The exit status.
@@ -212,7 +212,7 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
         logger.warning("%s", warning)
     config = fit_connections(config)
     _tune_allocator()
-    gc.disable()  # What is loaded now stays; looking for garbage in it only costs time.
+    gc.disable()  # Objects loaded at startup live forever; scanning them only costs time.
     from coordinator.api.server import CannotListen
     from coordinator.node.group import MemberRemoved, MembershipEnded
     from coordinator.node.membership.bootstrap import CannotJoin
@@ -220,14 +220,14 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
     from coordinator.transport.errors import CannotListenForPeers
 
     expected = (CannotJoin, CannotListen, CannotListenForPeers, ConfigError, MembershipEnded)
-    # The log writer needs the interpreter for moments only, and often.
+    # The log writer thread needs the GIL often, but only briefly.
     sys.setswitchinterval(0.0001)
     try:
         with asyncio.Runner(loop_factory=_loop_factory()) as runner:
             return runner.run(_run(config, announce or _announce))
     except MemberRemoved as error:
         print(f"{PROGRAM}: {error}", file=sys.stderr)
-        return 0  # Nobody should start it again.
+        return 0  # A supervisor should not restart a removed member.
     except (*expected, StorageError) as error:
         print(f"{PROGRAM}: {error}", file=sys.stderr)
         return 2 if isinstance(error, ConfigError) else 1
@@ -258,10 +258,10 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     domains = apis()
     node = Node(config, [domain.domain for domain in domains], shared_log=shared_log)
     systemd = Systemd(os.environ)
-    watching = asyncio.ensure_future(systemd.watch())
+    watchdog = asyncio.ensure_future(systemd.feed_watchdog())
     try:
-        async with waiting(node, systemd):
-            has_started = await _unless(stop, node.start())
+        async with reporting_startup(node, systemd):
+            has_started = await _unless_stopped(stop, node.start())
         if not has_started:
             return 0
         app = build_app(node, domains)
@@ -271,16 +271,16 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
         serving = asyncio.ensure_future(server.until_stopped())
         ended = asyncio.ensure_future(node.stopped.wait())
         announce(config, node)
-        systemd.tell(READY=1, STATUS=f"Serving {', '.join(config.listen_client_urls)}")
+        systemd.notify(READY=1, STATUS=f"Serving {', '.join(config.listen_client_urls)}")
         await asyncio.wait(
             {asyncio.ensure_future(stop.wait()), ended, serving},
             return_when=asyncio.FIRST_COMPLETED,
         )
-        systemd.tell(STOPPING=1, STATUS="Stopping")
+        systemd.notify(STOPPING=1, STATUS="Stopping")
         server.stop()
         await serving
     finally:
-        watching.cancel()
+        watchdog.cancel()
         for listener, _ in (*sockets, *probe_sockets):
             listener.close()
         await node.stop()
@@ -293,7 +293,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     return 0
 
 
-async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:
+async def _unless_stopped(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:
     """Await ``work``, or cancel it when a signal comes; returns whether it finished."""
     task = asyncio.ensure_future(work)
     stopping = asyncio.ensure_future(stop.wait())
@@ -309,7 +309,7 @@ async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:
 
 
 def _watch_signals() -> asyncio.Event:
-    """Give an event that SIGTERM and SIGINT set; a second signal ends the process."""
+    """Return an event that SIGTERM and SIGINT set; a second signal ends the process."""
     stop = asyncio.Event()
 
     def on_signal(number: signal.Signals) -> None:
@@ -327,8 +327,8 @@ def _watch_signals() -> asyncio.Event:
 def _tune_collector() -> None:
     """Exclude loaded modules from garbage collection, and collect less often.
 
-    While very much comes to stay, each collection looks at 60,000 objects at most, so that nobody
-    waits for it; all of them are looked at only after more than 100 million new ones.
+    While the heap grows, each collection scans at most 60,000 objects, which keeps pauses short.
+    A full collection runs only after more than 100 million new objects.
     """
     gc.freeze()
     gc.set_threshold(10_000, 4, 2_500)
@@ -338,8 +338,8 @@ def _tune_collector() -> None:
 def _tune_allocator() -> None:
     """Have glibc return large freed blocks to the system at once.
 
-    By default glibc learns from large blocks to keep larger ones. What clients send of requests
-    that never come whole would leave it with many times as much memory as is in use.
+    By default glibc raises its mmap threshold when large blocks are freed. Partial requests from
+    clients would then leave it holding many times the memory that is in use.
     """
     with contextlib.suppress(OSError, AttributeError):
         ctypes.CDLL(None).mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)

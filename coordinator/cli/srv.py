@@ -12,26 +12,26 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 SERVICES = ("coordinator-client", "etcd-client")
-"""In this order; the second one is asked for only if the first does not exist."""
+"""Tried in order; the second is queried only if the first has no records."""
 
 
 async def endpoints_of(
-    domain: str, name: str, *, is_insecure_taken: bool, resolver: Resolver | None = None
+    domain: str, name: str, *, allow_insecure: bool, resolver: Resolver | None = None
 ) -> Sequence[str]:
     """Look up the client URLs of a cluster in DNS.
 
     Args:
-        domain: Where its SRV records are.
-        name: Tells clusters of one domain apart; empty for none.
-        is_insecure_taken: Whether records without TLS are followed.
-        resolver: Whom to ask; the name servers of this machine unless given.
+        domain: The domain of the SRV records.
+        name: Suffix of the service name, for several clusters in one domain; may be empty.
+        allow_insecure: Whether records without TLS are used.
+        resolver: By default, one that queries the name servers of this machine.
 
     Raises:
         CommandError: There are no such records, or DNS does not answer.
     """
     resolver = resolver or Resolver()
     suffix = f"-{name}" if name else ""
-    kinds = [("-ssl", "https"), *([("", "http")] if is_insecure_taken else [])]
+    kinds = [("-ssl", "https"), *([("", "http")] if allow_insecure else [])]
     failures: list[DnsFailed] = []
     try:
         for service in SERVICES:

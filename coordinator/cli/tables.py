@@ -52,19 +52,19 @@ def show(
             cells = (cell if isinstance(cell, int) else str(cell) for cell in row)
             output.say(*map(fields.line, names, cells), "")
     elif sys.stdout.isatty():
-        for_people(titles, rows)
+        print_rich(titles, rows)
     else:
         output.say(*output.columns(titles, rows))
 
 
-def for_people(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+def print_rich(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print a listing on a terminal, and fold long cells."""
     from rich.console import Console
 
-    Console().print(drawn(titles, rows))
+    Console().print(rich_table(titles, rows))
 
 
-def drawn(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
+def rich_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
     """Format a listing for a terminal."""
     from rich import box
     from rich.table import Table

@@ -21,7 +21,7 @@ _UNIT_SECONDS = {
 
 
 def seconds(text: str) -> float:
-    """Read a duration such as ``5s``, ``1m30s`` or ``7d``; a bare number is seconds."""
+    """Parse a duration such as ``5s``, ``1m30s`` or ``7d``; a bare number is seconds."""
     if re.fullmatch(r"\d+(\.\d*)?", text):
         return float(text)
     total, at = 0.0, 0
@@ -35,8 +35,8 @@ def seconds(text: str) -> float:
     return total
 
 
-def whole(text: str) -> int:
-    """Read a whole number."""
+def integer(text: str) -> int:
+    """Parse a signed 64-bit integer."""
     try:
         number = int(text)
     except ValueError:
@@ -57,21 +57,21 @@ def pairs(words: list[str]) -> dict[str, str]:
     return values
 
 
-def whole_argument(text: str, complaint: str) -> int:
+def integer_argument(text: str, complaint: str) -> int:
     """Parse a positional argument as an integer; ``complaint`` begins the error message."""
     try:
-        return whole(text)
+        return integer(text)
     except argparse.ArgumentTypeError as error:
         raise UsageError(f"{complaint}: {error}") from None
 
 
 def hexadecimal(text: str, complaint: str, parser: str = "ParseInt") -> int:
-    """Read an id.
+    """Parse a hexadecimal id, with etcdctl's error message.
 
     Args:
         text: Up to 16 hexadecimal digits.
-        complaint: What the error calls it, such as ``bad lease ID``.
-        parser: What etcdctl reads it with.
+        complaint: The start of the error message, such as ``bad lease ID``.
+        parser: The Go function that etcdctl names in the message.
     """
     try:
         number = int(text, 16)

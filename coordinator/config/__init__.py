@@ -3,8 +3,8 @@
 A value comes from the command line, else from the environment (``COORDINATOR_<FLAG>``), else
 from the configuration file (TOML), else it is the default. `resolve` gathers them into one
 frozen `Config`, which is handed down by constructors; nothing else reads flags, environment
-or files. An empty value says nothing: what a script, a chart or a unit leaves empty never takes
-the place of what stands elsewhere.
+or files. An empty value counts as unset, so a blank in a script, a Helm chart or a systemd unit
+never overrides another source.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from coordinator.config.values import (
     Address,
     count,
     duration_ms,
+    file_value_text,
     flag_text,
     names,
     parse_url,
     size_bytes,
     switch,
-    written,
 )
 from coordinator_sdk.files import read_secret, read_text
 
@@ -46,14 +46,14 @@ __all__ = [
 
 DEFAULT_QUOTA_BYTES = 2 << 30
 PASSWORDS = ("etcd_password", "postgres_password")
-"""What comes from the environment alone."""
+"""Settings that have no flag, and come only from the environment."""
 
 
 class ConfigError(Exception):
     """The settings can't be used.
 
     Attributes:
-        problems: Everything that is wrong; each names flag, value and rule.
+        problems: All problems; each names the flag, the value and the rule.
     """
 
     def __init__(self, problems: list[str]) -> None:
@@ -73,8 +73,14 @@ def _flag(
     choices: tuple[str, ...] = (),
     is_secret: bool = False,
 ) -> Any:
-    facts = {"help": help, "group": group, "read": read, "choices": choices, "is_secret": is_secret}
-    return field(default=default, repr=not is_secret, metadata=facts)
+    metadata = {
+        "help": help,
+        "group": group,
+        "read": read,
+        "choices": choices,
+        "is_secret": is_secret,
+    }
+    return field(default=default, repr=not is_secret, metadata=metadata)
 
 
 _MEMBER, _TLS, _CLUSTER = "Member", "TLS for clients", "Cluster"
@@ -91,21 +97,21 @@ class Config:
     """All settings of one member. Every attribute is a flag of the same name.
 
     Attributes:
-        etcd_password: That of ``etcd_user``; no flag, as others see the command line.
-        postgres_password: That of the user in ``postgres_url``; no flag either.
+        etcd_password: The password of ``etcd_user``; not a flag, as command lines are visible.
+        postgres_password: The password of the user in ``postgres_url``; not a flag either.
         origins: Where each value came from: default, flag, environment or file.
     """
 
     name: str = _flag("default", "Name of this member.", _MEMBER)
-    data_dir: str = _flag("", "Where data lies; <name>.coordinator if empty.", _MEMBER)
+    data_dir: str = _flag("", "Data directory; <name>.coordinator if empty.", _MEMBER)
     listen_client_urls: Names = _flag(
         ("http://127.0.0.1:2379",), "Where clients connect: URLs, by commas.", _MEMBER, names
     )
     advertise_client_urls: Names = _flag(
-        (), "The same, as clients see it; as above if empty.", _MEMBER, names
+        (), "Client URLs to advertise; the listen URLs if empty.", _MEMBER, names
     )
     listen_metrics_urls: Names = _flag(
-        (), "Where besides only health and metrics are served.", _MEMBER, names
+        (), "Extra URLs that serve only health and metrics.", _MEMBER, names
     )
     heartbeat_interval: int = _flag(100, "Pause between heartbeats.", _MEMBER, duration_ms)
     election_timeout: int = _flag(
@@ -113,17 +119,18 @@ class Config:
     )
     snapshot_count: int = _flag(10_000, "Entries kept in the log for slow members.", _MEMBER, count)
     log_level: str = _flag(
-        "info", "What is logged.", _MEMBER, choices=("debug", "info", "warning", "error")
+        "info",
+        "Lowest level that is logged.",
+        _MEMBER,
+        choices=("debug", "info", "warning", "error"),
     )
-    log_format: str = _flag(
-        "text", "How: lines for people, or JSON.", _MEMBER, choices=("text", "json")
-    )
+    log_format: str = _flag("text", "Format of log lines.", _MEMBER, choices=("text", "json"))
     quota_backend_bytes: int = _flag(
         DEFAULT_QUOTA_BYTES, "Size of all records; 0 for the default.", _HISTORY, size_bytes
     )
     auto_compaction_mode: str = _flag(
         "periodic",
-        "How retention counts: by age or by number.",
+        "Whether history is kept by age or by number of revisions.",
         _HISTORY,
         choices=("periodic", "revision"),
     )
@@ -131,12 +138,12 @@ class Config:
         "1h", "History kept: 5m, a bare number of hours, or of revisions; 0 for all.", _HISTORY
     )
     history_bytes: int = _flag(
-        512 << 20, "Size of history at which it is compacted; 0 for none.", _HISTORY, size_bytes
+        512 << 20, "Compact when history reaches this size; 0 for no limit.", _HISTORY, size_bytes
     )
     backup_dir: str = _flag(
-        "", "Where the leader writes backups by itself; empty for none.", _BACKUPS
+        "", "Folder for the leader's scheduled backups; empty for none.", _BACKUPS
     )
-    backup_interval: int = _flag(HOUR_MS, "Pause between them.", _BACKUPS, duration_ms)
+    backup_interval: int = _flag(HOUR_MS, "Time between backups.", _BACKUPS, duration_ms)
     backup_retention: str = _flag("48", "How many are kept, or for how long: 48, 14d.", _BACKUPS)
     max_txn_ops: int = _flag(128, "Operations in a transaction.", _LIMITS, count)
     max_request_bytes: int = _flag(1_572_864, "Size of a request.", _LIMITS, size_bytes)
@@ -145,87 +152,89 @@ class Config:
         5_000, "Connections from one other machine.", _LIMITS, count
     )
     max_connections_per_user: int = _flag(
-        0, "Those of one user; half of --max-connections if 0.", _LIMITS, count
+        0, "Connections of one user; half of --max-connections if 0.", _LIMITS, count
     )
     max_in_flight: int = _flag(1024, "Unanswered requests of a connection.", _LIMITS, count)
     max_streams_per_connection: int = _flag(
         10_000, "Watches and subscriptions of a connection.", _LIMITS, count
     )
-    max_streams: int = _flag(200_000, "Those of all connections.", _LIMITS, count)
-    max_streams_per_user: int = _flag(100_000, "Those of a user or address.", _LIMITS, count)
+    max_streams: int = _flag(200_000, "Streams of all connections.", _LIMITS, count)
+    max_streams_per_user: int = _flag(100_000, "Streams of one user or address.", _LIMITS, count)
     max_leases: int = _flag(1_000_000, "Leases and sessions.", _LIMITS, count)
     max_leases_per_user: int = _flag(
-        0, "Those of one user; half of --max-leases if 0.", _LIMITS, count
+        0, "Leases of one user; half of --max-leases if 0.", _LIMITS, count
     )
     max_session_records_per_user: int = _flag(
-        1_000_000, "What a user's sessions hold, await, register.", _LIMITS, count
+        1_000_000, "Grants, waits and instances of one user's sessions.", _LIMITS, count
     )
-    max_unread_bytes: int = _flag(64 << 20, "What a client may leave unread.", _LIMITS, size_bytes)
+    max_unread_bytes: int = _flag(64 << 20, "Output buffered for one client.", _LIMITS, size_bytes)
     max_unfinished_bytes: int = _flag(
-        12 << 20, "What clients may have sent of requests to come.", _LIMITS, size_bytes
+        12 << 20, "Memory for partly received requests.", _LIMITS, size_bytes
     )
-    header_timeout: int = _flag(10_000, "For HTTP headers.", _LIMITS, duration_ms)
-    body_timeout: int = _flag(30_000, "For HTTP bodies.", _LIMITS, duration_ms)
+    header_timeout: int = _flag(10_000, "Time to receive HTTP headers.", _LIMITS, duration_ms)
+    body_timeout: int = _flag(30_000, "Time to receive an HTTP body.", _LIMITS, duration_ms)
     keep_alive_timeout: int = _flag(75_000, "Between HTTP requests.", _LIMITS, duration_ms)
     ping_interval: int = _flag(10_000, "Between WebSocket pings.", _LIMITS, duration_ms)
     silence_timeout: int = _flag(
-        30_000, "Of a WebSocket, until it is closed.", _LIMITS, duration_ms
+        30_000, "Silence after which a WebSocket is closed.", _LIMITS, duration_ms
     )
     insecure_open: bool = _flag(
-        False, "Serve everybody who reaches the addresses.", _PROTECTION, switch
+        False, "Serve anyone who can connect, without authentication.", _PROTECTION, switch
     )
     allowed_hosts: Names = _flag(
-        (), "More names of this member: a.example,*.b.example.", _PROTECTION, names
+        (), "More host names of this member: a.example,*.b.example.", _PROTECTION, names
     )
     allowed_origins: Names = _flag(
-        (), "Web pages that may use it: origins, by commas.", _PROTECTION, names
+        (), "Origins of web pages that may call it, by commas.", _PROTECTION, names
     )
     require_auth: bool = _flag(
         False, "Until authentication is on, serve this machine alone.", _PROTECTION, switch
     )
     probe_networks: Names = _flag(
-        (), "Where members may ask instances whether they work: 10.0.0.0/8,...", _PROTECTION, names
+        (), "Networks in which members may probe instances: 10.0.0.0/8,...", _PROTECTION, names
     )
     dns_zones: Names = _flag(
         (),
-        "Domains that have services as names: svc.example,dev.example=NAMESPACE.",
+        "Domains in which services get DNS names: svc.example,dev.example=NAMESPACE.",
         _MEMBER,
         names,
     )
     auth_token: str = _flag(
         "jwt", "How tokens are made: simple, or jwt,pub-key=,priv-key=,sign-method=,ttl=.", _AUTH
     )
-    jwt_issuer: str = _flag("coordinator", "Who issues tokens.", _AUTH)
-    jwt_audience: str = _flag("", "Whom they are for; the cluster's id if empty.", _AUTH)
+    jwt_issuer: str = _flag("coordinator", "Issuer of tokens.", _AUTH)
+    jwt_audience: str = _flag("", "Audience of tokens; the cluster's id if empty.", _AUTH)
     password_cost: int = _flag(15, "log2 of the KiB that hashing a password takes.", _AUTH, count)
-    oidc_issuer: str = _flag("", "Outside issuer whose tokens are believed.", _AUTH)
-    oidc_audience: str = _flag("", "Whom its tokens must be for.", _AUTH)
+    oidc_issuer: str = _flag("", "External issuer whose tokens are accepted.", _AUTH)
+    oidc_audience: str = _flag("", "Audience that its tokens must have.", _AUTH)
     oidc_jwks_file: str = _flag("", "Its keys, a JSON Web Key Set.", _AUTH)
-    oidc_jwks_url: str = _flag("", "The same, to be fetched.", _AUTH)
+    oidc_jwks_url: str = _flag("", "URL to fetch its keys from.", _AUTH)
     oidc_user_claim: str = _flag("sub", "The claim that names the user.", _AUTH)
-    oidc_user_prefix: str = _flag("", "What the user's name begins with here.", _AUTH)
+    oidc_user_prefix: str = _flag("", "Prefix added to its user names.", _AUTH)
     cert_file: str = _flag("", "Certificate for https, PEM.", _TLS)
     key_file: str = _flag("", "Its private key, PEM.", _TLS)
-    trusted_ca_file: str = _flag("", "Who signs the certificates of clients, PEM.", _TLS)
+    trusted_ca_file: str = _flag("", "CAs of client certificates, PEM.", _TLS)
     client_cert_auth: bool = _flag(False, "Clients must show a certificate.", _TLS, switch)
-    client_cert_allowed_hostname: str = _flag("", "A name each of those must have.", _TLS)
-    client_crl_file: str = _flag("", "Those that are revoked: a CRL, PEM.", _TLS)
-    auto_tls: bool = _flag(False, "Without --cert-file: one that signs itself.", _TLS, switch)
+    client_cert_allowed_hostname: str = _flag(
+        "", "Host name required in client certificates.", _TLS
+    )
+    client_crl_file: str = _flag("", "Revoked client certificates: a CRL, PEM.", _TLS)
+    auto_tls: bool = _flag(False, "Self-sign if --cert-file is empty.", _TLS, switch)
     listen_peer_urls: Names = _flag(
         ("http://127.0.0.1:2380",), "Where members connect.", _CLUSTER, names
     )
-    initial_advertise_peer_urls: Names = _flag((), "The same, as members see it.", _CLUSTER, names)
+    initial_advertise_peer_urls: Names = _flag((), "Peer URLs to advertise.", _CLUSTER, names)
     peer_cert_file: str = _flag("", "Certificate for https between members, PEM.", _CLUSTER)
     peer_key_file: str = _flag("", "Its private key, PEM.", _CLUSTER)
-    peer_trusted_ca_file: str = _flag("", "Who signs the members' certificates, PEM.", _CLUSTER)
+    peer_trusted_ca_file: str = _flag("", "CAs of peer certificates, PEM.", _CLUSTER)
     peer_client_cert_auth: bool = _flag(
-        False, "As --peer-trusted-ca-file: all show certificates.", _CLUSTER, switch
+        False, "Require peer certificates; implied by --peer-trusted-ca-file.", _CLUSTER, switch
     )
-    peer_cert_allowed_cn: str = _flag("", "The common name each of them must have.", _CLUSTER)
-    peer_cert_allowed_hostname: str = _flag("", "A name each of them must have.", _CLUSTER)
-    peer_crl_file: str = _flag("", "Those that are revoked: a CRL, PEM.", _CLUSTER)
+    peer_cert_allowed_cn: str = _flag("", "Common name required of peers.", _CLUSTER)
+    peer_cert_allowed_hostname: str = _flag("", "Host name required of peers.", _CLUSTER)
+    peer_crl_file: str = _flag("", "Revoked peer certificates: a CRL, PEM.", _CLUSTER)
     peer_auto_tls: bool = _flag(
-        False, "Without --peer-cert-file: one that signs itself; proves nothing.", _CLUSTER, switch
+        False, "Self-sign if --peer-cert-file is empty; proves no identity.", _CLUSTER, switch
     )
     tls_min_version: str = _flag("TLS1.2", "Oldest TLS.", _BOTH, choices=("TLS1.2", "TLS1.3"))
     tls_max_version: str = _flag(
@@ -233,14 +242,14 @@ class Config:
     )
     cipher_suites: Names = _flag((), "Suites of TLS 1.2, by commas: Go's names.", _BOTH, names)
     self_signed_cert_validity: int = _flag(
-        1, "Years that a certificate of --auto-tls holds.", _BOTH, count
+        1, "Validity of --auto-tls certificates, in years.", _BOTH, count
     )
     initial_cluster: str = _flag("", "The first members: name=url,...", _CLUSTER)
     initial_cluster_state: str = _flag(
         "new", "Whether the cluster is made or joined.", _CLUSTER, choices=("new", "existing")
     )
     initial_cluster_token: str = _flag(
-        "coordinator", "Tells clusters apart.", _CLUSTER, is_secret=True
+        "coordinator", "Distinguishes clusters.", _CLUSTER, is_secret=True
     )
     strict_reconfig_check: bool = _flag(
         True, "Refuse changes of the members that would cost the quorum.", _CLUSTER, switch
@@ -248,25 +257,28 @@ class Config:
     force_new_cluster: bool = _flag(
         False, "Become the only member of a new cluster; the others are lost.", _CLUSTER, switch
     )
-    max_learners: int = _flag(1, "Learners there may be at a time.", _CLUSTER, count)
-    discovery: str = _flag("", "URL of a token to meet at.", _CLUSTER, is_secret=True)
-    discovery_token: str = _flag("", "The same as a token alone.", _CLUSTER, is_secret=True)
-    discovery_endpoints: Names = _flag((), "Who keeps it: URLs, by commas.", _CLUSTER, names)
+    max_learners: int = _flag(1, "Most learners at a time.", _CLUSTER, count)
+    discovery: str = _flag("", "URL of a discovery token.", _CLUSTER, is_secret=True)
+    discovery_token: str = _flag("", "A bare discovery token.", _CLUSTER, is_secret=True)
+    discovery_endpoints: Names = _flag((), "URLs that serve the token, by commas.", _CLUSTER, names)
     discovery_srv: str = _flag("", "Domain whose SRV records name the members.", _CLUSTER)
-    discovery_srv_name: str = _flag("", "Ends the service's name there: -NAME.", _CLUSTER)
+    discovery_srv_name: str = _flag("", "Suffix of the SRV service name: -NAME.", _CLUSTER)
     engine: str = _flag(
-        "raft", "What keeps the log: the members, or a system for them.", LOG_GROUP, choices=ENGINES
+        "raft",
+        "Where the log is kept: by the members, or in another system.",
+        LOG_GROUP,
+        choices=ENGINES,
     )
     etcd_endpoints: Names = _flag((), "Members of that etcd: URLs, by commas.", LOG_GROUP, names)
     etcd_prefix: str = _flag(
-        "coordinator/", "What all keys there begin with; one for each cluster.", LOG_GROUP
+        "coordinator/", "Key prefix in that etcd; one for each cluster.", LOG_GROUP
     )
-    etcd_cacert: str = _flag("", "Who signs the certificates of that etcd, PEM.", LOG_GROUP)
-    etcd_cert: str = _flag("", "What this replica shows there, PEM.", LOG_GROUP)
+    etcd_cacert: str = _flag("", "CAs of that etcd, PEM.", LOG_GROUP)
+    etcd_cert: str = _flag("", "Client certificate for that etcd, PEM.", LOG_GROUP)
     etcd_key: str = _flag("", "Its private key, PEM.", LOG_GROUP)
     etcd_user: str = _flag("", "User there; COORDINATOR_ETCD_PASSWORD has the password.", LOG_GROUP)
     etcd_allow_faulty: bool = _flag(
-        False, "Use a release that may lose what it has confirmed.", LOG_GROUP, switch
+        False, "Allow an etcd release that may lose acknowledged writes.", LOG_GROUP, switch
     )
     postgres_url: str = _flag(
         "", "That PostgreSQL: postgresql://user@host/database.", LOG_GROUP, is_secret=True
@@ -279,7 +291,7 @@ class Config:
     postgres_password: str = field(default="", repr=False)
     origins: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
-    # What the flags mean to the rest of the program.
+    # Values derived from the flags.
 
     @property
     def heartbeat_interval_ms(self) -> int:
@@ -293,7 +305,7 @@ class Config:
 
     @property
     def auto_compaction_age_ms(self) -> int:
-        """History younger than this is kept; 0 if age does not count."""
+        """History younger than this is kept; 0 if compaction is not by age."""
         if self.auto_compaction_mode != "periodic":
             return 0
         retention = self.auto_compaction_retention
@@ -301,17 +313,17 @@ class Config:
 
     @property
     def auto_compaction_revisions(self) -> int:
-        """That many revisions are kept; 0 if their number does not count."""
+        """The number of revisions kept; 0 if compaction is not by revision."""
         return int(self.auto_compaction_retention) if self.auto_compaction_mode == "revision" else 0
 
     @property
     def backups_kept(self) -> int:
-        """That many of the newest backups are kept; 0 if their number does not count."""
+        """The number of backups kept; 0 if retention is by age."""
         return int(self.backup_retention) if self.backup_retention.isdigit() else 0
 
     @property
     def backup_age_ms(self) -> int:
-        """Backups younger than this are kept; 0 if age does not count."""
+        """Backups younger than this are kept; 0 if retention is by number."""
         return 0 if self.backup_retention.isdigit() else duration_ms(self.backup_retention)
 
     def value_of(self, flag: str) -> Any:
@@ -319,25 +331,25 @@ class Config:
         return getattr(self, flag.replace("-", "_"))
 
     def validate(self) -> list[str]:
-        """List everything that is wrong; each problem names flag, value and rule."""
+        """Return all problems; each names the flag, the value and the rule."""
         return rules.problems(self)
 
 
 def setting_fields() -> dict[str, Any]:
-    """Give the dataclass fields that are settings, by flag, in the order of the help."""
+    """Return the dataclass fields that are settings, by flag, in the order of the help."""
     return {
         setting.name.replace("_", "-"): setting for setting in fields(Config) if setting.metadata
     }
 
 
-# ---------------------------------------------------------------- gathering
+# ---------------------------------------------------------------- resolving
 
 
 def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
-    """Make the configuration of a member.
+    """Resolve and validate the settings of a member.
 
     Args:
-        flags: What the command line says, by flag without dashes in front; may name
+        flags: The values from the command line, by flag without leading dashes; may include
             ``config-file``.
         environment: The environment.
 
@@ -357,7 +369,7 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
             f"environment {variable}": environment.get(variable, "").rstrip("\r\n"),
             f"file {path}": from_file.get(flag, ""),
         }
-        origin = _speaker(setting, texts)
+        origin = _origin_of(setting, texts)
         origins[setting.name] = origin
         if (text := texts.get(origin)) is not None:
             try:
@@ -366,7 +378,7 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
                 problems.append(f"{rules.problem(flag, text, str(error))} ({origin})")
     for name in PASSWORDS:
         values[name] = _password(environment, f"COORDINATOR_{name.upper()}", problems)
-    config = _completed(Config(**values, origins=origins))
+    config = _with_derived_defaults(Config(**values, origins=origins))
     problems += config.validate()
     if problems:
         raise ConfigError(problems)
@@ -374,7 +386,7 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
 
 
 def _password(environment: Mapping[str, str], variable: str, problems: list[str]) -> str:
-    """Read a password out of a variable, or out of the file that ``<variable>_FILE`` names."""
+    """Read a password from a variable, or from the file that ``<variable>_FILE`` names."""
     path = environment.get(f"{variable}_FILE", "").strip()
     if (password := environment.get(variable, "").rstrip("\r\n")) or not path:
         return password
@@ -386,20 +398,20 @@ def _password(environment: Mapping[str, str], variable: str, problems: list[str]
         return ""
 
 
-def _speaker(setting: Any, texts: Mapping[str, str | None]) -> str:
-    """Name the first source that says something of a setting; an empty text says nothing.
+def _origin_of(setting: Any, texts: Mapping[str, str | None]) -> str:
+    """Return the first source that has a non-empty value for a setting.
 
-    An empty flag counts where nobody else speaks, and for numbers and switches, where it can only
-    be a mistake.
+    An empty flag counts if no other source has a value. For numbers and switches it always counts,
+    so that it is reported: there it can only be a mistake.
     """
     flag = texts["flag"]
     if flag == "" and not isinstance(setting.default, str | tuple):
         return "flag"
-    says = (origin for origin, text in texts.items() if text and text.strip())
-    return next(says, "default" if flag is None else "flag")
+    sources = (origin for origin, text in texts.items() if text and text.strip())
+    return next(sources, "default" if flag is None else "flag")
 
 
-def _completed(config: Config) -> Config:
+def _with_derived_defaults(config: Config) -> Config:
     """Fill in the defaults that follow from other settings."""
     if config.engine != RAFT:
         smaller: dict[str, Any] = {
@@ -416,10 +428,10 @@ def _completed(config: Config) -> Config:
 
 def _read_value(setting: Any, text: str) -> Any:
     if choices := setting.metadata["choices"]:
-        meant = {choice.lower(): choice for choice in choices}
-        if text.lower() not in meant:
+        by_lowercase = {choice.lower(): choice for choice in choices}
+        if text.lower() not in by_lowercase:
             raise ValueError(f"one of {', '.join(filter(None, choices))}")
-        return meant[text.lower()]
+        return by_lowercase[text.lower()]
     return setting.metadata["read"](text)
 
 
@@ -436,7 +448,7 @@ def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> 
             near = difflib.get_close_matches(flag, settings, 1)
             hint = f"; did you mean {near[0]}?" if near else ""
             problems.append(f"--config-file {path}: {key} is no setting{hint}")
-        elif (text := written(value)) is not None:
+        elif (text := file_value_text(value)) is not None:
             texts[flag] = text
         else:
             problems.append(f"--config-file {path}: {key}: a text, number, list, true or false")

@@ -29,7 +29,7 @@ def _token_problems(config: Config) -> Iterator[str]:
     try:
         setting = parse_token_setting(config.auth_token)
     except ValueError as error:
-        # Nothing of it is quoted: somebody may have put the key itself where its file belongs.
+        # The value is not quoted: it may contain a key instead of the key's file name.
         yield f"--auth-token: {error}"
         return
     for file in setting.files:
@@ -48,34 +48,36 @@ def _oidc_problems(config: Config) -> Iterator[str]:
         yield "--oidc-audience, --oidc-jwks-file, --oidc-jwks-url: need --oidc-issuer"
     if config.oidc_jwks_file and not Path(config.oidc_jwks_file).is_file():
         yield f"--oidc-jwks-file {config.oidc_jwks_file}: no such file"
-    if config.oidc_jwks_url and not _may_be_fetched(config.oidc_jwks_url):
+    if config.oidc_jwks_url and not _is_safe_url(config.oidc_jwks_url):
         yield f"--oidc-jwks-url {config.oidc_jwks_url}: https, or http on this machine"
     if not config.oidc_user_claim:
         yield "--oidc-user-claim: must not be empty"
 
 
-def _may_be_fetched(url: str) -> bool:
+def _is_safe_url(url: str) -> bool:
     try:
         parts = urlsplit(url)
-        near = parts.hostname in ("localhost", "127.0.0.1", "::1")
+        is_local = parts.hostname in ("localhost", "127.0.0.1", "::1")
     except ValueError:
         return False
-    return bool(parts.hostname) and (parts.scheme == "https" or (parts.scheme == "http" and near))
+    return bool(parts.hostname) and (
+        parts.scheme == "https" or (parts.scheme == "http" and is_local)
+    )
 
 
 def warnings(config: Config) -> list[str]:
-    """List what is allowed and dangerous; said at every start."""
-    far = [url for url in config.listen_client_urls if not parse_url(url).is_loopback]
+    """Return warnings about settings that are valid but dangerous; logged at every start."""
+    exposed = [url for url in config.listen_client_urls if not parse_url(url).is_loopback]
     peers = [url for url in config.listen_peer_urls if not parse_url(url).is_loopback]
     texts = []
-    if config.insecure_open and far:
+    if config.insecure_open and exposed:
         texts.append(
-            f"--insecure-open: whoever reaches {', '.join(far)} may read and change everything, as "
-            "long as authentication is off"
+            f"--insecure-open: whoever reaches {', '.join(exposed)} may read and change "
+            "everything, as long as authentication is off"
         )
     if config.insecure_open and [url for url in peers if url.startswith("http:")]:
         texts.append(f"--insecure-open: whoever reaches {', '.join(peers)} can pass for a member")
-    clear = [url for url in far if url.startswith("http:")]
-    if clear and not config.insecure_open:
-        texts.append(f"passwords and tokens travel in clear to {', '.join(clear)}: use https")
+    unencrypted = [url for url in exposed if url.startswith("http:")]
+    if unencrypted and not config.insecure_open:
+        texts.append(f"passwords and tokens travel in clear to {', '.join(unencrypted)}: use https")
     return texts

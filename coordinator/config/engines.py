@@ -1,4 +1,4 @@
-"""What keeps the log, and which settings have a meaning for which of these."""
+"""The engines that can keep the log, and which settings apply to which engine."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ if TYPE_CHECKING:
 
 RAFT: Final = "raft"
 SYSTEMS: Final = {"etcd": "etcd", "postgres": "PostgreSQL"}
-"""What people call the systems that keep a log for all replicas, by the value of ``--engine``."""
+"""The display names of the systems that can keep a shared log, by the value of ``--engine``."""
 ENGINES: Final = (RAFT, *SYSTEMS)
-"""What ``--engine`` may be."""
+"""The values of ``--engine``."""
 SMALLER: Final = {"quota_backend_bytes": 256 << 20, "max_request_bytes": COMMAND_BYTES_MAX}
-"""Defaults where another system keeps the log: it holds the state twice while a snapshot is
-written, and takes a change in one piece."""
-OF_RAFT: Final = (
+"""Lower defaults for a shared log.
+
+The other system holds the state twice while a snapshot is written, and takes each change in a
+single request.
+"""
+RAFT_FLAGS: Final = (
     *("listen-peer-urls", "initial-advertise-peer-urls", "peer-cert-file", "peer-key-file"),
     *("peer-trusted-ca-file", "peer-client-cert-auth", "peer-cert-allowed-cn"),
     *("peer-cert-allowed-hostname", "peer-crl-file", "peer-auto-tls"),
@@ -28,27 +31,24 @@ OF_RAFT: Final = (
     *("discovery", "discovery-token", "discovery-endpoints", "discovery-srv", "discovery-srv-name"),
     *("election-timeout", "snapshot-count"),
 )
-"""Settings of members that keep a log together."""
+"""Flags that apply only to ``--engine raft``."""
 
 
 def system_of(engine: str) -> str:
-    """Name the system that keeps the log, for people."""
+    """Return the display name of an engine."""
     return SYSTEMS.get(engine, engine)
 
 
 def problems(config: Config) -> Iterator[str]:
-    """Name the settings of another engine than the one that is asked for.
-
-    They would do nothing, and whoever gives them expects something.
-    """
+    """Report settings that belong to another engine, as they would silently have no effect."""
     for name, origin in config.origins.items():
         if origin == "default" or getattr(config, name) == getattr(type(config), name):
-            continue  # What holds anyway says nothing.
+            continue  # A value equal to the default is harmless.
         flag = name.replace("_", "-")
         system = next((each for each in SYSTEMS if flag.startswith(f"{each}-")), "")
         if system and system != config.engine:
             yield f"--{flag} ({origin}): is for --engine {system}, not {config.engine}"
-        elif flag in OF_RAFT and config.engine != RAFT:
+        elif flag in RAFT_FLAGS and config.engine != RAFT:
             yield (
                 f"--{flag} ({origin}): is for --engine raft; on {system_of(config.engine)} "
                 "replicas find each other by the log"

@@ -1,4 +1,4 @@
-"""Reads and validates the address of a PostgreSQL, written as libpq's users write it."""
+"""Parses and validates a PostgreSQL connection URL in libpq's syntax."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 RULE: Final = "written as postgresql://USER@HOST:PORT/DATABASE, with parameters as libpq has them"
 
-_FOR_THE_DRIVER: Final = frozenset(
+_PASSED_TO_DRIVER: Final = frozenset(
     (
         *("user", "password", "dbname", "passfile", "service", "application_name", "options"),
         *("sslmode", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslpassword"),
@@ -17,31 +17,31 @@ _FOR_THE_DRIVER: Final = frozenset(
         *("krbsrvname", "gsslib"),
     )
 )
-_WITHOUT_EFFECT: Final = frozenset(
+_IGNORED: Final = frozenset(
     (
         *("connect_timeout", "keepalives", "keepalives_idle", "keepalives_interval"),
         *("keepalives_count", "tcp_user_timeout", "client_encoding", "fallback_application_name"),
         *("load_balance_hosts", "sslsni", "sslcompression"),
     )
 )
-"""What is dealt with in another way here: silent servers, for one, are given up sooner."""
-_IN_PART: Final = {
+"""Parameters that are accepted and ignored; silent servers, for example, time out sooner here."""
+_SUPPORTED_VALUES: Final = {
     "channel_binding": ("disable", "prefer"),
     "gssencmode": ("disable", "prefer"),
     "target_session_attrs": ("any", "primary", "read-write"),
 }
-"""Parameters of which only some values can be had."""
+"""Parameters of which only some values are supported."""
 
 
 @dataclass(frozen=True, slots=True)
 class PostgresAddress:
-    """Where a PostgreSQL is, and as whom to connect.
+    """A parsed PostgreSQL connection URL.
 
     Attributes:
         url: User, password, database and parameters, for the driver; without hosts.
-        hosts: Where servers are, one of which is the primary: names, addresses or folders of
-            sockets, each with its port. Empty, and None, stand for what the environment says.
-        trusts_system: Whether the system's own authorities sign the server's certificate.
+        hosts: The servers, one of which is the primary: names, addresses or directories of
+            sockets, each with its port. An empty host or a None port is taken from the environment.
+        trusts_system: Whether the server's certificate is verified with the system's CAs.
     """
 
     url: str
@@ -50,10 +50,10 @@ class PostgresAddress:
 
 
 def parse_postgres_url(url: str) -> PostgresAddress:
-    """Take the address of a PostgreSQL apart.
+    """Parse a PostgreSQL connection URL.
 
     Raises:
-        ValueError: It is none; the message has nothing of it, as it may hold a password.
+        ValueError: It is invalid. The message does not quote it, as it may hold a password.
     """
     try:
         parts = urlsplit(url)
@@ -70,7 +70,7 @@ def parse_postgres_url(url: str) -> PostgresAddress:
         del parameters["sslrootcert"]
     user, colon, password = credentials.partition(":")
     netloc = quote(unquote(user), safe="") + colon + quote(unquote(password), safe="")
-    query = urlencode(_usable(parameters))
+    query = urlencode(_driver_parameters(parameters))
     return PostgresAddress(
         f"postgresql://{netloc}@{parts.path}{'?' if query else ''}{query}", hosts, trusts_system
     )
@@ -94,30 +94,25 @@ def _hosts(hosts: str, ports: str) -> tuple[tuple[str, int | None], ...]:
     return tuple(pairs)
 
 
-def _usable(parameters: dict[str, str]) -> dict[str, str]:
-    """Leave out what has no effect here; what can't be had is refused by name."""
+def _driver_parameters(parameters: dict[str, str]) -> dict[str, str]:
+    """Return the parameters for the driver; raise `ValueError` for unsupported ones."""
     for name, value in parameters.items():
-        if name in _IN_PART and value not in _IN_PART[name]:
-            raise ValueError(f"{name}: only {' or '.join(_IN_PART[name])} can be had here")
-        if name not in _FOR_THE_DRIVER | _WITHOUT_EFFECT | _IN_PART.keys():
+        if name in _SUPPORTED_VALUES and value not in _SUPPORTED_VALUES[name]:
+            raise ValueError(f"{name}: only {' or '.join(_SUPPORTED_VALUES[name])} is supported")
+        if name not in _PASSED_TO_DRIVER | _IGNORED | _SUPPORTED_VALUES.keys():
             raise ValueError(f"{name}: there is no such parameter here")
-    return {name: value for name, value in parameters.items() if name in _FOR_THE_DRIVER}
+    return {name: value for name, value in parameters.items() if name in _PASSED_TO_DRIVER}
 
 
 def problems(url: str, schema: str) -> list[str]:
-    """List everything that is wrong with the settings of a log in PostgreSQL.
-
-    Args:
-        url: That of ``--postgres-url``.
-        schema: That of ``--postgres-schema``.
-    """
+    """Return the problems of ``--postgres-url`` and ``--postgres-schema``."""
     complaints = []
     if not url:
         return [f"--postgres-url: is needed, {RULE}"]
     try:
         parse_postgres_url(url)
     except ValueError as error:
-        # Nothing of it is quoted: there may be a password in it.
+        # The URL is not quoted: it may hold a password.
         complaints.append(f"--postgres-url: {error}")
     if not re.fullmatch(r"(?!pg_)[A-Za-z_][A-Za-z0-9_-]{0,62}", schema):
         complaints.append(

@@ -1,4 +1,4 @@
-"""Validates the settings, each and together; every problem names flag, value and rule."""
+"""Validates the settings, singly and together; every problem names flag, value and rule."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def problems(config: Config) -> list[str]:
-    """List everything that is wrong."""
+    """Return all problems of the settings."""
     return [
         *_url_problems("listen-client-urls", config.listen_client_urls),
         *_url_problems("advertise-client-urls", config.advertise_client_urls),
@@ -37,7 +37,7 @@ def problems(config: Config) -> list[str]:
 
 
 def warnings(config: Config) -> list[str]:
-    """List what is allowed and rarely meant; said at every start."""
+    """Return warnings about settings that are valid but rarely intended; logged at every start."""
     texts = auth_rules.warnings(config)
     urls = [url for url in config.advertise_client_urls if parse_url(url).is_unspecified]
     if urls:
@@ -59,7 +59,7 @@ def warnings(config: Config) -> list[str]:
 
 
 def problem(flag: str, value: object, rule: str) -> str:
-    """Say what is wrong with a setting."""
+    """Format a problem of a setting."""
     return f"--{flag} {value}: {rule}"
 
 
@@ -102,10 +102,10 @@ def _backup_problems(config: Config) -> Iterator[str]:
     if not 1000 <= interval <= 30 * 24 * HOUR_MS:
         yield problem("backup-interval", interval, "from 1 s to 30 days")
     try:
-        is_some = duration_ms(retention) > 0
+        keeps_any = duration_ms(retention) > 0
     except ValueError:
-        is_some = False
-    if not is_some:
+        keeps_any = False
+    if not keeps_any:
         rule = "a number of backups such as 48, or an age such as 14d; at least one is kept"
         yield problem("backup-retention", retention, rule)
 
@@ -134,7 +134,7 @@ RANGES: Final = {
     "ping_interval": (100, 3_600_000),
     "silence_timeout": (200, 86_400_000),
 }
-"""The least and the greatest value of settings that are numbers."""
+"""The minimum and maximum of each numeric setting."""
 
 
 def _limit_problems(config: Config) -> Iterator[str]:
@@ -156,7 +156,7 @@ def _network_problems(config: Config) -> Iterator[str]:
 
 
 def _zone_problems(config: Config) -> Iterator[str]:
-    """No zone lies in another one: its names would be theirs, too."""
+    """Reject invalid zones, and nested ones, whose names would be ambiguous."""
     domains: list[str] = []
     for text in config.dns_zones:
         try:
@@ -210,7 +210,7 @@ def _exposed(urls: tuple[str, ...]) -> Iterator[tuple[str, Address]]:
 
 
 def _discovery_problems(config: Config) -> Iterator[str]:
-    """One way to find the first members, and all of it."""
+    """Require at most one way to find the initial members, fully configured."""
     ways = {
         "initial-cluster": config.initial_cluster,
         "discovery": config.discovery,

@@ -26,19 +26,19 @@ SUITES: Final[dict[str, str]] = {
     "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",
     "TLS_RSA_WITH_AES_256_CBC_SHA": "AES256-SHA",
 }
-"""Go's name → OpenSSL's, of TLS 1.2. What has RC4 and 3DES in it is broken, and absent."""
+"""The TLS 1.2 suites: Go's name → OpenSSL's. RC4 and 3DES are broken, and left out."""
 
-ALWAYS: Final = (
+TLS13_SUITES: Final = (
     "TLS_AES_128_GCM_SHA256",
     "TLS_AES_256_GCM_SHA384",
     "TLS_CHACHA20_POLY1305_SHA256",
 )
-"""The suites of TLS 1.3: all are good, and there is no choosing."""
+"""The TLS 1.3 suites, which are all secure and always enabled."""
 
 
 def problems(suites: tuple[str, ...]) -> list[str]:
-    """List everything that is wrong with a value of ``--cipher-suites``."""
-    names = (*SUITES, *ALWAYS)
+    """Return the problems of ``--cipher-suites``."""
+    names = (*SUITES, *TLS13_SUITES)
     complaints = []
     for suite in suites:
         if suite not in names:
@@ -56,5 +56,5 @@ def problems(suites: tuple[str, ...]) -> list[str]:
 
 
 def openssl_ciphers(suites: tuple[str, ...]) -> str:
-    """Write suites as OpenSSL wants them."""
+    """Format suites as an OpenSSL cipher list."""
     return ":".join(dict.fromkeys(SUITES[suite] for suite in suites if suite in SUITES))

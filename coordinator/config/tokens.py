@@ -20,11 +20,11 @@ class TokenSetting:
 
     Attributes:
         kind: `JWT` or `SIMPLE`.
-        sign_method: The one algorithm of JSON Web Tokens.
-        pub_keys: Files of the keys that they are verified with; several while keys change.
-        priv_key: File of the key that they are signed with. Without files, the key is a secret
+        sign_method: The only algorithm accepted for JSON Web Tokens.
+        pub_keys: Files of the verification keys; several during a key rotation.
+        priv_key: File of the signing key. Without any files, the key is a secret
             that the members share.
-        ttl_ms: How long a token is good.
+        ttl_ms: The lifetime of a token.
     """
 
     kind: str = JWT
@@ -35,7 +35,7 @@ class TokenSetting:
 
     @property
     def files(self) -> tuple[str, ...]:
-        """Every file that it names."""
+        """All key files, without duplicates."""
         return tuple(dict.fromkeys((*self.pub_keys, *filter(None, (self.priv_key,)))))
 
     @property
@@ -45,12 +45,12 @@ class TokenSetting:
 
 
 def parse_token_setting(text: str) -> TokenSetting:
-    """Read ``simple``, ``jwt``, or ``jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m``.
+    """Parse ``simple``, ``jwt``, or ``jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m``.
 
-    ``pub-key`` may stand there several times.
+    ``pub-key`` may be repeated.
 
     Raises:
-        ValueError: It is written otherwise.
+        ValueError: The text is invalid.
     """
     kind, *rest = [part.strip() for part in text.split(",")]
     if kind not in (JWT, SIMPLE):

@@ -11,10 +11,10 @@ HOUR_MS = 3_600_000
 
 
 def duration_ms(text: str) -> int:
-    """Read a duration such as ``100``, ``100ms``, ``1.5s``, ``5m``, ``1h30m`` or ``7d``, in ms.
+    """Parse a duration such as ``100``, ``100ms``, ``1.5s``, ``5m``, ``1h30m`` or ``7d``, in ms.
 
     Raises:
-        ValueError: It is none.
+        ValueError: The text is invalid.
     """
     if re.fullmatch(r"[0-9]{1,15}", text):
         return int(text)
@@ -27,10 +27,10 @@ def duration_ms(text: str) -> int:
 
 
 def size_bytes(text: str) -> int:
-    """Read a size such as ``1048576``, ``512MiB`` or ``2GiB``.
+    """Parse a size such as ``1048576``, ``512MiB`` or ``2GiB``.
 
     Raises:
-        ValueError: It is none.
+        ValueError: The text is invalid.
     """
     match = re.fullmatch(r"([0-9]{1,18}) ?(b|kib|mib|gib|tib)?", text.lower())
     if match is None:
@@ -39,12 +39,12 @@ def size_bytes(text: str) -> int:
     return int(match[1]) << (10 * power)
 
 
-def spelled(number: int, read: object) -> str:
-    """Write a duration or size as people do, such as ``1s`` or ``2GiB``, and other numbers plainly.
+def with_unit(number: int, read: object) -> str:
+    """Format a duration or size with its unit, such as ``1s`` or ``2GiB``; other numbers as is.
 
     Args:
         number: The value.
-        read: What would read it.
+        read: The function that parses the setting, which determines the units.
     """
     for unit, size in _UNITS.get(read, {}).items():
         if number and number % size == 0:
@@ -59,10 +59,10 @@ _UNITS: dict[object, dict[str, int]] = {
 
 
 def count(text: str) -> int:
-    """Read a number that is not negative.
+    """Parse a number that is not negative.
 
     Raises:
-        ValueError: It is none.
+        ValueError: The text is invalid.
     """
     if not re.fullmatch(r"[0-9]{1,18}", text):
         raise ValueError("a whole number that is not negative")
@@ -70,7 +70,7 @@ def count(text: str) -> int:
 
 
 def switch(text: str) -> bool:
-    """Read true or false.
+    """Parse true or false.
 
     Raises:
         ValueError: It is neither.
@@ -88,10 +88,10 @@ def flag_text(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def written(value: object) -> str | None:
+def file_value_text(value: object) -> str | None:
     """Convert a value from a TOML or YAML file to the text of a flag; None for other types."""
     if isinstance(value, list):
-        parts = [written(item) for item in value if not isinstance(item, list)]
+        parts = [file_value_text(item) for item in value if not isinstance(item, list)]
         return None if None in parts or len(parts) < len(value) else ",".join(filter(None, parts))
     if isinstance(value, float) and value.is_integer():
         return str(int(value))
@@ -99,23 +99,23 @@ def written(value: object) -> str | None:
 
 
 def names(text: str) -> tuple[str, ...]:
-    """Read a list separated by commas."""
+    """Parse a list separated by commas."""
     return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
 @dataclass(frozen=True, slots=True)
 class DnsZone:
-    """A domain below which the services of a namespace have names."""
+    """A DNS domain in which the services of a namespace have names."""
 
     domain: str
     namespace: str
 
 
 def dns_zone(text: str) -> DnsZone:
-    """Read a domain such as ``svc.example``, or ``dev.example=NAMESPACE``.
+    """Parse a domain such as ``svc.example``, or ``dev.example=NAMESPACE``.
 
     Raises:
-        ValueError: It is none.
+        ValueError: The text is invalid.
     """
     domain, _, namespace = text.partition("=")
     domain = domain.strip().lower().removesuffix(".")
@@ -127,7 +127,7 @@ def dns_zone(text: str) -> DnsZone:
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Where to listen."""
+    """A parsed listen or advertise URL."""
 
     scheme: str
     host: str
@@ -150,12 +150,12 @@ class Address:
 
     @property
     def is_unspecified(self) -> bool:
-        """Whether it stands for every address of a machine: good for listening alone."""
+        """Whether it is the wildcard address, which can be listened on but not dialled."""
         return self.host in ("0.0.0.0", "::")
 
 
 def parse_url(url: str) -> Address:
-    """Take a listen or advertise URL apart.
+    """Parse a listen or advertise URL.
 
     Raises:
         ValueError: It is not such a URL.

@@ -1,1 +1,1 @@
-"""TLS of both ports: certificates, who may show which, and their renewal while running."""
+"""TLS for the client and peer ports: certificates, admission rules, and reloading at run time."""

@@ -1,4 +1,4 @@
-"""Checks whether the name in a valid certificate may connect to a port."""
+"""Decides whether a certificate that OpenSSL has verified may connect to a port."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ if TYPE_CHECKING:
     from coordinator.tls.ports import TlsPort
 
 
-def refusal(port: TlsPort, material: Material, shown: bytes | None) -> str:
-    """Say why the other end is not let in; empty if it is.
+def refusal(port: TlsPort, material: Material, presented: bytes | None) -> str:
+    """Return why a connection is rejected; empty if it is admitted.
 
     Args:
-        port: Where it is.
-        material: What is in the port's files.
-        shown: Its certificate, DER, which OpenSSL has verified; None if it has shown none.
+        port: The rules of the port.
+        material: The contents of the port's files.
+        presented: The remote end's certificate in DER, verified by OpenSSL; None if it sent none.
     """
     if not port.ca_file:
         return ""
-    if shown is None:
+    if presented is None:
         return "it has shown no certificate"
     try:
-        certificate = x509.load_der_x509_certificate(shown)
+        certificate = x509.load_der_x509_certificate(presented)
         with warnings.catch_warnings():
-            # A country of three letters, say, is odd and does no harm.
+            # Oddities such as a three-letter country code are harmless.
             warnings.simplefilter("ignore")
             return _refusal(port, material, certificate)
     except ValueError as error:
@@ -47,7 +47,7 @@ def _refusal(port: TlsPort, material: Material, certificate: x509.Certificate) -
     name = subject_of(certificate)
     if (certificate.issuer.public_bytes(), certificate.serial_number) in material.revoked:
         return f"the certificate of {name} is revoked"
-    # A member both dials and is dialled; certificates of clients are for one of the two.
+    # A member's certificate is for both purposes; a client's is for only one.
     if port.is_peer and (missing := missing_purposes(certificate, (SERVER, CLIENT))):
         return f"the certificate of {name} is no member's: it is not for {' and '.join(missing)}"
     if port.allowed_cn and common_names_of(certificate) != [port.allowed_cn]:
@@ -59,7 +59,7 @@ def _refusal(port: TlsPort, material: Material, certificate: x509.Certificate) -
 
 
 def _matches(name: str, host: str) -> bool:
-    """Compare names; ``*`` stands for a first label."""
+    """Match a host against a certificate name; ``*`` matches the first label."""
     if name.startswith("*."):
         return host.partition(".")[2] == name[2:]
     return name == host

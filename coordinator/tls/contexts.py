@@ -19,28 +19,28 @@ _VERSIONS: Final = {
 
 
 def server_context(port: TlsPort) -> ssl.SSLContext:
-    """Make the context for those who dial us.
+    """Build the context for incoming connections.
 
     Raises:
         OSError: A file can't be used.
-        ValueError: The same.
+        ValueError: The key is encrypted.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _set_up(context, port)
     if port.ca_file:
         context.verify_mode = ssl.CERT_REQUIRED
-        # Who resumes a session shows no certificate again: it might have expired since.
+        # A resumed session skips the certificate check, though it may have expired since.
         context.options |= ssl.OP_NO_TICKET
         context.num_tickets = 0
     return context
 
 
 def client_context(port: TlsPort) -> ssl.SSLContext:
-    """Make the context for those whom we dial; we show them the same certificate.
+    """Build the context for outgoing connections, which present the same certificate.
 
     Raises:
         OSError: A file can't be used.
-        ValueError: The same.
+        ValueError: The key is encrypted.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     _set_up(context, port)
@@ -62,7 +62,7 @@ def _set_up(context: ssl.SSLContext, port: TlsPort) -> None:
     if port.ca_file:
         with readable_pem(port.ca_file) as ca:
             context.load_verify_locations(ca)
-        # As in Go, whatever stands in the file is trusted, were it signed by others.
+        # As in Go, every certificate in the file is trusted, even an intermediate one.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
 
 

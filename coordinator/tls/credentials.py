@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("coordinator.tls")
 
-NOTICE: Final = timedelta(days=30)
-"""A certificate that expires sooner is warned of; shorter-lived ones in the last third of life."""
+EXPIRY_NOTICE: Final = timedelta(days=30)
+"""Warn this long before a certificate expires, or in the last third of a shorter lifetime."""
 REPEAT_SECONDS: Final = 86_400
-"""Pause between two such warnings."""
+"""Time between two expiry warnings."""
 
 
 class TlsCredentials:
@@ -32,10 +32,10 @@ class TlsCredentials:
 
     Attributes:
         port: Files and rules.
-        server: Context for those who dial us. Take it anew for every connection.
-        client: Context for those whom we dial. Likewise.
-        reloads: How often changed files were taken over.
-        failures: How often changed files could not be used, and the old ones stayed.
+        server: Context for incoming connections. Read it for each connection; a reload replaces it.
+        client: Context for outgoing connections; also replaced by a reload.
+        reloads: The number of successful reloads.
+        failures: The number of reloads that failed and kept the old files.
     """
 
     def __init__(self, port: TlsPort, wall_s: Callable[[], float] = time.time) -> None:
@@ -43,7 +43,7 @@ class TlsCredentials:
 
         Args:
             port: Files and rules.
-            wall_s: Unix time.
+            wall_s: Returns the Unix time.
 
         Raises:
             ConfigError: They can't be used; each problem names its flag.
@@ -52,48 +52,48 @@ class TlsCredentials:
         self.reloads = 0
         self.failures = 0
         self._wall_s = wall_s
-        self._seen = self._look()
-        self._doubted: tuple[object, ...] | None = None
-        """Changed files that could not be used; they may be amid being written."""
+        self._checked_stamps = self._stamps()
+        self._failed_stamps: tuple[object, ...] | None = None
+        """Stamps of files that failed to load once; they may still be being written."""
         self._warned_s: float | None = None
         self._material, self.server, self.client = self._load()
         self._warn()
 
     def refresh(self) -> None:
-        """Take over files that have changed; if they can't be used, go on with the old ones.
+        """Reload the files if they have changed; keep the old ones if the new ones are invalid.
 
-        Cheap while nothing has changed: call it every second or so. Open connections stay. Files
-        are found to be unusable at the second call: at the first, they may be half written, or one
-        of two.
+        This is cheap while nothing has changed: call it about once a second. Open connections are
+        unaffected. Invalid files are reported only at the second call: at the first, they may be
+        half written, or only one of certificate and key may have been replaced.
         """
-        files_state = self._look()
-        if files_state != self._seen:
-            self._reload(files_state)
+        stamps = self._stamps()
+        if stamps != self._checked_stamps:
+            self._reload(stamps)
         self._warn()
 
     def problem_of(self, connection: ssl.SSLObject | ssl.SSLSocket | None) -> str:
-        """Say why the other end of a connection is not let in; empty if it is.
+        """Return why a connection is rejected; empty if it is admitted.
 
         Args:
             connection: ``ssl_object`` of its transport.
         """
-        shown = connection.getpeercert(binary_form=True) if connection else None
-        return refusal(self.port, self._material, shown)
+        presented = connection.getpeercert(binary_form=True) if connection else None
+        return refusal(self.port, self._material, presented)
 
     def expiries_s(self) -> dict[str, float]:
-        """Tell when what we have read ends to hold, in Unix time: by kind of file."""
+        """Return the Unix time at which each kind of file expires."""
         material = self._material
-        ends = {"certificate": min(cert.not_valid_after_utc for cert in material.chain)}
+        expiries = {"certificate": min(cert.not_valid_after_utc for cert in material.chain)}
         if material.authorities:
-            # As long as one of them holds, the file is of use.
-            ends["authority"] = max(cert.not_valid_after_utc for cert in material.authorities)
+            # The file is usable as long as one authority is valid.
+            expiries["authority"] = max(cert.not_valid_after_utc for cert in material.authorities)
         updates = [crl.next_update_utc for crl in material.revocations if crl.next_update_utc]
         if updates:
-            ends["revocations"] = min(updates)
-        return {kind: at.timestamp() for kind, at in ends.items()}
+            expiries["revocations"] = min(updates)
+        return {kind: at.timestamp() for kind, at in expiries.items()}
 
-    def _look(self) -> tuple[object, ...]:
-        """Tell the state of the files apart from any other."""
+    def _stamps(self) -> tuple[object, ...]:
+        """Return a value that changes whenever one of the files does."""
         return tuple(_stamp(path) for path in self.port.files)
 
     def _load(self) -> tuple[Material, ssl.SSLContext, ssl.SSLContext]:
@@ -104,19 +104,19 @@ class TlsCredentials:
             files = ", ".join(self.port.flag(file) for file in ("cert", "key"))
             raise ConfigError([f"{files}: can't be used: {error}"]) from error
 
-    def _reload(self, files_state: tuple[object, ...]) -> None:
+    def _reload(self, stamps: tuple[object, ...]) -> None:
         try:
             self._material, self.server, self.client = self._load()
         except ConfigError as error:
-            if files_state != self._doubted:
-                self._doubted = files_state
+            if stamps != self._failed_stamps:
+                self._failed_stamps = stamps
                 return
-            self._seen = files_state
+            self._checked_stamps = stamps
             self.failures += 1
             for problem in error.problems:
-                logger.error("%s; the member goes on with what it has", problem)
+                logger.error("%s; the member keeps its current certificates", problem)
             return
-        self._seen = files_state
+        self._checked_stamps = stamps
         self.reloads += 1
         self._warned_s = None
         certificate = self._material.chain[0]
@@ -128,7 +128,7 @@ class TlsCredentials:
         )
 
     def _warn(self) -> None:
-        """Warn of what expires, once a day."""
+        """Warn, once a day, of expiring certificates and outdated revocation lists."""
         now_s = self._wall_s()
         if self._warned_s is not None and now_s < self._warned_s + REPEAT_SECONDS:
             return
@@ -138,7 +138,7 @@ class TlsCredentials:
         for file, certificates in (("cert", material.chain), ("ca", material.authorities)):
             for certificate in certificates:
                 last = certificate.not_valid_after_utc
-                notice = min(NOTICE, (last - certificate.not_valid_before_utc) / 3)
+                notice = min(EXPIRY_NOTICE, (last - certificate.not_valid_before_utc) / 3)
                 if now > last - notice:
                     logger.warning(
                         "%s: %s %s on %s UTC",
@@ -150,7 +150,7 @@ class TlsCredentials:
         for crl in material.revocations:
             if crl.next_update_utc and now > crl.next_update_utc:
                 logger.warning(
-                    "%s: is older than it says it should be: a new one was due on %s UTC",
+                    "%s: is outdated: a new one was due on %s UTC",
                     self.port.flag("crl"),
                     f"{crl.next_update_utc:%Y-%m-%d %H:%M:%S}",
                 )

@@ -1,4 +1,4 @@
-"""Writing certificates and keys: for the owner alone, and whole or not at all."""
+"""Writes certificates and keys atomically, readable only by their owner."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ FOLDER_MODE: Final = 0o700
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Write a file that its owner alone may read, in the place of any that is there.
+    """Atomically create or replace a file that only its owner can read.
 
-    A link stays: what it leads to is replaced.
+    A symbolic link is kept, and its target is replaced.
 
     Raises:
-        OSError: It can't be written; what was there is as before.
+        OSError: It can't be written; an existing file is unchanged.
     """
     path = path.resolve()
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")

@@ -1,7 +1,7 @@
 """A folder of certificates: authorities, a server, members, clients, and their renewal.
 
-Two authorities: one for the client port, one for members, so that no client's certificate can ever
-be taken for a member's. The files are named as cfssl's users name them.
+There are two authorities, one for the client port and one for members, so that a client's
+certificate can never pass for a member's. The file names follow cfssl's conventions.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
 
 
 class CannotMake(Exception):
-    """Something is in the way, or missing; the message says what."""
+    """A name is invalid, or a file exists already or is missing; the message says which."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,10 +46,10 @@ class CertificateRequest:
     """Which certificates to make, for which names and how long.
 
     Attributes:
-        hosts: Where members are reached, besides this machine's own names.
+        hosts: Host names and addresses of the members, besides localhost.
         clients: Common names of clients.
-        days: How long certificates hold.
-        authority_days: How long authorities hold.
+        days: The validity of certificates.
+        authority_days: The validity of authorities.
     """
 
     hosts: Sequence[str] = ()
@@ -58,10 +58,10 @@ class CertificateRequest:
     authority_days: int = 3650
 
     def check(self) -> None:
-        """Look at the names.
+        """Validate the names and lifetimes.
 
         Raises:
-            CannotMake: One can't stand in a certificate.
+            CannotMake: One of them is invalid.
         """
         for host in self.hosts:
             if not _HOST.fullmatch(host):
@@ -90,13 +90,13 @@ class CertificateFolder:
 
         Args:
             request: Names and lifetimes of the certificates.
-            force: Whether files that are there may be lost.
+            force: Whether to overwrite existing files.
 
         Returns:
-            The names of what was made, each of them two files.
+            The names of the new certificates; each has a certificate file and a key file.
 
         Raises:
-            CannotMake: Files are in the way.
+            CannotMake: Files exist already.
             OSError: They can't be written.
         """
         request.check()
@@ -119,7 +119,7 @@ class CertificateFolder:
             Their names.
 
         Raises:
-            CannotMake: There is no authority, or files are in the way.
+            CannotMake: There is no authority, or files exist already.
             OSError: They can't be written.
         """
         request.check()
@@ -129,7 +129,7 @@ class CertificateFolder:
         return list(request.clients)
 
     def renew(self, days: float) -> list[str]:
-        """Make all certificates anew, with new keys, as they were, signed by the newest authority.
+        """Reissue all certificates with new keys and the same names, from the newest authorities.
 
         Returns:
             Their names.
@@ -149,7 +149,7 @@ class CertificateFolder:
         return names
 
     def new_authorities(self, days: int) -> list[str]:
-        """Make new authorities and put them before the old ones, which are trusted on.
+        """Create new authorities and prepend them to the old ones, which stay trusted.
 
         Returns:
             Their names.
@@ -169,10 +169,10 @@ class CertificateFolder:
         """Trust the newest authorities alone.
 
         Returns:
-            The names of those that had old ones beside them.
+            The names of the files from which old authorities were removed.
 
         Raises:
-            CannotMake: There are none, or certificates of old ones are still there.
+            CannotMake: There are no authorities, or an old one has issued a certificate here.
             OSError: They can't be written.
         """
         newest = {name: self._authority(name) for name in AUTHORITIES}
@@ -194,14 +194,14 @@ class CertificateFolder:
 
     def _refuse_overwrite(self, names: Sequence[str], force: bool) -> None:
         files = [f"{name}{ending}.pem" for name in names for ending in ("", "-key")]
-        there = [file for file in files if (self.path / file).exists()]
-        if there and not force:
+        existing = [file for file in files if (self.path / file).exists()]
+        if existing and not force:
             raise CannotMake(
-                f"{self.path}: {', '.join(there)} would be lost; --force overwrites them"
+                f"{self.path}: {', '.join(existing)} would be lost; --force overwrites them"
             )
 
     def _new_authority(self, name: str, days: int) -> Pair:
-        # Each has a name of its own, by which certificates tell theirs.
+        # The name is unique, so that a certificate's issuer identifies its authority.
         today = datetime.datetime.now(datetime.UTC)
         return new_authority(
             f"coordinator {AUTHORITIES[name]} {today:%Y-%m-%d} {secrets.token_hex(3)}", days

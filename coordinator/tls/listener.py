@@ -1,9 +1,9 @@
 """Accepts TLS connections, each with the newest certificates.
 
-The event loop's own TLS servers keep one context for good, and say nothing to one who speaks
-plain HTTP. So connections are accepted here, their first byte is looked at, and what begins like
-TLS goes to the event loop with the context that holds now. The application sees a connection once
-the other end has proved that it may come in.
+The event loop's TLS servers keep one context forever, and send no reply to plain HTTP. So this
+listener accepts connections itself, peeks at the first byte, and hands those that start like TLS to
+the event loop with the current context. The application sees a connection only after its
+certificate has been admitted.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ HANDSHAKE: Final = b"\x16"
 """The first byte of TLS; neither HTTP nor our own peers begin like this."""
 _ACCEPTED_AT_ONCE: Final = 64
 _PAUSE_SECONDS: Final = 0.5
-"""How long nobody is accepted after the system has run out of something."""
-_LAST_WORDS_SECONDS: Final = 1.0
-"""How long one who is not let in may take to read why."""
+"""How long accepting pauses after the system ran out of descriptors or memory."""
+_LINGER_SECONDS: Final = 1.0
+"""How long a rejected client has to read the reason."""
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
@@ -34,15 +34,15 @@ class TlsListener:
     """Accepts connections on a socket.
 
     Args:
-        listening: A bound socket that does not block.
-        credentials: What we show and accept.
-        make: Makes the protocol of a connection.
-        handshake_s: How long the other end may take until TLS is agreed on.
-        pending_max: How many may be about it; one more ends the one that is longest about it.
-        backlog: How many may wait for being accepted.
-        plain: What to answer to one who does not speak TLS.
-        refuse: Gives what to answer, for a reason, to one who speaks HTTP/1.1 and is not let in.
-        warn: Told of whoever did not come in.
+        listening: A bound, non-blocking socket.
+        credentials: The certificates and rules of the port.
+        make: The protocol factory, called for each admitted connection.
+        handshake_s: Timeout for the first byte, and again for the handshake.
+        pending_max: The most handshakes in progress; one more evicts the oldest.
+        backlog: The backlog of the socket.
+        plain: The reply to a client that does not speak TLS.
+        refuse: Builds the reply to a rejected HTTP/1.1 client from the reason.
+        warn: Called with a message for each failed or rejected connection.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class TlsListener:
         self._pending_max = pending_max
         self._backlog = backlog
         self._loop = asyncio.get_running_loop()
-        self._pending: dict[_Arrival, None] = {}
+        self._pending: dict[_PendingConnection, None] = {}
         self._pause: asyncio.TimerHandle | None = None
         self._is_closed = False
 
@@ -82,7 +82,7 @@ class TlsListener:
         self._loop.add_reader(self._listening, self._accept)
 
     def close(self) -> None:
-        """Accept nobody any more, and forget those who have not come in yet."""
+        """Stop accepting, and close the connections whose handshake is pending."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -90,8 +90,8 @@ class TlsListener:
             self._pause.cancel()
         self._loop.remove_reader(self._listening)
         self._listening.close()
-        for arrival in list(self._pending):
-            arrival.end()
+        for pending in list(self._pending):
+            pending.end()
 
     async def wait_closed(self) -> None:
         """Return at once: nothing is left to wait for."""
@@ -107,30 +107,30 @@ class TlsListener:
                     raise
                 self._warn(f"no connection can be accepted for a moment: {error.strerror}")
                 self._loop.remove_reader(self._listening)
-                self._pause = self._loop.call_later(_PAUSE_SECONDS, self._go_on)
+                self._pause = self._loop.call_later(_PAUSE_SECONDS, self._resume)
                 return
             connection.setblocking(False)
             if len(self._pending) >= self._pending_max:
-                next(iter(self._pending)).end("too many are about it")
-            arrival = _Arrival(self, connection, str(address[0]))
-            self._pending[arrival] = None
-            arrival.begin(self._handshake_s)
+                next(iter(self._pending)).end("too many pending handshakes")
+            pending = _PendingConnection(self, connection, str(address[0]))
+            self._pending[pending] = None
+            pending.begin(self._handshake_s)
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         self._pause = None
         self._loop.add_reader(self._listening, self._accept)
 
-    def gone(self, arrival: _Arrival) -> None:
-        """Forget one who has come in, or has not."""
-        self._pending.pop(arrival, None)
+    def discard(self, pending: _PendingConnection) -> None:
+        """Stop tracking a connection whose handshake has ended."""
+        self._pending.pop(pending, None)
 
     def report_rejected(self, address: str, reason: str) -> None:
         """Warn that a connection was rejected."""
-        self._warn(f"a connection from {address} did not come in: {reason}")
+        self._warn(f"a connection from {address} was rejected: {reason}")
 
 
-class _Arrival:
-    """A connection until its protocol has it."""
+class _PendingConnection:
+    """A connection from accept to the end of its handshake."""
 
     def __init__(self, listener: TlsListener, connection: socket.socket, address: str) -> None:
         self._listener = listener
@@ -142,12 +142,12 @@ class _Arrival:
 
     def begin(self, seconds: float) -> None:
         """Wait for the first byte."""
-        self._timer = self._loop.call_later(seconds, self.end, "said nothing in time")
+        self._timer = self._loop.call_later(seconds, self.end, "sent nothing in time")
         self._loop.add_reader(self._socket, self._first_byte, seconds)
 
     def _first_byte(self, seconds: float) -> None:
         try:
-            # Left where it is, for the event loop to read again.
+            # Only peek: the event loop has to read this byte again.
             first = self._socket.recv(1, socket.MSG_PEEK)
         except (BlockingIOError, InterruptedError):
             return
@@ -155,7 +155,7 @@ class _Arrival:
             self.end()
             return
         self._loop.remove_reader(self._socket)
-        self._stop_waiting()
+        self._cancel_timer()
         if first == HANDSHAKE:
             self._task = self._loop.create_task(self._shake_hands(seconds))
             return
@@ -165,7 +165,7 @@ class _Arrival:
 
     def _answer_plainly(self) -> None:
         with contextlib.suppress(OSError):
-            # What it has said is read, as else it might never see the answer.
+            # Read the request first: closing with unread data could discard the reply.
             self._socket.recv(65_536)
             self._socket.send(self._listener.plain)
 
@@ -185,38 +185,38 @@ class _Arrival:
             reason = f"TLS was not agreed on: {str(error) or 'it took too long'}"
         finally:
             self._task = None
-            listener.gone(self)
+            listener.discard(self)
         if reason:
             self._socket.close()
             self._listener.report_rejected(self._address, reason)
 
-    def _stop_waiting(self) -> None:
+    def _cancel_timer(self) -> None:
         if self._timer:
             self._timer.cancel()
             self._timer = None
 
     def end(self, reason: str = "") -> None:
-        """Close it."""
+        """Close the connection, and log ``reason`` if there is one."""
         if self._timer:
             self._loop.remove_reader(self._socket)
-        self._stop_waiting()
+        self._cancel_timer()
         if self._task:
             self._task.cancel()
-        self._listener.gone(self)
+        self._listener.discard(self)
         self._socket.close()
         if reason:
             self._listener.report_rejected(self._address, reason)
 
 
 class _Admission(asyncio.Protocol):
-    """Looks at the certificate of the other end before the application hears of it."""
+    """Checks the remote certificate before the application sees the connection."""
 
     def __init__(self, listener: TlsListener, address: str) -> None:
         self._listener = listener
         self._address = address
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Let it in, or end it."""
+        """Hand the connection to the application, or reject it."""
         connected = cast("asyncio.Transport", transport)
         listener = self._listener
         connection = connected.get_extra_info("ssl_object")
@@ -230,5 +230,5 @@ class _Admission(asyncio.Protocol):
         if connection.selected_alpn_protocol() != "h2":
             connected.write(listener.refuse(problem))
         connected.close()
-        # TLS would wait for the other end to close as well.
-        asyncio.get_running_loop().call_later(_LAST_WORDS_SECONDS, connected.abort)
+        # A TLS shutdown would wait for the remote end to close as well.
+        asyncio.get_running_loop().call_later(_LINGER_SECONDS, connected.abort)

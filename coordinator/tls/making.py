@@ -1,4 +1,4 @@
-"""Making authorities and certificates: ECDSA on P-256, with names, and with what they are for."""
+"""Creates certificate authorities and certificates, with ECDSA keys on P-256."""
 
 from __future__ import annotations
 
@@ -17,21 +17,16 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
 BACKDATED: Final = datetime.timedelta(hours=1)
-"""Certificates hold from a little earlier on, for clocks that are behind."""
+"""Certificates become valid this much earlier, to allow for slow clocks."""
 OWN_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
-"""Every server's certificate is for these as well."""
+"""Hosts that every server certificate includes."""
 SERVER: Final = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT: Final = ExtendedKeyUsageOID.CLIENT_AUTH
 
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """A certificate and its private key, which no representation shows.
-
-    Attributes:
-        certificate: What it shows.
-        key: What it proves it with.
-    """
+    """A certificate and its private key; ``repr`` does not show the key."""
 
     certificate: x509.Certificate
     key: CertificateIssuerPrivateKeyTypes
@@ -55,18 +50,18 @@ class Pair:
 
 
 def new_authority(name: str, days: float, now: datetime.datetime | None = None) -> Pair:
-    """Make an authority: a certificate that signs others.
+    """Create a self-signed certificate authority.
 
     Args:
         name: Its common name.
-        days: How long it holds.
-        now: The time; the system's by default.
+        days: Its validity.
+        now: The current time; the system clock by default.
     """
     key = ec.generate_private_key(ec.SECP256R1())
     builder = _builder(name, key, days, now).issuer_name(_named(name))
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(_key_usage(signs_certificates=True), critical=True)
-    builder = _identified(builder, key, key)
+    builder = _with_key_identifiers(builder, key, key)
     return Pair(builder.sign(key, hashes.SHA256()), key)
 
 
@@ -82,11 +77,11 @@ def new_certificate(
 
     Args:
         name: Its common name.
-        hosts: Names and addresses under which its holder is reached.
+        hosts: Its subject alternative names: host names and addresses.
         purposes: `SERVER`, `CLIENT` or both.
-        days: How long it holds; never longer than the authority.
-        authority: Who signs it; itself by default.
-        now: The time; the system's by default.
+        days: Its validity, capped at that of the authority.
+        authority: The issuer; self-signed by default.
+        now: The current time; the system clock by default.
     """
     key = ec.generate_private_key(ec.SECP256R1())
     signer = authority.key if authority else key
@@ -97,9 +92,9 @@ def new_certificate(
     builder = builder.add_extension(_key_usage(signs_certificates=False), critical=True)
     builder = builder.add_extension(x509.ExtendedKeyUsage(list(purposes)), critical=False)
     if hosts:
-        alternatives = [_alternative(host) for host in dict.fromkeys(hosts)]
+        alternatives = [_alternative_name(host) for host in dict.fromkeys(hosts)]
         builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
-    builder = _identified(builder, key, signer)
+    builder = _with_key_identifiers(builder, key, signer)
     return Pair(builder.sign(signer, hashes.SHA256()), key)
 
 
@@ -107,7 +102,7 @@ def read_pair(certificate_pem: bytes, key_pem: bytes) -> Pair:
     """Read a certificate and its key.
 
     Raises:
-        ValueError: They are not PEM, or do not belong together, or the key is of no use here.
+        ValueError: They are not PEM or do not match, or the key is encrypted.
     """
     certificate = x509.load_pem_x509_certificate(certificate_pem)
     try:
@@ -142,22 +137,22 @@ def _named(name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
-def _alternative(host: str) -> x509.GeneralName:
+def _alternative_name(host: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ipaddress.ip_address(host))
     except ValueError:
         return x509.DNSName(host)
 
 
-def _identified(
+def _with_key_identifiers(
     builder: x509.CertificateBuilder,
     key: ec.EllipticCurvePrivateKey,
     signer: CertificateIssuerPrivateKeyTypes,
 ) -> x509.CertificateBuilder:
-    """Say whose key it is and whose signature, by which chains are found."""
-    own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-    theirs = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
-    return builder.add_extension(own, False).add_extension(theirs, False)
+    """Add the subject and authority key identifiers, which verifiers use to build chains."""
+    subject_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    authority_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
+    return builder.add_extension(subject_id, False).add_extension(authority_id, False)
 
 
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:

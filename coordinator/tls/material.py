@@ -31,10 +31,10 @@ class Material:
     """The certificates and revocation lists of a port; no private key is kept.
 
     Attributes:
-        chain: Our certificate, and what leads from it to an authority.
-        authorities: Whose signature we trust.
+        chain: Our certificate, followed by its intermediates.
+        authorities: The trusted certificate authorities.
         revocations: Lists of revoked certificates.
-        revoked: What they list: issuer and serial number.
+        revoked: Issuer and serial number of each revoked certificate.
     """
 
     chain: Sequence[x509.Certificate]
@@ -44,22 +44,22 @@ class Material:
 
 
 def read_material(port: TlsPort, now: datetime | None = None) -> Material:
-    """Read and judge the files of a port.
+    """Read and validate the files of a port.
 
     Args:
         port: The port.
-        now: The time; the system's by default.
+        now: The current time; the system clock by default.
 
     Raises:
         ConfigError: With every problem found.
     """
-    reading = _MaterialReader(port, now or datetime.now(UTC))
-    chain = reading.chain()
-    reading.key(chain)
-    authorities = reading.authorities() if port.ca_file else []
-    revocations = reading.revocations(authorities) if port.crl_file else []
-    if reading.problems:
-        raise ConfigError(reading.problems)
+    reader = _MaterialReader(port, now or datetime.now(UTC))
+    chain = reader.chain()
+    reader.key(chain)
+    authorities = reader.authorities() if port.ca_file else []
+    revocations = reader.revocations(authorities) if port.crl_file else []
+    if reader.problems:
+        raise ConfigError(reader.problems)
     revoked = frozenset(
         (crl.issuer.public_bytes(), entry.serial_number) for crl in revocations for entry in crl
     )
@@ -67,21 +67,21 @@ def read_material(port: TlsPort, now: datetime | None = None) -> Material:
 
 
 class _MaterialReader:
-    """Reads one file after the other and notes what is wrong."""
+    """Reads the files of a port, and collects their problems."""
 
     def __init__(self, port: TlsPort, now: datetime) -> None:
         self._port = port
         self._now = now
         self.problems: list[str] = []
 
-    def _wrong(self, file: str, what: str) -> None:
+    def _report(self, file: str, what: str) -> None:
         self.problems.append(f"{self._port.flag(file)}: {what}")
 
     def _content(self, file: str) -> bytes | None:
         try:
             return pem_of(Path(self._port.path(file)).read_bytes())
         except OSError as error:
-            self._wrong(file, f"can't be read: {error.strerror}")
+            self._report(file, f"can't be read: {error.strerror}")
             return None
 
     def _certificates(self, file: str) -> list[x509.Certificate]:
@@ -91,58 +91,58 @@ class _MaterialReader:
         try:
             return x509.load_pem_x509_certificates(content)
         except ValueError:
-            self._wrong(file, "is no certificate in PEM")
+            self._report(file, "is no certificate in PEM")
             return []
 
     def chain(self) -> list[x509.Certificate]:
         """Read our certificate."""
         chain = self._certificates("cert")
         for certificate in chain:
-            if problem := self._out_of_time(certificate):
-                self._wrong("cert", problem)
+            if problem := self._validity_problem(certificate):
+                self._report("cert", problem)
         needed = [SERVER, CLIENT] if self._port.is_peer else [SERVER]
         try:
             missing = missing_purposes(chain[0], needed) if chain else []
         except ValueError as error:
-            self._wrong("cert", f"its extensions can't be read: {error}")
+            self._report("cert", f"its extensions can't be read: {error}")
         else:
             if missing:
-                self._wrong("cert", f"its extended key usage lacks {' and '.join(missing)}")
+                self._report("cert", f"its extended key usage lacks {' and '.join(missing)}")
         return chain
 
     def key(self, chain: list[x509.Certificate]) -> None:
-        """Look whether the private key is that of our certificate."""
+        """Check that the private key matches the first certificate of the chain."""
         content = self._content("key")
         if content is None:
             return
         try:
             key = serialization.load_pem_private_key(content, None)
         except TypeError:
-            self._wrong("key", "is encrypted; it must be without a passphrase")
+            self._report("key", "is encrypted; it must be without a passphrase")
         except (ValueError, UnsupportedAlgorithm):
-            self._wrong("key", "is no private key in PEM")
+            self._report("key", "is no private key in PEM")
         else:
-            own = [
+            match = [
                 place
                 for place, certificate in enumerate(chain)
                 if certificate.public_key() == key.public_key()
             ]
-            if own and own[0] > 0:
-                self._wrong(
+            if match and match[0] > 0:
+                self._report(
                     "cert",
                     "is in the wrong order: the certificate of this member stands at place "
-                    f"{own[0] + 1} of {len(chain)} and must be the first, followed by the one of "
+                    f"{match[0] + 1} of {len(chain)} and must be the first, followed by the one of "
                     "whoever signed it",
                 )
-            elif chain and not own:
-                self._wrong("key", f"is not the key of {self._port.flag('cert')}")
+            elif chain and not match:
+                self._report("key", f"is not the key of {self._port.flag('cert')}")
 
     def authorities(self) -> list[x509.Certificate]:
-        """Read whom we trust; one that does not hold any more may still stand there."""
+        """Read the trusted authorities; expired ones are allowed as long as one is valid."""
         authorities = self._certificates("ca")
-        problems = [self._out_of_time(certificate) for certificate in authorities]
+        problems = [self._validity_problem(certificate) for certificate in authorities]
         if problems and all(problems):
-            self._wrong("ca", problems[-1])
+            self._report("ca", problems[-1])
         return authorities
 
     def revocations(
@@ -158,30 +158,30 @@ class _MaterialReader:
             else:
                 crls = [x509.load_der_x509_crl(content)]
         except ValueError:
-            self._wrong("crl", "is no list of revoked certificates in PEM or DER")
+            self._report("crl", "is no list of revoked certificates in PEM or DER")
             return []
         for crl in crls:
-            # The issuer may be one between the authority and the certificates: not in our files.
+            # The issuer may be an intermediate authority that is not in our files.
             issuers = [authority for authority in authorities if authority.subject == crl.issuer]
             if issuers and not any(_has_signed(authority, crl) for authority in issuers):
                 name = crl.issuer.rfc4514_string()
-                self._wrong("crl", f"it is not {name} who has signed it")
+                self._report("crl", f"it is not {name} who has signed it")
         return crls
 
-    def _out_of_time(self, certificate: x509.Certificate) -> str:
-        """Say that a certificate does not hold now; empty if it does."""
+    def _validity_problem(self, certificate: x509.Certificate) -> str:
+        """Return why a certificate is not valid now; empty if it is."""
         first, last = certificate.not_valid_before_utc, certificate.not_valid_after_utc
         if self._now > last:
             return f"expired on {last:%Y-%m-%d %H:%M:%S} UTC"
         if self._now < first:
-            return f"does not hold before {first:%Y-%m-%d %H:%M:%S} UTC"
+            return f"is not valid before {first:%Y-%m-%d %H:%M:%S} UTC"
         return ""
 
 
 def missing_purposes(
     certificate: x509.Certificate, purposes: Iterable[x509.ObjectIdentifier]
 ) -> list[str]:
-    """Name what a certificate is not for; one that does not say what it is for is for all.
+    """Name the purposes that a certificate lacks; without extended key usage it has them all.
 
     Raises:
         ValueError: Its extensions can't be read.

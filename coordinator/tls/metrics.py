@@ -1,4 +1,4 @@
-"""Metrics of certificates: when they expire."""
+"""Metrics of certificates: expiry times and reloads."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
 
     Args:
         metrics: The registry.
-        ports: Gives what they show and accept.
+        ports: Returns the credentials of those ports.
     """
 
     def expiries() -> list[Sample]:

@@ -12,25 +12,25 @@ _KINDS = ("DNS", "URI", "email")
 
 
 def certificate_names(connection: ssl.SSLObject | ssl.SSLSocket | None) -> tuple[str, ...]:
-    """Give the names in the certificate that the other end has shown and proved to own.
+    """Return the names in the verified certificate of the remote end.
 
     Args:
-        connection: What `asyncio.BaseTransport.get_extra_info` gives as ``ssl_object``; None for a
+        connection: The ``ssl_object`` from `asyncio.BaseTransport.get_extra_info`; None for a
             connection without TLS.
 
     Returns:
         The common name, then the alternative names that are DNS names, URIs and email addresses,
         in the order of the certificate. The first is empty if there is no common name, or several.
-        Nothing if the other end has shown no certificate, or one that nobody has asked for.
+        Empty if the remote end sent no certificate, or one that was not verified.
     """
-    # Empty as well if a certificate was shown that was not verified.
-    shown = connection.getpeercert() if connection is not None else None
-    return names_of(shown) if shown else ()
+    # `getpeercert` is also empty for a certificate that was not verified.
+    certificate = connection.getpeercert() if connection is not None else None
+    return names_of(certificate) if certificate else ()
 
 
-def names_of(shown: dict[str, Any]) -> tuple[str, ...]:
-    """Give the names in a certificate as `ssl.SSLSocket.getpeercert` shows it."""
-    subject = [attribute for names in shown.get("subject", ()) for attribute in names]
+def names_of(certificate: dict[str, Any]) -> tuple[str, ...]:
+    """Return the names in a certificate decoded by `ssl.SSLSocket.getpeercert`."""
+    subject = [attribute for names in certificate.get("subject", ()) for attribute in names]
     common = [value for kind, value in subject if kind == "commonName"]
-    alternative = [value for kind, value in shown.get("subjectAltName", ()) if kind in _KINDS]
+    alternative = [value for kind, value in certificate.get("subjectAltName", ()) if kind in _KINDS]
     return (common[0] if len(common) == 1 else "", *alternative)

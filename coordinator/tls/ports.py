@@ -1,4 +1,4 @@
-"""What the TLS of a port is set up with: the files and rules of clients, and those of peers."""
+"""The TLS files and rules of the client port and the peer port, derived from the settings."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from coordinator.config import Config
 
 ALPN_CLIENTS: Final = ("http/1.1", "h2")
-"""Browsers and scripts offer both and get the first; gRPC offers the other alone."""
+"""Browsers and scripts offer both and get HTTP/1.1; gRPC offers only h2."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,17 +21,17 @@ class TlsPort:
 
     Attributes:
         name: ``client`` or ``peer``.
-        cert_file: Our certificate and what leads from it to an authority, PEM.
+        cert_file: Our certificate and its intermediates, PEM.
         key_file: Its private key, PEM.
-        ca_file: Whose signature we trust, PEM; empty if the other end needs no certificate, and,
-            where we dial, any will do.
+        ca_file: The trusted authorities, PEM. If empty, incoming connections need no certificate,
+            and outgoing ones accept any.
         crl_file: Revoked certificates, PEM or DER; empty for none.
         allowed_cn: The common name that the other end must have; empty for any.
         allowed_hostname: A name that the other end must have; empty for any.
         min_version: The oldest TLS: ``TLS1.2`` or ``TLS1.3``.
         max_version: The newest; empty for the newest there is.
         suites: Go's names of the suites of TLS 1.2; empty for OpenSSL's choice.
-        alpn: Protocols to agree on.
+        alpn: The protocols offered in ALPN.
         is_self_signed: Whether the certificate is one that we make ourselves.
     """
 
@@ -50,11 +50,11 @@ class TlsPort:
 
     @property
     def is_peer(self) -> bool:
-        """Whether members meet here, each of whom both dials and is dialled."""
+        """Whether this is the peer port, where each member is both client and server."""
         return self.name == "peer"
 
     def flag(self, file: str) -> str:
-        """Name the flag of a file, and its value.
+        """Format the flag that sets a file, with its value, for a message.
 
         Args:
             file: ``cert``, ``key``, ``ca`` or ``crl``.
@@ -66,26 +66,28 @@ class TlsPort:
         return f"--{prefix}{name} {self.path(file)}"
 
     def path(self, file: str) -> str:
-        """Give the path of a file; empty if there is none."""
+        """Return the path of a file; empty if there is none."""
         return str(getattr(self, f"{file}_file"))
 
     @property
     def files(self) -> list[str]:
-        """The paths of all files there are."""
+        """The paths of all configured files."""
         return [path for file in ("cert", "key", "ca", "crl") if (path := self.path(file))]
 
 
 def client_port(config: Config) -> TlsPort | None:
-    """Give the files and rules of the client port; None if it speaks no TLS.
+    """Return the files and rules of the client port; None if it speaks no TLS.
 
     As in etcd, ``--trusted-ca-file`` alone has the effect of ``--client-cert-auth``.
     """
-    own = _own(config, "client", config.cert_file, config.key_file, is_auto=config.auto_tls)
-    if own is None or not any(url.startswith("https:") for url in config.listen_client_urls):
+    files = _key_pair_files(
+        config, "client", config.cert_file, config.key_file, is_auto=config.auto_tls
+    )
+    if files is None or not any(url.startswith("https:") for url in config.listen_client_urls):
         return None
     return TlsPort(
         "client",
-        *own,
+        *files,
         ca_file=config.trusted_ca_file,
         crl_file=config.client_crl_file,
         allowed_hostname=config.client_cert_allowed_hostname,
@@ -98,14 +100,16 @@ def client_port(config: Config) -> TlsPort | None:
 
 
 def peer_port(config: Config) -> TlsPort | None:
-    """Give the files and rules of the peer port; None if members do without TLS."""
+    """Return the files and rules of the peer port; None if peers use no TLS."""
     is_auto = config.peer_auto_tls
-    own = _own(config, "peer", config.peer_cert_file, config.peer_key_file, is_auto=is_auto)
-    if own is None:
+    files = _key_pair_files(
+        config, "peer", config.peer_cert_file, config.peer_key_file, is_auto=is_auto
+    )
+    if files is None:
         return None
     return TlsPort(
         "peer",
-        *own,
+        *files,
         ca_file=config.peer_trusted_ca_file,
         crl_file=config.peer_crl_file,
         allowed_cn=config.peer_cert_allowed_cn,
@@ -117,10 +121,10 @@ def peer_port(config: Config) -> TlsPort | None:
     )
 
 
-def _own(
+def _key_pair_files(
     config: Config, name: str, cert: str, key: str, *, is_auto: bool
 ) -> tuple[str, str] | None:
-    """Give the files of our certificate and key: the given ones before those of our own making."""
+    """Return the paths of certificate and key: those configured, else the self-signed ones."""
     if cert:
         return cert, key
     if not is_auto:
@@ -130,7 +134,7 @@ def _own(
 
 
 def hosts(config: Config, name: str) -> list[str]:
-    """List the hosts under which a port is reached, as its addresses tell."""
+    """List the hosts in the listen and advertise URLs of a port."""
     if name == "peer":
         urls = (*config.listen_peer_urls, *config.initial_advertise_peer_urls)
     else:

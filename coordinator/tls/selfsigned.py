@@ -23,23 +23,23 @@ _DAYS_OF_YEAR: Final = 365
 
 
 def provide(port: TlsPort, hosts: Sequence[str], years: int) -> None:
-    """Make the certificate of a port, unless there is one that will do for a while.
+    """Create the certificate of a port, unless the existing one can be kept.
 
     Args:
-        port: Where its files are to be.
-        hosts: Under which the member is reached.
-        years: How long it is to hold.
+        port: Names the files to write.
+        hosts: The host names and addresses of the member.
+        years: The validity of a new certificate.
 
     Raises:
         ConfigError: It can't be written.
     """
     wanted = list(dict.fromkeys((*OWN_HOSTS, *hosts)))
     cert, key = Path(port.cert_file), Path(port.key_file)
-    if _will_do(cert, key, wanted):
+    if _can_be_kept(cert, key, wanted):
         return
     pair = new_certificate("coordinator", wanted, (SERVER, CLIENT), years * _DAYS_OF_YEAR)
     try:
-        # Not what is above the data directory: that would hide a mistyped path.
+        # Create no parents of the data directory: that would hide a mistyped path.
         for folder in (cert.parents[2], cert.parents[1], cert.parent):
             folder.mkdir(FOLDER_MODE, exist_ok=True)
         write_private(key, pair.key_pem)
@@ -54,7 +54,7 @@ def provide(port: TlsPort, hosts: Sequence[str], years: int) -> None:
     )
 
 
-def _will_do(cert: Path, key: Path, hosts: Sequence[str]) -> bool:
+def _can_be_kept(cert: Path, key: Path, hosts: Sequence[str]) -> bool:
     try:
         certificate = read_pair(cert.read_bytes(), key.read_bytes()).certificate
         covered = hosts_of(certificate)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def client_credentials(config: Config) -> TlsCredentials | None:
-    """Make what the client port shows and accepts; None if it speaks no TLS.
+    """Build the credentials of the client port; None if it uses no TLS.
 
     Raises:
         ConfigError: A file can't be used.
@@ -22,7 +22,7 @@ def client_credentials(config: Config) -> TlsCredentials | None:
 
 
 def peer_credentials(config: Config) -> TlsCredentials | None:
-    """Make what members show to each other and accept; None if they do without TLS.
+    """Build the credentials of the peer port; None if it uses no TLS.
 
     Raises:
         ConfigError: A file can't be used.
@@ -33,7 +33,7 @@ def peer_credentials(config: Config) -> TlsCredentials | None:
 def _credentials(config: Config, port: TlsPort | None) -> TlsCredentials | None:
     if port is None:
         return None
-    # Loaded for those who use it: with it comes a library for certificates.
+    # Imported here, so that members without TLS do not load the cryptography library.
     from coordinator.tls.credentials import TlsCredentials
 
     if port.is_self_signed:

@@ -181,12 +181,12 @@ class Names:
 async def test_endpoints_come_from_srv_records() -> None:
     """Records with TLS come first; those without only if they are wanted; etcd's names will do."""
     names: Any = Names(etcd_client_ssl=Srv("a", 1), etcd_client=Srv("b", 2))
-    both = await srv.endpoints_of("x", "", is_insecure_taken=True, resolver=names)
+    both = await srv.endpoints_of("x", "", allow_insecure=True, resolver=names)
     assert both == ["https://a:1", "http://b:2"]
-    safe = await srv.endpoints_of("x", "", is_insecure_taken=False, resolver=names)
+    safe = await srv.endpoints_of("x", "", allow_insecure=False, resolver=names)
     assert safe == ["https://a:1"]
     with pytest.raises(CommandError, match="no SRV records _coordinator-client-ssl-east"):
-        await srv.endpoints_of("x", "east", is_insecure_taken=True, resolver=names)
+        await srv.endpoints_of("x", "east", allow_insecure=True, resolver=names)
 
 
 def test_boxes_line_up() -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.cli.server.etcd_source import Source, SourceError
-from coordinator.cli.server.import_etcd import TOGETHER, TOGETHER_BYTES, together
+from coordinator.cli.server.import_etcd import BATCH_BYTES, BATCH_COMMANDS, batches
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
 
 
@@ -17,11 +17,11 @@ def test_what_is_under_way_is_bounded_by_number_and_size() -> None:
     """Large values are written few at a time, small ones many, and all in their order."""
     bodies = [LeaseGrant(1000, 1), *(Put(b"%d" % n, bytes(1_000_000)) for n in range(20))]
     bodies += [Put(b"%d" % n, b"") for n in range(20, 1000)]
-    groups = list(together(bodies))
+    groups = list(batches(bodies))
     assert [one for group in groups for one in group] == bodies
-    assert max(map(len, groups)) == TOGETHER
+    assert max(map(len, groups)) == BATCH_COMMANDS
     sizes = [sum(len(getattr(one, "value", b"")) for one in group) for group in groups]
-    assert TOGETHER_BYTES // 2 < max(sizes) <= TOGETHER_BYTES
+    assert BATCH_BYTES // 2 < max(sizes) <= BATCH_BYTES
 
 
 @pytest.mark.process

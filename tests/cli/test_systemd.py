@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.cli.server.systemd import Systemd, waiting
+from coordinator.cli.server.systemd import Systemd, reporting_startup
 from coordinator.config import resolve
 from coordinator.node.node import Node
 from coordinator_sdk.testing import CoordinatorProcess, free_port
@@ -44,7 +44,7 @@ def test_an_abstract_socket_will_do() -> None:
     """A name behind @ stands for a socket that is in no file system."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as one:
         one.bind(f"\0coordinator-{os.getpid()}")
-        Systemd({"NOTIFY_SOCKET": f"@coordinator-{os.getpid()}"}).tell(READY=1, STATUS="a\nb")
+        Systemd({"NOTIFY_SOCKET": f"@coordinator-{os.getpid()}"}).notify(READY=1, STATUS="a\nb")
         assert one.recv(4096) == b"READY=1\nSTATUS=a b"
 
 
@@ -64,7 +64,7 @@ async def test_a_member_that_waits_says_for_whom(
     wanted = f"majority of the members is needed, and there is no link to {other}"
     with caplog.at_level(logging.INFO):
         starting = asyncio.create_task(node.start())
-        async with waiting(node, systemd, 0.001):
+        async with reporting_startup(node, systemd, 0.001):
             while wanted not in caplog.text:  # noqa: ASYNC110 - the log tells nobody
                 await asyncio.sleep(0.001)
     printed = listener.recv(4096)
@@ -76,6 +76,6 @@ async def test_a_member_that_waits_says_for_whom(
 
 def test_nothing_is_told_where_nobody_listens(tmp_path: Path) -> None:
     """Without systemd, and with one that has gone, a member goes on as if nothing were."""
-    Systemd({"NOTIFY_SOCKET": ""}).tell(READY=1)
-    Systemd({"NOTIFY_SOCKET": str(tmp_path / "gone")}).tell(READY=1)
+    Systemd({"NOTIFY_SOCKET": ""}).notify(READY=1)
+    Systemd({"NOTIFY_SOCKET": str(tmp_path / "gone")}).notify(READY=1)
     assert Systemd({"WATCHDOG_USEC": "1", "WATCHDOG_PID": "1"}).watchdog_s == 0

@@ -101,7 +101,7 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
             "peer", a.issue("young", now=datetime.datetime.now(datetime.UTC) + 2 * DAY)
         ),
         "--peer-cert-file",
-        "does not hold before",
+        "is not valid before",
     ),
     (
         lambda a: a.port("peer", a.issue("one"), ca_file=old(a)[0]),
@@ -289,7 +289,7 @@ def test_a_broken_file_changes_nothing(tmp_path: Path, caplog: pytest.LogCapture
     assert (ours.reloads, ours.failures) == (0, 1)
     (line,) = [one.getMessage() for one in caplog.records if one.levelno == logging.ERROR]
     assert line.startswith("--peer-cert-file")
-    assert line.endswith("the member goes on with what it has")
+    assert line.endswith("the member keeps its current certificates")
     Path(files[0]).write_bytes(content)
     touch(files[0])
     ours.refresh()

@@ -138,7 +138,7 @@ def test_who_speaks_plainly_is_told(run: Run, tmp_path: Path) -> None:
             writer.write(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n" + b"x" * 5000)
             assert await reader.read() == b"plain answer"
             writer.close()
-            assert one.told == ["a connection from 127.0.0.1 did not come in: does not speak TLS"]
+            assert one.told == ["a connection from 127.0.0.1 was rejected: does not speak TLS"]
             assert one.made == []
 
     run(scene())
@@ -232,7 +232,7 @@ def test_the_longest_waiting_makes_room(run: Run, tmp_path: Path) -> None:
             await echo(reader, writer, b"came in")
             assert await silent[0][0].read() == b""
             assert one.told == [
-                "a connection from 127.0.0.1 did not come in: too many are about it"
+                "a connection from 127.0.0.1 was rejected: too many pending handshakes"
             ]
             one.listener.close()
             assert await silent[1][0].read() == b""

@@ -1,1 +1,1 @@
-"""Commands for who may do what, and who did it."""
+"""Commands for access control, certificates and the audit log."""

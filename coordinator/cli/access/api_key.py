@@ -17,18 +17,20 @@ KEY_TEXT = re.compile(r"ck_([0-9a-f]{16})_.*")
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("api-key", "API keys: how programs prove whose they are")
-    new = group.command("create", create, "<user>", "make a key, and print it this once")
-    new.add_argument("--role", default="", metavar="ROLE", help="the one role it is limited to")
-    new.add_argument("--ttl", type=seconds, metavar="720h", help="how long it is good; for ever")
-    new.add_argument("--label", default="", metavar="TEXT", help="what people know it by")
-    end = group.command("revoke", revoke, "<id>", "make a key void at once")
+    group = nouns.group("api-key", "API keys: credentials for programs")
+    new = group.command("create", create, "<user>", "create a key; it is printed only once")
+    new.add_argument("--role", default="", metavar="ROLE", help="limit the key to this role")
+    new.add_argument(
+        "--ttl", type=seconds, metavar="720h", help="lifetime of the key; unlimited by default"
+    )
+    new.add_argument("--label", default="", metavar="TEXT", help="a description of the key")
+    end = group.command("revoke", revoke, "<id>", "revoke a key immediately")
     end.set_defaults(hides_args=True)
     group.command("list", list_all, "[user]", "list the keys, without their secrets")
 
 
 async def create(context: Context) -> None:
-    """Create an API key; its text alone goes to the output, its facts to the terminal."""
+    """Create an API key; print the secret to standard output, and its id to standard error."""
     [name] = context.arguments(1, 1, "api-key create command requires user name as its argument")
     flags = context.flags
     if flags.ttl is not None and flags.ttl <= 0:
@@ -41,16 +43,16 @@ async def create(context: Context) -> None:
         output.say_json({"id": f"{created.key:016x}", "key": created.secret, "user": name})
         return
     output.say(created.secret)
-    output.tell(f"API key {created.key:016x} of user {name}; nobody can read it again")
+    output.notify(f"API key {created.key:016x} of user {name}; nobody can read it again")
 
 
 async def revoke(context: Context) -> None:
     """Revoke an API key."""
     [text] = context.arguments(1, 1, "api-key revoke command requires the id of a key")
-    whole = KEY_TEXT.fullmatch(text)
-    if whole is None and text.startswith("ck_"):
+    full_key = KEY_TEXT.fullmatch(text)
+    if full_key is None and text.startswith("ck_"):
         raise CommandError("this is no API key: one has 16 hexadecimal digits after ck_")
-    key = hexadecimal(whole[1] if whole else text, "bad API key ID")
+    key = hexadecimal(full_key[1] if full_key else text, "bad API key ID")
     async with context.client() as client:
         await client.auth.revoke_key(key)
     output.answer(context, {"id": f"{key:016x}"}, f"API key {key:016x} is revoked")

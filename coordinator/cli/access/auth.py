@@ -21,16 +21,16 @@ _NO_ARGUMENTS = "auth {} command does not accept any arguments"
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("auth", "authentication: on and off, logging in, who one is")
-    begin = group.command("init", init, "", "create root with a password, and turn it on")
-    begin.add_argument("--generate", action="store_true", help="make a password, and print it once")
-    user.add_interactive(begin)
-    begin.set_defaults(asks_first=_ask_for_root)
-    group.command("enable", enable, "", "turn it on")
-    group.command("disable", disable, "", "turn it off: everybody may do everything")
-    group.command("status", status, "", "tell whether it is on")
+    group = nouns.group("auth", "authentication: enable, disable, log in")
+    parser = group.command("init", init, "", "create the user root and enable authentication")
+    parser.add_argument("--generate", action="store_true", help="generate a password and print it")
+    user.add_interactive(parser)
+    parser.set_defaults(prompts=_ask_for_root)
+    group.command("enable", enable, "", "enable authentication")
+    group.command("disable", disable, "", "disable authentication; anyone can do anything")
+    group.command("status", status, "", "show whether authentication is enabled")
     group.command("login", login, "", "log in, and print the token for other programs")
-    group.command("whoami", whoami, "", "tell whom the cluster takes you for")
+    group.command("whoami", whoami, "", "show the current user and its roles")
 
 
 def _ask_for_root(context: Context) -> None:
@@ -89,7 +89,7 @@ async def status(context: Context) -> None:
 
 
 async def login(context: Context) -> None:
-    """Log in and print the token; its user and expiry go to the terminal."""
+    """Log in and print the token; its user and expiry go to standard error."""
     context.arguments(0, 0, _NO_ARGUMENTS.format("login"))
     if context.credential is None:
         raise UsageError("auth login command needs --user")
@@ -100,7 +100,7 @@ async def login(context: Context) -> None:
         output.say_json({**answer, **output.filled(expires_ms=identity.expires_ms)})
         return
     output.say(token)
-    output.tell(f"token of user {identity.user}, good until {output.moment(identity.expires_ms)}")
+    output.notify(f"token of user {identity.user}, good until {output.moment(identity.expires_ms)}")
 
 
 async def whoami(context: Context) -> None:

@@ -10,7 +10,7 @@ from coordinator.cli import output, tables
 from coordinator.cli.domain_commands import NOUNS
 from coordinator.cli.errors import UsageError
 from coordinator.cli.keys import kv
-from coordinator.cli.values import whole
+from coordinator.cli.values import integer
 from coordinator_sdk.errors import UnknownOperation
 from coordinator_sdk.protocol.audit import HELD
 from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
@@ -27,10 +27,12 @@ def add(nouns: Nouns) -> None:
     words = f"<key> | {'|'.join(KINDS)} <name>"
     summary = "show who changed something, newest first"
     command = nouns.command("blame", blame, words, summary, 0, formats=tables.FORMATS)
-    command.add_argument("--limit", type=whole, default=0, help="the newest so many changes")
-    command.add_argument("--before", type=whole, default=0, help="only changes below this revision")
+    command.add_argument("--limit", type=integer, default=0, help="number of changes to show")
     command.add_argument(
-        "--records", action="store_true", help="every record that changed, not who held it"
+        "--before", type=integer, default=0, help="only changes below this revision"
+    )
+    command.add_argument(
+        "--records", action="store_true", help="list changed records instead of holders"
     )
 
 
@@ -38,24 +40,24 @@ async def blame(context: Context) -> None:
     """Print the changes of a key or object, with who made them."""
     words = context.arguments(1, 2, "blame takes a key, or a kind and a name")
     flags = context.flags
-    facts = {"limit": flags.limit, "before": flags.before}
+    query = {"limit": flags.limit, "before": flags.before}
     if len(words) == 2:
         if words[0] not in KINDS:
             raise UsageError(f"blame: a kind is one of {', '.join(KINDS)}")
         name = "" if words[1] == "*" and words[0] == "auth" else words[1]
         if not name.isprintable():
             raise UsageError("blame: the name is not UTF-8")
-        facts |= {"domain": KINDS[words[0]], "name": name, "namespace": context.namespace}
+        query |= {"domain": KINDS[words[0]], "name": name, "namespace": context.namespace}
         key = b""
     else:
         key = kv.encode(words[0])
     async with context.client() as client:
-        is_granted = facts.get("domain") in GRANT_DOMAINS
+        is_granted = query.get("domain") in GRANT_DOMAINS
         if is_granted and context.write_out == "simple" and not flags.records:
-            with contextlib.suppress(UnknownOperation):  # A member of an older release has records.
-                _tell_grants(await client.cluster.grants(**facts))
+            with contextlib.suppress(UnknownOperation):  # Older members: fall back to records.
+                _print_grants(await client.cluster.grants(**query))
                 return
-        result = await client.cluster.blame(key, **facts)
+        result = await client.cluster.blame(key, **query)
     rows = [
         (
             line.revision,
@@ -79,8 +81,8 @@ async def blame(context: Context) -> None:
         output.say(f"the history begins at revision {result.compact_revision}")
 
 
-def _tell_grants(result: GrantHistoryResult) -> None:
-    """Print who held something as people would say it, the newest first."""
+def _print_grants(result: GrantHistoryResult) -> None:
+    """Print the grant history as sentences, newest first."""
     for grant in result.grants:
         who = f"{grant.owner} ({output.process(grant)})" if grant.pid else grant.owner
         if grant.ending == HELD:

@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.help import EpilogFormatter
-from coordinator.cli.values import whole
+from coordinator.cli.values import integer
 
 if TYPE_CHECKING:
     from coordinator.cli.command import Context, Nouns
     from coordinator.tls.folder import CertificateFolder, CertificateRequest
 
 VERBS = ("create", "client", "renew", "new-ca", "drop-ca")
-NO_CLIENTS = ("ca", "peer-ca", "server", "peer")
+NOT_CLIENTS = ("ca", "peer-ca", "server", "peer")
 EPILOG = """\
-create   (what it does if nothing is said) makes two authorities, for clients and for members,
-         and a server's, a members' and a client's certificate
+create   (the default) makes two certificate authorities (CAs), for clients and for members,
+         and a server, a peer and a client certificate
 client   makes certificates for more clients: coordctl certs client alice bob
-renew    makes all certificates anew, with new keys
-new-ca   makes new authorities, which are trusted beside the old ones
-drop-ca  ends the trust in old authorities
+renew    reissues all certificates, with new keys
+new-ca   makes new CAs, which are trusted along with the old ones
+drop-ca  stops trusting the old CAs
 """
 
 
@@ -38,27 +38,29 @@ def add(nouns: Nouns) -> None:
     parser.formatter_class = EpilogFormatter
     parser.epilog = EPILOG
     parser.set_defaults(connects=False)
-    parser.add_argument("--dir", default="certs", metavar="FOLDER", help="where they are [certs]")
+    parser.add_argument(
+        "--dir", default="certs", metavar="FOLDER", help="certificate folder [certs]"
+    )
     parser.add_argument(
         "--host",
         action="append",
         default=[],
         metavar="HOST",
-        help="a name or address of a member, besides localhost; as often as there are",
+        help="a name or address of a member, besides localhost; may be repeated",
     )
     parser.add_argument(
         "--client", action="append", default=[], metavar="NAME", help="a client's name [client]"
     )
-    parser.add_argument("--days", type=whole, default=365, metavar="N", help="they hold [365]")
+    parser.add_argument("--days", type=integer, default=365, metavar="N", help="validity [365]")
     parser.add_argument(
-        "--ca-days", type=whole, default=3650, metavar="N", help="authorities hold [3650]"
+        "--ca-days", type=integer, default=3650, metavar="N", help="validity of the CAs [3650]"
     )
-    parser.add_argument("--force", action="store_true", help="overwrite what is there")
+    parser.add_argument("--force", action="store_true", help="overwrite existing files")
 
 
 async def certs(context: Context) -> None:
     """Make or renew certificates."""
-    # Only here: the other commands do without the library behind it.
+    # Imported here: no other command needs the cryptography library.
     from coordinator.tls.folder import CannotMake, CertificateFolder, CertificateRequest
 
     flags = context.flags
@@ -78,7 +80,9 @@ async def certs(context: Context) -> None:
         raise CommandError(str(error)) from error
     except (OSError, ValueError) as error:
         raise CommandError(f"{flags.dir}: {error}") from error
-    output.answer(context, {"folder": flags.dir, "made": files}, *_next(flags.dir, verb, files))
+    output.answer(
+        context, {"folder": flags.dir, "made": files}, *_next_steps(flags.dir, verb, files)
+    )
 
 
 def _make(
@@ -95,10 +99,10 @@ def _make(
     return folder.drop_old_authorities()
 
 
-def _next(path: str, verb: str, names: list[str]) -> list[str]:
-    """Print which files were written, and how to use them."""
+def _next_steps(path: str, verb: str, names: list[str]) -> list[str]:
+    """Return lines that say which files were written, and how to use them."""
     folder = path.rstrip("/") or path
-    at = quote(folder)
+    quoted = quote(folder)
     if verb == "new-ca":
         return [
             f"{folder}: ca.pem and peer-ca.pem hold the new authorities beside the old ones.",
@@ -112,24 +116,24 @@ def _next(path: str, verb: str, names: list[str]) -> list[str]:
     if verb == "drop-ca":
         files = " and ".join(f"{name}.pem" for name in names)
         return [f"{folder}: {files or 'no file'} held old authorities; now the newest alone."]
-    client = next(name for name in names if name not in NO_CLIENTS)
-    pair = f"--cert {at}/{client}.pem --key {at}/{client}-key.pem"
+    client = next(name for name in names if name not in NOT_CLIENTS)
+    pair = f"--cert {quoted}/{client}.pem --key {quoted}/{client}-key.pem"
     lines = [f"{folder}: {', '.join(f'{name}.pem' for name in names)}, and their keys (-key.pem)."]
     if verb == "create":
         lines += [
             "No server needs ca-key.pem and peer-ca-key.pem: who has them can be anybody.",
             "",
             "Members:",
-            f"  --cert-file {at}/server.pem --key-file {at}/server-key.pem \\",
-            f"  --trusted-ca-file {at}/ca.pem --client-cert-auth \\",
-            f"  --peer-cert-file {at}/peer.pem --peer-key-file {at}/peer-key.pem \\",
-            f"  --peer-trusted-ca-file {at}/peer-ca.pem",
+            f"  --cert-file {quoted}/server.pem --key-file {quoted}/server-key.pem \\",
+            f"  --trusted-ca-file {quoted}/ca.pem --client-cert-auth \\",
+            f"  --peer-cert-file {quoted}/peer.pem --peer-key-file {quoted}/peer-key.pem \\",
+            f"  --peer-trusted-ca-file {quoted}/peer-ca.pem",
         ]
     return [
         *lines,
         "",
         "Clients:",
-        f"  coordctl --endpoints https://127.0.0.1:2379 --cacert {at}/ca.pem {pair}",
+        f"  coordctl --endpoints https://127.0.0.1:2379 --cacert {quoted}/ca.pem {pair}",
         f'  Client("https://127.0.0.1:2379", tls=TLS(ca="{folder}/ca.pem",',
         f'         cert="{folder}/{client}.pem", key="{folder}/{client}-key.pem"))',
     ]

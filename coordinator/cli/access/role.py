@@ -26,23 +26,23 @@ if TYPE_CHECKING:
 
 KINDS = frozenset(action.partition(":")[0] for action in ACTIONS)
 NAMED = ("lock", "service", "topic", "election")
-"""What such an action is about has a name, which must be said."""
+"""Kinds of action whose permissions require a namespace and a name."""
 GRANT_USAGE = "<role> <read|write|readwrite> <key> [range_end] | <role> <action> [namespace name]"
 REVOKE_USAGE = "<role> <key> [range_end] | <role> <action> [namespace name]"
-EPILOG = "Actions are such as lock:acquire, or lock:* for all that begin so; see docs/reference."
+EPILOG = "An action is e.g. lock:acquire, or lock:* for all lock actions; see docs/reference."
 
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("role", "roles: what their users may do")
-    group.command("add", add_role, "<role>", "add a role, which allows nothing yet")
-    group.command("delete", delete, "<role>", "delete a role; whoever has it loses it")
-    group.command("get", get, "<role>", "tell what a role allows")
+    group = nouns.group("role", "roles: sets of permissions for users")
+    group.command("add", add_role, "<role>", "add a role without permissions")
+    group.command("delete", delete, "<role>", "delete a role and remove it from its users")
+    group.command("get", get, "<role>", "show the permissions of a role")
     group.command("list", list_all, "", "list the roles")
-    grant = group.command("grant-permission", grant_permission, GRANT_USAGE, "let a role do more")
-    revoke = group.command("revoke-permission", revoke_permission, REVOKE_USAGE, "let it do less")
+    grant = group.command("grant-permission", grant_permission, GRANT_USAGE, "add a permission")
+    revoke = group.command("revoke-permission", revoke_permission, REVOKE_USAGE, "remove one")
     for parser in (grant, revoke):
-        parser.add_argument("--prefix", action="store_true", help="all keys that begin so")
+        parser.add_argument("--prefix", action="store_true", help="all keys with this prefix")
         parser.add_argument("--from-key", action="store_true", help="all keys from this one on")
         parser.epilog = EPILOG
         parser.formatter_class = EpilogFormatter
@@ -72,7 +72,7 @@ async def list_all(context: Context) -> None:
         output.confirm(context, client, *roles, roles=roles)
 
 
-# ---------------------------------------------------------------- what a role allows
+# ---------------------------------------------------------------- showing permissions
 
 
 async def get(context: Context) -> None:
@@ -90,36 +90,40 @@ async def show(context: Context, client: Client, name: str) -> None:
     if context.is_json:
         perm = [
             output.filled(
-                permType=int(right.access),
-                key=output.text64(right.key),
-                range_end=output.text64(right.range_end),
+                permType=int(permission.access),
+                key=output.text64(permission.key),
+                range_end=output.text64(permission.range_end),
             )
-            for right in role.keys
+            for permission in role.keys
         ]
         output.confirm(context, client, perm=perm, domains=role.domains)
         return
     lines = [f"Role {name}".encode()]
     for title, access in ((b"KV Read:", Access.READ), (b"KV Write:", Access.WRITE)):
-        rights = [right for right in role.keys if right.access in (access, Access.READWRITE)]
-        lines += [title, *map(_line, rights)]
+        permissions = [
+            permission
+            for permission in role.keys
+            if permission.access in (access, Access.READWRITE)
+        ]
+        lines += [title, *map(_line, permissions)]
     if role.domains:
         lines.append(b"Actions:")
         lines += [
-            f"\t{right.action} {right.namespace} {right.name}".rstrip().encode()
-            for right in role.domains
+            f"\t{permission.action} {permission.namespace} {permission.name}".rstrip().encode()
+            for permission in role.domains
         ]
     output.write(b"".join(line + b"\n" for line in lines))
 
 
-def _line(right: KeyPermission) -> bytes:
-    key, end = right.key, right.range_end
+def _line(permission: KeyPermission) -> bytes:
+    key, end = permission.key, permission.range_end
     if not end:
         return b"\t" + key
     line = b"\t[%b, <open ended>" % key if end == b"\0" else b"\t[%b, %b)" % (key, end)
     return line + b" (prefix %b)" % key if key and end == prefix_end(key) else line
 
 
-# ---------------------------------------------------------------- changing it
+# ---------------------------------------------------------------- changing permissions
 
 
 async def grant_permission(context: Context) -> None:
@@ -129,12 +133,12 @@ async def grant_permission(context: Context) -> None:
     )
     args = context.arguments(2, None, complaint)
     if ":" in args[1]:
-        namespace, name = _place(context, args[1], args[2:])
+        namespace, name = _namespace_and_name(context, args[1], args[2:])
         async with context.client() as client:
             await client.auth.allow(args[0], args[1], namespace, name)
             output.confirm(context, client, f"Role {args[0]} updated")
         if reason := why_useless(DomainPermission(args[1], namespace, name)):
-            output.tell(f"Warning: {reason}")
+            output.notify(f"Warning: {reason}")
         return
     context.arguments(3, None, complaint)
     access = args[1].lower()
@@ -154,7 +158,7 @@ async def revoke_permission(context: Context) -> None:
         "role revoke-permission command requires role name and key [endkey] as its argument",
     )
     if _is_action(args[1]):
-        namespace, name = _place(context, args[1], args[2:])
+        namespace, name = _namespace_and_name(context, args[1], args[2:])
         line = f"Permission {args[1]} on {name} in {namespace} is revoked from role {args[0]}"
         async with context.client() as client:
             await client.auth.disallow(args[0], args[1], namespace, name)
@@ -173,12 +177,12 @@ async def revoke_permission(context: Context) -> None:
 
 
 def _is_action(word: str) -> bool:
-    """Tell whether an argument is a domain action, such as ``lock:acquire``, and not a key."""
+    """Return whether an argument is a domain action, such as ``lock:acquire``, and not a key."""
     kind, colon, verb = word.partition(":")
     return bool(colon) and (verb == "*" or word in ACTIONS) and kind in KINDS
 
 
-def _place(context: Context, action: str, rest: list[str]) -> tuple[str, str]:
+def _namespace_and_name(context: Context, action: str, rest: list[str]) -> tuple[str, str]:
     kind = action.partition(":")[0]
     if context.flags.prefix or context.flags.from_key:
         raise UsageError("--prefix and --from-key are for keys; end a name in *")

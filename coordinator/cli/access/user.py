@@ -17,28 +17,28 @@ if TYPE_CHECKING:
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("user", "users: who may come in, and with which roles")
+    group = nouns.group("user", "users: passwords and roles")
     new = group.command("add", add_user, "<name or name:password>", "add a user")
     add_interactive(new)
-    new.add_argument("--new-user-password", default="", metavar="TEXT", help="its password")
+    new.add_argument("--new-user-password", default="", metavar="TEXT", help="the password")
     new.add_argument(
-        "--no-password", action="store_true", help="none: only a certificate or an API key"
+        "--no-password", action="store_true", help="log in only by certificate or API key"
     )
     new.add_argument(
         "--certificate-name",
         action="append",
         default=[],
         metavar="NAME",
-        help="a name in certificates that stands for it; may be repeated",
+        help="a certificate name that identifies this user; may be repeated",
     )
-    new.set_defaults(asks_first=_ask_for_new, hides_args=True)
+    new.set_defaults(prompts=_ask_for_new, hides_args=True)
     group.command("delete", delete, "<name>", "delete a user and its API keys")
-    show = group.command("get", get, "<name>", "tell the roles of a user")
-    show.add_argument("--detail", action="store_true", help="also what its roles allow")
+    show = group.command("get", get, "<name>", "show the roles of a user")
+    show.add_argument("--detail", action="store_true", help="also show their permissions")
     group.command("list", list_all, "", "list the users")
     change = group.command("passwd", passwd, "<name>", "change a password")
     add_interactive(change)
-    change.set_defaults(asks_first=_ask_for_change)
+    change.set_defaults(prompts=_ask_for_change)
     group.command("grant-role", grant_role, "<name> <role>", "give a user a role")
     group.command("revoke-role", revoke_role, "<name> <role>", "take a role from a user")
 
@@ -49,17 +49,12 @@ def add_interactive(parser: Parser) -> None:
         "--interactive",
         action=argparse.BooleanOptionalAction,
         default=True,
-        help="ask for the password twice; otherwise it is a line of standard input",
+        help="prompt for the password twice; otherwise read one line of standard input",
     )
 
 
 def new_password(name: str, interactive: bool) -> str:
-    """Ask for a new password.
-
-    Args:
-        name: The user.
-        interactive: Whether to ask, and ask again.
-    """
+    """Read a new password for a user: by prompting twice if ``interactive``, else as one line."""
     password = prompt.ask(f"Password of {name}: ") if interactive else prompt.read_line()
     if not password:
         raise UsageError("empty password")

@@ -1,4 +1,4 @@
-"""The ``check`` commands: measure whether a cluster carries a load, as etcdctl does."""
+"""The ``check`` commands: measure how a cluster handles a load, as etcdctl does."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ if TYPE_CHECKING:
 
 DURATION_SECONDS = 60
 KEY_BYTES, VALUE_BYTES = 256, 1024
-SLOWEST_SECONDS, DEVIATION_SECONDS, SHARE = 0.5, 0.1, 0.9
+SLOWEST_SECONDS, DEVIATION_SECONDS, MIN_RATE_SHARE = 0.5, 0.1, 0.9
 KEYS_PER_DELETE = 10_000
 
 
 @dataclass(frozen=True)
 class Load:
-    """A workload: how many clients write how many keys, a second or in all."""
+    """A workload: writes per second (perf) or keys in total (datascale), and clients."""
 
     amount: int
     clients: int
@@ -55,7 +55,7 @@ _NAMES = {"small": "s", "medium": "m", "large": "l", "xlarge": "xl"}
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("check", "checks: whether a cluster carries a load")
+    group = nouns.group("check", "checks: how a cluster handles a load")
     timed = group.command("perf", perf, "", "write for a minute; report throughput and latency")
     timed.add_argument("--duration", type=int, default=DURATION_SECONDS, help="seconds to write")
     sized = group.command("datascale", datascale, "", "write many keys; report the memory used")
@@ -67,7 +67,7 @@ def add(nouns: Nouns) -> None:
 
 
 def load_of(name: str, loads: dict[str, Load]) -> Load:
-    """Give the workload that a name stands for, such as ``s`` or ``small``."""
+    """Return the workload that a name stands for, such as ``s`` or ``small``."""
     short = _NAMES.get(name.lower(), name.lower())
     if short not in loads:
         raise CommandError(f"--load: {name!r} is none of s, m, l, xl")
@@ -75,14 +75,14 @@ def load_of(name: str, loads: dict[str, Load]) -> Load:
 
 
 @dataclass
-class Measured:
+class WriteResults:
     """The result of a measurement: the seconds that each write took, and the errors."""
 
     seconds: list[float] = field(default_factory=list)
     errors: Counter[str] = field(default_factory=Counter)
 
     def deviation(self) -> float:
-        """Give the standard deviation."""
+        """Return the standard deviation."""
         mean = sum(self.seconds) / max(len(self.seconds), 1)
         squares = sum((seconds - mean) ** 2 for seconds in self.seconds)
         return math.sqrt(squares / max(len(self.seconds), 1))
@@ -90,7 +90,7 @@ class Measured:
 
 @contextlib.asynccontextmanager
 async def _clients(context: Context, count: int) -> AsyncIterator[list[Client]]:
-    """Connect clients to the endpoints, in turn."""
+    """Connect clients to the endpoints, round robin."""
     async with contextlib.AsyncExitStack() as stack:
         clients = []
         for number in range(count):
@@ -100,18 +100,18 @@ async def _clients(context: Context, count: int) -> AsyncIterator[list[Client]]:
 
 
 async def _write(
-    clients: list[Client], prefix: bytes, schedule: Iterator[float], measured: Measured
+    clients: list[Client], prefix: bytes, schedule: Iterator[float], results: WriteResults
 ) -> None:
     """Write from all clients until all writes are done.
 
     Args:
         clients: The clients.
-        prefix: Begins every key.
+        prefix: The prefix of every key.
         schedule: The monotonic time at which each write is due.
-        measured: Takes what was measured.
+        results: Collects the latencies and errors.
     """
     value = os.urandom(VALUE_BYTES)
-    room = max(KEY_BYTES - len(prefix), 16)
+    suffix_bytes = max(KEY_BYTES - len(prefix), 16)
 
     async def worker(client: Client) -> None:
         for due in schedule:  # All workers share the one iterator.
@@ -120,16 +120,16 @@ async def _write(
                 await asyncio.sleep(wait)
             begun = time.monotonic()
             try:
-                await client.kv.put(prefix + os.urandom(room), value)
+                await client.kv.put(prefix + os.urandom(suffix_bytes), value)
             except CoordinatorError as error:
-                measured.errors[str(error)] += 1
+                results.errors[str(error)] += 1
             else:
-                measured.seconds.append(time.monotonic() - begun)
+                results.seconds.append(time.monotonic() - begun)
 
     await asyncio.gather(*map(worker, clients))
 
 
-async def _while_shown(what: str, total: float, done: Callable[[], float], work: Any) -> None:
+async def _with_progress(what: str, total: float, done: Callable[[], float], work: Any) -> None:
     """Await work while a progress bar shows how far it is."""
     with bar(what, total) as show:
         working = asyncio.ensure_future(work)
@@ -141,7 +141,7 @@ async def _while_shown(what: str, total: float, done: Callable[[], float], work:
             working.cancel()
 
 
-async def _prepare(client: Client, prefix: bytes) -> None:
+async def _require_empty(client: Client, prefix: bytes) -> None:
     result = await client.kv.range(prefix=prefix, limit=1)
     if result.kvs:
         raise CommandError(
@@ -150,8 +150,8 @@ async def _prepare(client: Client, prefix: bytes) -> None:
         )
 
 
-async def _tidy(context: Context, client: Client, prefix: bytes) -> None:
-    """Delete the written keys in batches, and compact if asked to."""
+async def _clean_up(context: Context, client: Client, prefix: bytes) -> None:
+    """Delete the written keys in batches; compact and defragment if the flags ask for it."""
     while True:
         page = await client.kv.range(prefix=prefix, limit=KEYS_PER_DELETE, keys_only=True)
         if not page.kvs:
@@ -179,32 +179,32 @@ async def perf(context: Context) -> int:
     length, prefix = context.flags.duration, kv.encode(context.flags.prefix)
     if length <= 0:
         raise CommandError("--duration: must be positive")
-    measured = Measured()
+    results = WriteResults()
     async with _clients(context, load.clients) as clients:
-        await _prepare(clients[0], prefix)
+        await _require_empty(clients[0], prefix)
         begun = time.monotonic()
         due_times = (begun + number / load.amount for number in range(load.amount * length))
         schedule = takewhile(lambda _: time.monotonic() - begun < length, due_times)
         try:
-            await _while_shown(
+            await _with_progress(
                 f"{load.amount} writes a second from {load.clients} clients",
                 length,
                 lambda: time.monotonic() - begun,
-                _write(clients, prefix, schedule, measured),
+                _write(clients, prefix, schedule, results),
             )
-            spent = max(time.monotonic() - begun, length)
+            elapsed = max(time.monotonic() - begun, length)
         finally:
-            await _tidy(context, clients[0], prefix)
-    return _judge_perf(context, load, measured, spent)
+            await _clean_up(context, clients[0], prefix)
+    return _report_perf(context, load, results, elapsed)
 
 
-def _judge_perf(context: Context, load: Load, measured: Measured, spent: float) -> int:
-    rate = len(measured.seconds) / spent
-    slowest, deviation = max(measured.seconds, default=0.0), measured.deviation()
-    is_fast = rate >= load.amount * SHARE
+def _report_perf(context: Context, load: Load, results: WriteResults, elapsed: float) -> int:
+    rate = len(results.seconds) / elapsed
+    slowest, deviation = max(results.seconds, default=0.0), results.deviation()
+    is_fast = rate >= load.amount * MIN_RATE_SHARE
     lines = [
         (is_fast, f"Throughput {'is' if is_fast else 'too low:'} {rate:.0f} writes/s"),
-        *((False, f"{count} errors: {what}") for what, count in measured.errors.items()),
+        *((False, f"{count} errors: {what}") for what, count in results.errors.items()),
         _at_most("Slowest request took", slowest, SLOWEST_SECONDS),
         _at_most("Stddev is", deviation, DEVIATION_SECONDS),
     ]
@@ -214,7 +214,7 @@ def _judge_perf(context: Context, load: Load, measured: Measured, spent: float) 
         "writesPerSecond": round(rate, 1),
         "slowestSeconds": slowest,
         "stddevSeconds": deviation,
-        "errors": measured.errors,
+        "errors": results.errors,
     }
     verdicts = [f"{'PASS' if good else 'FAIL'}: {text}" for good, text in lines]
     output.answer(context, value, *verdicts, "PASS" if passed else "FAIL")
@@ -235,24 +235,24 @@ async def datascale(context: Context) -> int:
     load = load_of(context.flags.load, DATASCALE)
     prefix, endpoint = kv.encode(context.flags.prefix), context.endpoints[0]
     context.endpoints = [endpoint]
-    measured, schedule = Measured(), repeat(0.0, load.amount)
+    results, schedule = WriteResults(), repeat(0.0, load.amount)
     async with _clients(context, load.clients) as clients:
-        await _prepare(clients[0], prefix)
-        before = await _resident(context, endpoint)
+        await _require_empty(clients[0], prefix)
+        before = await _resident_bytes(context, endpoint)
         written = f"{load.amount} keys of {VALUE_BYTES} bytes from {load.clients} clients"
         output.say(f"Start data scale check for work load [{written}].")
         try:
-            await _while_shown(
+            await _with_progress(
                 written,
                 load.amount,
-                lambda: len(measured.seconds),
-                _write(clients, prefix, schedule, measured),
+                lambda: len(results.seconds),
+                _write(clients, prefix, schedule, results),
             )
-            after = await _resident(context, endpoint)
+            after = await _resident_bytes(context, endpoint)
         finally:
-            await _tidy(context, clients[0], prefix)
-    if measured.errors:
-        errors = "; ".join(f"{count} times {what}" for what, count in measured.errors.items())
+            await _clean_up(context, clients[0], prefix)
+    if results.errors:
+        errors = "; ".join(f"{count} times {what}" for what, count in results.errors.items())
         output.say("FAIL: too many errors", f"FAIL: ERROR({errors})")
         return ERROR
     megabytes = max(after - before, 0) / (1 << 20)
@@ -260,7 +260,7 @@ async def datascale(context: Context) -> int:
     return 0
 
 
-async def _resident(context: Context, endpoint: str) -> float:
+async def _resident_bytes(context: Context, endpoint: str) -> float:
     """Ask a member how much memory its process takes, in bytes."""
     try:
         metrics = await metrics_of(context, endpoint)

@@ -31,17 +31,17 @@ if TYPE_CHECKING:
 LEVELS = ("fail", "warn", "ok")
 """The worst first."""
 CLOCK_SECONDS = 0.5
-"""Clocks further apart than this confuse people who compare times of members."""
+"""Largest clock skew without a warning; more makes the members' timestamps hard to compare."""
 COMMIT_SECONDS = 0.1
-"""A commit that takes longer makes elections likely under load."""
+"""Slower commits make elections likely under load."""
 SYNC_SECONDS = 0.064
-"""So does a disk on which one sync of a hundred takes longer."""
+"""Limit of the 99th percentile of fsync; a slower disk also makes elections likely."""
 FILES_SHARE = 0.8
 QUOTA_SHARE = 0.8
 EXPIRY_SECONDS = 30 * 86400.0
 LAG_ENTRIES = 1000
 BACKUPS_MISSED = 3
-"""Backups are late once so many should have been made."""
+"""Backups are late after this many intervals without one."""
 _SYNC = "etcd_disk_wal_fsync_duration_seconds"
 QUORUM_LOST = (
     "start members until a majority runs; meanwhile discovery and reads go on "
@@ -56,7 +56,7 @@ class Finding:
 
     Attributes:
         level: ``ok``, ``warn`` or ``fail``.
-        check: What was looked at.
+        check: The name of the check.
         found: What was found.
         advice: What to do about it; empty if nothing.
     """
@@ -68,7 +68,7 @@ class Finding:
 
 
 def warn_if(is_bad: bool, check: str, fact: str, advice: str) -> Finding:
-    """Make a finding that is a warning with advice, or else fine."""
+    """Return a warning with advice if ``is_bad``, else an ``ok`` finding."""
     return Finding("warn", check, fact, advice) if is_bad else Finding("ok", check, fact)
 
 
@@ -79,7 +79,7 @@ class SyncTime:
     Attributes:
         count: How many there were.
         mean_seconds: On average.
-        slow_seconds: 99 of 100 took no longer; infinite if that is beyond the last bucket.
+        slow_seconds: The 99th percentile; infinite if it is beyond the last bucket.
     """
 
     count: int
@@ -108,11 +108,11 @@ class MemberReport:
     findings: list[ClusterFinding] = field(default_factory=list)
 
     def metric(self, name: str) -> float | None:
-        """Give the value of one of the member's metrics."""
+        """Return the value of one of the member's metrics."""
         return next((value for metric, _, value in self.metrics if metric == name), None)
 
     def sync_time(self) -> SyncTime | None:
-        """Give how long its log takes to sync; None if it does not tell, or nothing was written."""
+        """Return the member's fsync times; None if it reports none or has written nothing."""
         count, total = self.metric(f"{_SYNC}_count"), self.metric(f"{_SYNC}_sum")
         if not count or total is None:
             return None
@@ -145,7 +145,7 @@ async def doctor(context: Context) -> int:
 
 
 async def _urls(context: Context) -> tuple[list[str], list[MemberInfo], list[Finding]]:
-    """Give the URLs of all members or, if no member reports them, the endpoints."""
+    """Return the URLs of all members or, if no member reports them, the endpoints."""
     try:
         async with context.client() as client:
             members = await client.cluster.members()
@@ -168,59 +168,59 @@ async def _urls(context: Context) -> tuple[list[str], list[MemberInfo], list[Fin
 
 async def ask_member(context: Context, url: str) -> MemberReport:
     """Ask one member for its status, clock, alarms and metrics."""
-    seen, begun = MemberReport(url), time.monotonic()
+    report, begun = MemberReport(url), time.monotonic()
     try:
         async with context.client(url) as client:
-            seen.leaderless = client.leaderless
-            if seen.leaderless is None:
-                # Then the greeting is in the log of a majority before it is answered.
-                seen.commit_seconds = time.monotonic() - begun
-            seen.status = await client.cluster.status()
-            with contextlib.suppress(UnknownOperation):  # One of an earlier release.
-                seen.findings = await client.cluster.findings()
-            seen.clock_seconds = await _clock(client)
-            if "CORRUPT" in seen.status.alarms:
+            report.leaderless = client.leaderless
+            if report.leaderless is None:
+                # With a leader, the handshake is answered only after it is committed.
+                report.commit_seconds = time.monotonic() - begun
+            report.status = await client.cluster.status()
+            with contextlib.suppress(UnknownOperation):  # A member of an earlier release.
+                report.findings = await client.cluster.findings()
+            report.clock_seconds = await _clock_offset(client)
+            if "CORRUPT" in report.status.alarms:
                 raised = await client.cluster.alarms()
-                seen.corrupt = [alarm for alarm in raised if alarm.alarm == "CORRUPT"]
+                report.corrupt = [alarm for alarm in raised if alarm.alarm == "CORRUPT"]
     except CoordinatorError as error:
-        seen.error = str(error)
+        report.error = str(error)
     else:
         with contextlib.suppress(OSError):
-            seen.metrics = await endpoint.metrics_of(context, url)
-    return seen
+            report.metrics = await endpoint.metrics_of(context, url)
+    return report
 
 
-async def _clock(client: Client) -> float | None:
+async def _clock_offset(client: Client) -> float | None:
     """Estimate how far a member's clock is ahead of this machine's, in seconds."""
     before = time.time()
     clock = await client.cluster.revision_at()
     return clock.now_ms / 1000 - (before + time.time()) / 2
 
 
-# ---------------------------------------------------------------- judging
+# ---------------------------------------------------------------- checks
 
 
 def run_checks(
-    seen: list[MemberReport], members: list[MemberInfo], now: float
+    reports: list[MemberReport], members: list[MemberInfo], now: float
 ) -> Iterator[Finding]:
-    """Run all checks on the reports; gives a finding for each."""
-    for report in seen:
-        yield from _of_member(report, now)
-    there = [report.status for report in seen if report.status is not None]
-    yield _versions(there)
-    yield _shared_log(there) if _is_shared(there) else _leader(there)
-    yield _clocks(seen)
-    yield from _backups(there, now)
-    yield from _found_by_members(seen)
-    if members and not _is_shared(there):
-        yield _quorum(seen, [member for member in members if not member.is_learner])
+    """Run all checks on the reports; return a finding for each."""
+    for report in reports:
+        yield from _check_member(report, now)
+    statuses = [report.status for report in reports if report.status is not None]
+    yield _check_versions(statuses)
+    yield _check_shared_log(statuses) if _is_shared(statuses) else _check_leader(statuses)
+    yield _check_clocks(reports)
+    yield from _check_backups(statuses, now)
+    yield from _found_by_members(reports)
+    if members and not _is_shared(statuses):
+        yield _check_quorum(reports, [member for member in members if not member.is_learner])
 
 
-def _found_by_members(seen: list[MemberReport]) -> Iterator[Finding]:
-    """Tell what the members have found wrong by themselves, each once, as the dashboard does."""
+def _found_by_members(reports: list[MemberReport]) -> Iterator[Finding]:
+    """Yield the problems that members detected themselves, each once, as the dashboard does."""
     findings = {
         (each.kind, each.member, each.domain, each.namespace, each.name): each
-        for report in seen
+        for report in reports
         for each in report.findings
     }
     for each in findings.values():
@@ -229,7 +229,7 @@ def _found_by_members(seen: list[MemberReport]) -> Iterator[Finding]:
         yield Finding(level, each.kind.replace("_", " "), f"{each.found}{since}", each.advice)
 
 
-def _of_member(report: MemberReport, now: float) -> Iterator[Finding]:
+def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
     name = report.url
     if report.status is None:
         advice = "see that it runs and that this machine reaches it; its log tells more"
@@ -237,7 +237,7 @@ def _of_member(report: MemberReport, now: float) -> Iterator[Finding]:
         return
     status = report.status
     yield Finding("ok", f"{name} reachable", f"{status.name}, {status.role}")
-    yield from _of_disk(report)
+    yield from _check_disk(report)
     for alarm in status.alarms:
         advice = (
             "delete keys, free space, or raise --quota-backend-bytes; the alarm then ends by itself"
@@ -245,8 +245,10 @@ def _of_member(report: MemberReport, now: float) -> Iterator[Finding]:
             else "it is rebuilt from the others by itself; if this stays, see its log and "
             "docs/operating.md, Members that differ"
         )
-        whose = [f"{alarm}: member {each.member:x} {_since(each)}" for each in report.corrupt]
-        detail = "; ".join(whose) if alarm == "CORRUPT" and whose else alarm
+        diverged = [
+            f"{alarm}: member {each.member:x} {_divergence(each)}" for each in report.corrupt
+        ]
+        detail = "; ".join(diverged) if alarm == "CORRUPT" and diverged else alarm
         yield Finding("fail", f"{name} alarm", detail, advice)
     share = status.bytes_used / max(status.bytes_quota, 1)
     space = f"{share:.0%} of the quota of {endpoint.size(status.bytes_quota)}"
@@ -256,14 +258,14 @@ def _of_member(report: MemberReport, now: float) -> Iterator[Finding]:
     if behind > LAG_ENTRIES:
         advice = "it is busy or its disk is slow; see its load"
         yield Finding("warn", f"{name} applied", f"{behind} entries behind its log", advice)
-    yield from _of_process(report, now)
+    yield from _check_process(report, now)
 
 
-def _since(alarm: Alarm) -> str:
+def _divergence(alarm: Alarm) -> str:
     return f"differs since entry {alarm.index}" if alarm.index else "differs from the others"
 
 
-def _of_disk(report: MemberReport) -> Iterator[Finding]:
+def _check_disk(report: MemberReport) -> Iterator[Finding]:
     """Check how long the log takes to sync: on one member's disk, and at a majority."""
     sync, faster = report.sync_time(), "put the data directory on a faster disk, away from others"
     is_disk_slow = sync is not None and sync.slow_seconds > SYNC_SECONDS
@@ -282,12 +284,12 @@ def _of_disk(report: MemberReport) -> Iterator[Finding]:
     yield warn_if(report.commit_seconds > COMMIT_SECONDS, f"{report.url} commit", took, advice)
 
 
-def _of_process(report: MemberReport, now: float) -> Iterator[Finding]:
-    files, most = report.metric("process_open_fds"), report.metric("process_max_fds")
-    if files is not None and most:
-        check, count = f"{report.url} open files", f"{files:.0f} of {most:.0f}"
+def _check_process(report: MemberReport, now: float) -> Iterator[Finding]:
+    files, max_files = report.metric("process_open_fds"), report.metric("process_max_fds")
+    if files is not None and max_files:
+        check, count = f"{report.url} open files", f"{files:.0f} of {max_files:.0f}"
         advice = "raise the limit of open files (ulimit -n, LimitNOFILE)"
-        yield warn_if(files > most * FILES_SHARE, check, count, advice)
+        yield warn_if(files > max_files * FILES_SHARE, check, count, advice)
     for name, labels, value in report.metrics:
         if name == "coordinator_tls_expiry_timestamp_seconds" and value:
             left = value - now
@@ -300,8 +302,8 @@ def _of_process(report: MemberReport, now: float) -> Iterator[Finding]:
             )
 
 
-def _versions(there: list[ClusterStatusResult]) -> Finding:
-    versions = sorted({status.version for status in there})
+def _check_versions(statuses: list[ClusterStatusResult]) -> Finding:
+    versions = sorted({status.version for status in statuses})
     if len(versions) > 1:
         difference = f"members have {', '.join(versions)}"
         return Finding(
@@ -313,10 +315,12 @@ def _versions(there: list[ClusterStatusResult]) -> Finding:
     return Finding("ok", "versions", ", ".join(versions) or "unknown")
 
 
-def _leader(there: list[ClusterStatusResult]) -> Finding:
-    leaders = {status.leader for status in there}
+def _check_leader(statuses: list[ClusterStatusResult]) -> Finding:
+    leaders = {status.leader for status in statuses}
     if len(leaders) == 1 and 0 not in leaders:
-        return Finding("ok", "leader", f"{leaders.pop():x}, term {max(o.term for o in there)}")
+        return Finding(
+            "ok", "leader", f"{leaders.pop():x}, term {max(status.term for status in statuses)}"
+        )
     if not leaders - {0}:
         advice = "start members until a majority runs; see that they reach each other's peer URLs"
         return Finding("fail", "leader", "nobody leads", advice)
@@ -326,38 +330,38 @@ def _leader(there: list[ClusterStatusResult]) -> Finding:
     )
 
 
-def _is_shared(there: list[ClusterStatusResult]) -> bool:
-    return any(status.engine != "raft" for status in there)
+def _is_shared(statuses: list[ClusterStatusResult]) -> bool:
+    return any(status.engine != "raft" for status in statuses)
 
 
-def _shared_log(there: list[ClusterStatusResult]) -> Finding:
+def _check_shared_log(statuses: list[ClusterStatusResult]) -> Finding:
     """Check whether all replicas read the log that another system keeps for them."""
-    system = system_of(there[0].engine)
-    silent = [status.name for status in there if not status.leader]
+    system = system_of(statuses[0].engine)
+    silent = [status.name for status in statuses if not status.leader]
     if silent:
         advice = f"see that {system} runs, and that these replicas reach it; their logs tell more"
         return Finding("fail", "log", f"{system} does not answer {', '.join(silent)}", advice)
-    slow = max(there, key=lambda status: status.behind)
-    facts = f"in {system}; replicas there: {len(there)}, at most {slow.behind} batches behind"
+    slow = max(statuses, key=lambda status: status.behind)
+    facts = f"in {system}; replicas there: {len(statuses)}, at most {slow.behind} batches behind"
     advice = f"{slow.name} is busy, or its way to {system} is slow"
     return warn_if(slow.behind > LAG_ENTRIES, "log", facts, advice)
 
 
-def _clocks(seen: list[MemberReport]) -> Finding:
-    clocks = [report.clock_seconds for report in seen if report.clock_seconds is not None]
+def _check_clocks(reports: list[MemberReport]) -> Finding:
+    clocks = [report.clock_seconds for report in reports if report.clock_seconds is not None]
     if not clocks:
         return Finding("warn", "clocks", "no member told its time", "")
-    apart = max(*clocks, 0.0) - min(*clocks, 0.0)
-    difference = f"at most {apart:.3f} s apart, this machine included"
+    skew = max(*clocks, 0.0) - min(*clocks, 0.0)
+    difference = f"at most {skew:.3f} s apart, this machine included"
     advice = "run a time service (chrony, ntpd) everywhere"
-    return warn_if(apart > CLOCK_SECONDS, "clocks", difference, advice)
+    return warn_if(skew > CLOCK_SECONDS, "clocks", difference, advice)
 
 
-def _backups(there: list[ClusterStatusResult], now: float) -> Iterator[Finding]:
-    """Check the backups that the cluster makes by itself, if a member is to make any."""
-    if not any(status.backup for status in there):
+def _check_backups(statuses: list[ClusterStatusResult], now: float) -> Iterator[Finding]:
+    """Check the scheduled backups, if any member is configured to make them."""
+    if not any(status.backup for status in statuses):
         return
-    leader = next((status for status in there if status.member == status.leader), None)
+    leader = next((status for status in statuses if status.member == status.leader), None)
     if leader is None:
         return
     report, retry = leader.backup, "see that the folder can be written and has room"
@@ -378,12 +382,12 @@ def _backups(there: list[ClusterStatusResult], now: float) -> Iterator[Finding]:
     yield warn_if(late, "backups", newest, f"see the log of the leader, {leader.name}")
 
 
-def _quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Finding:
+def _check_quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Finding:
     ids = {report.status.member for report in reports if report.status is not None}
     lost = [member.name or f"{member.member:x}" for member in voters if member.member not in ids]
-    there, count = len(voters) - len(lost), len(voters)
-    can_fail = there - (count // 2 + 1)
-    summary = f"{there} of {count} voters are there"
+    reachable, count = len(voters) - len(lost), len(voters)
+    can_fail = reachable - (count // 2 + 1)
+    summary = f"{reachable} of {count} voters are there"
     if lost:
         summary += f"; not reached: {', '.join(lost)}"
     if can_fail < 0:

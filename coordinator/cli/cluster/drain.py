@@ -1,4 +1,4 @@
-"""drain, hand-over: move what a host leads, holds and serves to others, or one thing of it."""
+"""The ``drain`` and ``hand-over`` commands: move locks, leaderships and traffic off a host."""
 
 from __future__ import annotations
 
@@ -27,37 +27,36 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.locks import LockHolder, LockWaiter
 
 REASON = "host is drained"
-"""What the status of instances says by which `drain --off` knows them again."""
+"""The status reason of drained instances, by which `drain --off` finds them again."""
 WITHIN_MAX = 3600
-"""So many seconds a holder can be given at most."""
-SEEN_BY = ("services", *GRANT_DOMAINS)
-"""The domains that a host is drained of."""
-LOOK_SECONDS = 0.25
+"""The longest time that a holder can be given to leave, in seconds."""
+DRAINED_DOMAINS = ("services", *GRANT_DOMAINS)
+POLL_SECONDS = 0.25
 GRACE_SECONDS = 2.0
-"""How much longer than a holder has to leave the command waits until it is replaced."""
+"""How long the command keeps waiting after the holders' deadline, for their replacement."""
 
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    summary = "ask who holds a lock or leads an election to leave for another one"
+    summary = "ask a lock holder or a leader to hand over to a waiter"
     parser = nouns.command("hand-over", hand_over, "<lock|election> <name>", summary)
-    parser.add_argument("--to", default="", metavar="HOST", help="who follows; the next in line")
+    parser.add_argument("--to", default="", metavar="HOST", help="the successor [next in line]")
     _add_flags(parser)
-    summary = "move leaderships, locks and traffic off a host, and say when it may go"
+    summary = "move leaderships, locks and traffic off a host, and report when it can be stopped"
     parser = nouns.command("drain", drain, "<host>", summary)
     parser.epilog = (
-        "Hosts are named as `coordctl session ls` shows them. What nobody else waits for stays "
-        "where it is, and so do permits, places in groups and runs: the command names what is "
-        "left, and fails."
+        "Hosts are named as in `coordctl session ls`. Locks and leaderships without a waiter on "
+        "another host cannot be moved, nor can permits, group memberships and runs: the command "
+        "lists what is left, and fails."
     )
     _add_flags(parser)
-    parser.add_argument("--off", action="store_true", help="give its services traffic again")
+    parser.add_argument("--off", action="store_true", help="send traffic to its services again")
 
 
 def _add_flags(parser: Parser) -> None:
     add_flag = parser.add_argument
     add_flag("--within", type=seconds, default=30.0, help="how long holders have to leave")
-    add_flag("--reason", default="", help="why, for the holders and for the record")
+    add_flag("--reason", default="", help="reason, shown to holders and recorded")
 
 
 async def hand_over(context: Context) -> None:
@@ -75,7 +74,7 @@ async def hand_over(context: Context) -> None:
 
 
 async def drain(context: Context) -> None:
-    """Drain a host, or end that."""
+    """Drain a host or, with ``--off``, restore its traffic."""
     [host] = context.arguments(1, 1, "drain takes the name of a host")
     shown = output.clean(host)
     if context.flags.within > WITHIN_MAX:
@@ -84,8 +83,8 @@ async def drain(context: Context) -> None:
         client = await stack.enter_async_context(context.client())
         drains: dict[str, _Drain] = {}
 
-        async def look() -> list[str]:
-            """Move what can be moved in all namespaces; gives what is left."""
+        async def poll() -> list[str]:
+            """Run one step in every namespace; return descriptions of what is left."""
             sessions = [session for session in await client.sessions.list() if session.host == host]
             if not sessions and not drains:
                 raise CommandError(
@@ -97,9 +96,11 @@ async def drain(context: Context) -> None:
             holds = {held for session in sessions for held in session.holds}
             for name in sorted({held.split("/")[1] for held in holds}):
                 if name not in drains:
-                    there = replace(context, namespace=name).client()
-                    drains[name] = _Drain(context, host, await stack.enter_async_context(there))
-                left += await drains[name].go_on(ids, holds, deadline - time.monotonic())
+                    namespaced = replace(context, namespace=name).client()
+                    drains[name] = _Drain(
+                        context, host, await stack.enter_async_context(namespaced)
+                    )
+                left += await drains[name].step(ids, holds, deadline - time.monotonic())
             if not left and not context.flags.off:
                 for held in sorted(holds):
                     left += await drains[held.split("/")[1]].hidden(held)
@@ -107,20 +108,20 @@ async def drain(context: Context) -> None:
 
         within = context.flags.within
         deadline = time.monotonic() + within
-        left = await look()
+        left = await poll()
         if context.flags.off:
             output.answer(context, {"host": host, "drained": False}, f"{shown} has traffic again")
             return
         while left and time.monotonic() < deadline + GRACE_SECONDS:
-            await asyncio.sleep(LOOK_SECONDS)
-            left = await look()
+            await asyncio.sleep(POLL_SECONDS)
+            left = await poll()
     if left:
         raise CommandError(f"{shown} may not go yet: {'; '.join(left)}")
     output.answer(context, {"host": host, "drained": True}, f"{shown} may go")
 
 
 class _Drain:
-    """Moves what a host has in one namespace."""
+    """Drains a host in one namespace."""
 
     def __init__(self, context: Context, host: str, client: Client) -> None:
         self._host = host
@@ -128,38 +129,38 @@ class _Drain:
         self._is_off = context.flags.off
         self._is_json = context.is_json
         self._asked_holders: set[tuple[object, str, int]] = set()
-        """What this drain has asked for, and the holder's token, whatever others ask of it."""
+        """Domain, name and token of each holder that this drain has asked to leave."""
         reason = context.flags.reason
-        self._why = f"{REASON}: {reason}" if reason else REASON
+        self._reason = f"{REASON}: {reason}" if reason else REASON
 
     def _say(self, line: str) -> None:
         if not self._is_json:
             output.say(output.clean(line))
 
-    async def go_on(self, sessions: set[int], holds: set[str], seconds_left: float) -> list[str]:
-        """Move what can be moved; gives what the host still has.
+    async def step(self, sessions: set[int], holds: set[str], seconds_left: float) -> list[str]:
+        """Move what can be moved; return descriptions of what the host still has.
 
         Args:
-            sessions: Those of the host.
-            holds: What hangs on them, as `SessionInfo` names it.
+            sessions: The ids of the host's sessions.
+            holds: What those sessions hold, as in `SessionInfo.holds`.
             seconds_left: How long holders have to leave.
         """
         if self._is_off:
             await self._set_status(sessions, [DRAINING], PASSING, "")
             return []
-        await self._set_status(sessions, [PASSING, WARNING], DRAINING, self._why)
+        await self._set_status(sessions, [PASSING, WARNING], DRAINING, self._reason)
         return [
             *await self._hand_over(seconds_left),
-            *[left async for left in self._unmoved(holds)],
+            *[left async for left in self._unmovable(holds)],
         ]
 
     async def hidden(self, held: str) -> list[str]:
-        """Tell whether the user may not see something that a session of the host has.
+        """Report a hold of the host that the user has no permission to see.
 
-        Listings leave it out, so it might be held.
+        Listings omit it, so the host may still hold it.
         """
         domain, _, name = held.split("/", 2)
-        if domain not in SEEN_BY:
+        if domain not in DRAINED_DOMAINS:
             return []
         try:
             if domain == "services":
@@ -181,19 +182,19 @@ class _Drain:
                 continue
             instances = await services.discover(summary.service, statuses=statuses)
             for instance in instances:
-                if instance.session in sessions and self._is_meant(instance):
+                if instance.session in sessions and self._may_change(instance):
                     with suppress(NotFound):
                         await services.set_status(
                             instance.service, instance.instance, status, reason
                         )
                         self._say(f"instance {instance.instance} of {instance.service}: {status}")
 
-    def _is_meant(self, instance: Instance) -> bool:
-        """Leave alone what drains for another reason."""
+    def _may_change(self, instance: Instance) -> bool:
+        """Return False for an instance that is draining for another reason."""
         return instance.status != DRAINING or instance.status_reason.startswith(REASON)
 
     async def _hand_over(self, seconds_left: float) -> list[str]:
-        """Ask the holders on the host to leave, each once; gives what they still hold."""
+        """Ask the holders on the host to leave, each once; return what they still hold."""
         locks, elections, left = self._client.locks, self._client.elections, []
         for lock in await locks.list():
             if lock.shared:
@@ -202,37 +203,39 @@ class _Drain:
             elif self._is_here(lock.holder):
                 queue = (await locks.get(lock.name)).queue if lock.waiting else []
                 left.append(f"it holds lock {lock.name}{self._nobody_else(queue)}")
-                await self._ask(locks, lock.name, lock.holder, queue, seconds_left)
+                await self._ask_to_leave(locks, lock.name, lock.holder, queue, seconds_left)
             elif lock.waiting and lock.holder is not None and lock.holder.asked_to_leave:
-                left += self._next(f"lock {lock.name}", (await locks.get(lock.name)).queue)
+                left += self._as_successor(f"lock {lock.name}", (await locks.get(lock.name)).queue)
         for election in await elections.list():
             if self._is_here(election.leader):
                 name = election.name
                 candidates = (await elections.get(name)).candidates if election.waiting else []
                 left.append(f"it leads {name}{self._nobody_else(candidates)}")
-                await self._ask(elections, name, election.leader, candidates, seconds_left)
+                await self._ask_to_leave(elections, name, election.leader, candidates, seconds_left)
             elif election.waiting and election.leader and election.leader.asked_to_leave:
                 candidates = (await elections.get(election.name)).candidates
-                left += self._next(f"election {election.name}", candidates)
+                left += self._as_successor(f"election {election.name}", candidates)
         return left
 
     def _is_here(self, holder: LockHolder | ElectionLeader | None) -> bool:
         return holder is not None and holder.host == self._host
 
-    def _next(self, what: str, queue: Sequence[LockWaiter | ElectionCandidate]) -> list[str]:
-        """Tell whether somebody on the host is to follow one that is asked to leave."""
+    def _as_successor(
+        self, what: str, queue: Sequence[LockWaiter | ElectionCandidate]
+    ) -> list[str]:
+        """Report that a waiter on this host will succeed a holder that was asked to leave."""
         return [f"it is to follow in {what}"] if queue and queue[0].host == self._host else []
 
-    def _elsewhere(self, queue: Sequence[LockWaiter | ElectionCandidate]) -> list[str]:
-        """Give the hosts of those who could follow, last of those who may lack another lock."""
+    def _other_hosts(self, queue: Sequence[LockWaiter | ElectionCandidate]) -> list[str]:
+        """Return the hosts of possible successors; waiters that need more locks come last."""
         others = [waiter for waiter in queue if waiter.host != self._host]
         others.sort(key=lambda waiter: len(getattr(waiter, "also", "")))
         return [waiter.host for waiter in others]
 
     def _nobody_else(self, queue: Sequence[LockWaiter | ElectionCandidate]) -> str:
-        return "" if self._elsewhere(queue) else ", for which nobody on another host waits"
+        return "" if self._other_hosts(queue) else ", for which nobody on another host waits"
 
-    async def _ask(
+    async def _ask_to_leave(
         self,
         domain: Locks | Elections,
         name: str,
@@ -240,26 +243,26 @@ class _Drain:
         queue: Sequence[LockWaiter | ElectionCandidate],
         seconds_left: float,
     ) -> None:
-        hosts = self._elsewhere(queue)
+        hosts = self._other_hosts(queue)
         if holder is None or not hosts:
             return
-        place = domain, name, holder.token
-        if place in self._asked_holders:
+        request = domain, name, holder.token
+        if request in self._asked_holders:
             return
         within = max(seconds_left, 1.0)
-        with suppress(NotFound, NotHeld):  # The next look tells how it stands now.
+        with suppress(NotFound, NotHeld):  # The next poll sees the new state.
             await domain.hand_over(
-                name, to=hosts[0], within=within, reason=self._why, token=holder.token
+                name, to=hosts[0], within=within, reason=self._reason, token=holder.token
             )
-            self._asked_holders.add(place)
+            self._asked_holders.add(request)
             self._say(f"{name}: {hosts[0]} is to follow")
 
-    async def _unmoved(self, holds: set[str]) -> AsyncIterator[str]:
-        """Give what only its process can end: permits, places in groups, runs."""
+    async def _unmovable(self, holds: set[str]) -> AsyncIterator[str]:
+        """Yield what only the process itself can end: permits, group memberships and runs."""
         client, host = self._client, self._host
         for semaphore in await client.semaphores.list():
             if f"semaphores/{client.namespace}/{semaphore.name}" not in holds:
-                continue  # Else each look would ask for every semaphore of the cluster.
+                continue  # Otherwise each poll would fetch every semaphore of the cluster.
             holders = (await client.semaphores.get(semaphore.name)).holders
             if any(holder.host == host for holder in holders):
                 yield f"it has permits of semaphore {semaphore.name}"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.cli import fields, output, tables
 from coordinator.cli.errors import ERROR, message_of
-from coordinator.cli.values import whole
+from coordinator.cli.values import integer
 from coordinator_sdk import TLS, CoordinatorError, PermissionDenied
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ STATUS_TITLES = (
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("endpoint", "endpoints: how each member stands")
+    group = nouns.group("endpoint", "endpoints: health and status of each member")
     for name, run, summary in (
         ("health", health, "check each endpoint with a linearizable read"),
         ("status", status, "show version, size, term and indexes of each endpoint"),
@@ -41,9 +41,9 @@ def add(nouns: Nouns) -> None:
         cluster_flag(group.command(name, run, "", summary, formats=tables.FORMATS))
     summary = "print a hash of the keys of each endpoint"
     hashes = group.command("hashkv", hashkv, "", summary, formats=tables.FORMATS)
-    hashes.add_argument("--rev", type=whole, default=0, help="hash the keys as of this revision")
+    hashes.add_argument("--rev", type=integer, default=0, help="hash the keys as of this revision")
     cluster_flag(hashes)
-    about = "ask each endpoint whether it serves; needs no login, for probes"
+    about = "check whether each endpoint is ready; needs no login, for probes"
     cluster_flag(group.command("ready", ready, "", about))
 
 
@@ -55,7 +55,7 @@ def cluster_flag(parser: Any) -> None:
 
 
 async def endpoints_of(context: Context) -> list[str]:
-    """Give the endpoints to ask: those given, or with ``--cluster`` those of all members."""
+    """Return the endpoints to ask: those given, or with ``--cluster`` those of all members."""
     if not context.flags.cluster:
         return context.endpoints
     async with context.client() as client:
@@ -63,10 +63,10 @@ async def endpoints_of(context: Context) -> list[str]:
     return [url for member in members for url in member.client_urls]
 
 
-async def of_each(
+async def ask_each(
     context: Context, endpoints: list[str], ask: Callable[[Client], Awaitable[T]]
 ) -> list[tuple[str, T | CoordinatorError]]:
-    """Ask every endpoint in parallel; gives the answer or error of each, in their order."""
+    """Ask every endpoint in parallel; return the answer or error of each, in their order."""
 
     async def ask_endpoint(endpoint: str) -> T | CoordinatorError:
         try:
@@ -85,22 +85,22 @@ async def metrics_of(context: Context, url: str) -> list[tuple[str, str, float]]
     Raises:
         OSError: It does not answer.
     """
-    samples = _SAMPLE.findall(await asyncio.to_thread(_page_of, context, f"{url}/metrics", 10))
+    samples = _SAMPLE.findall(await asyncio.to_thread(_http_get, context, f"{url}/metrics", 10))
     return [(name, labels, float(value)) for name, labels, value in samples]
 
 
-def _page_of(context: Context, url: str, within: float) -> str:
-    """Read what a member tells everybody.
+def _http_get(context: Context, url: str, timeout: float) -> str:
+    """Fetch a page that needs no login.
 
     Raises:
         OSError: It does not answer, or with an error.
     """
     from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
-    trusted = (context.tls or TLS()).context() if url.startswith("https://") else None
-    # As the SDK, without the proxy that the environment may name for the web.
-    opener = build_opener(ProxyHandler({}), HTTPSHandler(context=trusted))
-    with opener.open(url, timeout=within) as answer:
+    ssl_context = (context.tls or TLS()).context() if url.startswith("https://") else None
+    # Like the SDK, ignore any HTTP proxy in the environment.
+    opener = build_opener(ProxyHandler({}), HTTPSHandler(context=ssl_context))
+    with opener.open(url, timeout=timeout) as answer:
         text: str = answer.read().decode()
         return text
 
@@ -113,7 +113,7 @@ async def ready(context: Context) -> int:
     context.arguments(0, 0, "endpoint ready takes no argument")
     endpoints = await endpoints_of(context)
     reasons = await asyncio.gather(
-        *(asyncio.to_thread(_unreadiness, context, endpoint) for endpoint in endpoints)
+        *(asyncio.to_thread(_why_not_ready, context, endpoint) for endpoint in endpoints)
     )
     results = list(zip(endpoints, reasons, strict=True))
     value = [{"endpoint": url, "ready": not why} | output.filled(error=why) for url, why in results]
@@ -122,12 +122,12 @@ async def ready(context: Context) -> int:
     return ERROR if any(reasons) else 0
 
 
-def _unreadiness(context: Context, endpoint: str) -> str:
-    """Tell why a member is not ready; empty if it is."""
+def _why_not_ready(context: Context, endpoint: str) -> str:
+    """Return why a member is not ready; empty if it is."""
     from urllib.error import HTTPError
 
     try:
-        _page_of(context, f"{endpoint}/readyz", context.command_timeout)
+        _http_get(context, f"{endpoint}/readyz", context.command_timeout)
     except HTTPError as error:
         with error:
             return ", ".join(error.read().decode("utf-8", "replace").split("\n")).strip(", ")
@@ -144,7 +144,7 @@ async def _read(client: Client) -> float:
     try:
         await client.kv.get(HEALTH_KEY)
     except PermissionDenied:
-        pass  # Who is refused was answered.
+        pass  # A refusal also proves that the member answers.
     return time.monotonic() - begun
 
 
@@ -152,7 +152,7 @@ async def health(context: Context) -> int:
     """Check each endpoint by a linearizable read."""
     context.arguments(0, 0, "endpoint health takes no argument")
     begun = time.monotonic()
-    answers = await of_each(context, await endpoints_of(context), _read)
+    answers = await ask_each(context, await endpoints_of(context), _read)
     results = []
     for endpoint, took in answers:
         reason = message_of(took) if isinstance(took, CoordinatorError) else ""
@@ -162,7 +162,7 @@ async def health(context: Context) -> int:
         output.say_json([_health_json(*result) for result in results])
     elif context.write_out == "simple":
         for endpoint, reason, spent in results:
-            output.tell(
+            output.notify(
                 f"{endpoint} is unhealthy: failed to commit proposal: {reason}"
                 if reason
                 else f"{endpoint} is healthy: successfully committed proposal: took = {spent}"
@@ -178,7 +178,7 @@ async def health(context: Context) -> int:
         ]
         tables.show(context, HEALTH_TITLES, rows, None)
     if any(reason for _, reason, _ in results):
-        output.tell("Error: unhealthy cluster")
+        output.notify("Error: unhealthy cluster")
         return ERROR
     return 0
 
@@ -193,7 +193,7 @@ def _health_json(endpoint: str, reason: str, took: str) -> dict[str, Any]:
 async def status(context: Context) -> int:
     """Print the status of each endpoint."""
     context.arguments(0, 0, "endpoint status takes no argument")
-    outcomes = await of_each(
+    outcomes = await ask_each(
         context, await endpoints_of(context), lambda client: client.cluster.status()
     )
     answers = _answered(outcomes, "Failed to get the status of endpoint")
@@ -207,16 +207,16 @@ async def status(context: Context) -> int:
         output.say(*tables.boxed((*STATUS_TITLES, "FORMAT"), rows))
     else:
         output.say(*(", ".join(_row(*answer)) for answer in answers))
-    _tell_of_upgrade(answers)
+    _warn_of_mixed_releases(answers)
     return ERROR if len(answers) < len(outcomes) else 0
 
 
 def _answered(outcomes: list[tuple[str, T | CoordinatorError]], failed: str) -> list[tuple[str, T]]:
-    """Give the endpoints that answered; print the errors of the others."""
+    """Return the endpoints that answered; print the errors of the others."""
     answers = []
     for endpoint, answer in outcomes:
         if isinstance(answer, CoordinatorError):
-            output.tell(f"{failed} {endpoint} ({answer})")
+            output.notify(f"{failed} {endpoint} ({answer})")
         else:
             answers.append((endpoint, answer))
     return answers
@@ -237,7 +237,7 @@ def _row(endpoint: str, status: ClusterStatusResult) -> tuple[str, ...]:
     )
 
 
-def _tell_of_upgrade(statuses: list[tuple[str, ClusterStatusResult]]) -> None:
+def _warn_of_mixed_releases(statuses: list[tuple[str, ClusterStatusResult]]) -> None:
     """Say which members have to be upgraded before new features work."""
     newest = max((status.reads_format for _, status in statuses), default=1)
     behind = [
@@ -247,7 +247,7 @@ def _tell_of_upgrade(statuses: list[tuple[str, ClusterStatusResult]]) -> None:
     ]
     if behind:
         used = min(status.format for _, status in statuses)
-        output.tell(
+        output.notify(
             f"members of two releases: the cluster uses format {used} until {', '.join(behind)} "
             f"is upgraded to know format {newest}"
         )
@@ -285,8 +285,8 @@ def _head(status: ClusterStatusResult) -> dict[str, int]:
 
 
 def _status_json(endpoint: str, status: ClusterStatusResult) -> dict[str, Any]:
-    """Give what etcdctl gives, and under ``coordinator`` everything there is."""
-    facts = {
+    """Build etcdctl's JSON, with the full status under ``coordinator``."""
+    details = {
         "header": _head(status),
         "version": status.version,
         "dbSize": status.bytes_used,
@@ -297,7 +297,7 @@ def _status_json(endpoint: str, status: ClusterStatusResult) -> dict[str, Any]:
         "dbSizeInUse": status.bytes_used,
         "coordinator": output.plain(status),
     }
-    return {"Endpoint": endpoint, "Status": facts}
+    return {"Endpoint": endpoint, "Status": details}
 
 
 # ---------------------------------------------------------------- hashes
@@ -312,14 +312,14 @@ async def hashkv(context: Context) -> int:
         digest = await client.cluster.hash_keys(revision)
         return digest, output.header(client, digest.revision)
 
-    outcomes = await of_each(context, await endpoints_of(context), ask)
+    outcomes = await ask_each(context, await endpoints_of(context), ask)
     answered = _answered(outcomes, "Failed to get the hash of endpoint")
     if context.is_json:
         output.say_json([_hash_json(endpoint, *answer) for endpoint, answer in answered])
     elif context.write_out == "fields":
         for endpoint, (digest, head) in answered:
-            facts = fields.lines(Endpoint=endpoint, Hash=digest.hash)
-            output.say(*fields.head_lines(head), *facts, "")
+            details = fields.lines(Endpoint=endpoint, Hash=digest.hash)
+            output.say(*fields.head_lines(head), *details, "")
     elif context.write_out == "table":
         rows = [(endpoint, digest.hash) for endpoint, (digest, _) in answered]
         output.say(*tables.boxed(("ENDPOINT", "HASH"), rows))
@@ -329,5 +329,5 @@ async def hashkv(context: Context) -> int:
 
 
 def _hash_json(endpoint: str, digest: HashKeysResult, head: dict[str, int]) -> dict[str, Any]:
-    facts = {"header": head, "hash": digest.hash, "compact_revision": digest.compact_revision}
-    return {"Endpoint": endpoint, "HashKV": facts}
+    details = {"header": head, "hash": digest.hash, "compact_revision": digest.compact_revision}
+    return {"Endpoint": endpoint, "HashKV": details}

@@ -22,16 +22,20 @@ _NUMBERS = {"NOSPACE": 1, "CORRUPT": 2}
 def add(nouns: Nouns) -> None:
     """Add the commands."""
     command = nouns.command(
-        "compaction", compact, "<revision>", "forget the history below a revision"
+        "compaction", compact, "<revision>", "discard the history below a revision"
     )
     command.add_argument("--physical", action="store_true", help="wait until the space is free")
-    group = nouns.group("alarm", "alarms: what members cannot go on with as they should")
+    group = nouns.group("alarm", "alarms: members that are out of space or corrupt")
     group.command("list", list_alarms, "", "list the alarms", formats=fields.FORMATS)
     summary = "clear all alarms; an alarm whose cause persists is raised again"
     group.command("disarm", disarm, "", summary, formats=fields.FORMATS)
-    command = nouns.command("defrag", defragment, "", "ask each endpoint to give unused space back")
+    command = nouns.command(
+        "defrag", defragment, "", "release the unused disk space of each endpoint"
+    )
     endpoint.cluster_flag(command)
-    command.add_argument("--data-dir", default="", metavar="DIR", help="not offered: needs no care")
+    command.add_argument(
+        "--data-dir", default="", metavar="DIR", help="not supported; never needed"
+    )
 
 
 async def compact(context: Context) -> None:
@@ -81,11 +85,13 @@ async def defragment(context: Context) -> int:
         )
     endpoints = await endpoint.endpoints_of(context)
     failed = 0
-    answers = await endpoint.of_each(context, endpoints, lambda client: client.cluster.defragment())
+    answers = await endpoint.ask_each(
+        context, endpoints, lambda client: client.cluster.defragment()
+    )
     for url, answer in answers:
         if isinstance(answer, CoordinatorError):
             failed = ERROR
-            output.tell(f"Failed to defragment etcd member[{url}] ({answer})")
+            output.notify(f"Failed to defragment etcd member[{url}] ({answer})")
         else:
             output.say(f"Finished defragmenting etcd member[{url}]")
     return failed

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.cluster import MemberChangeResult, MemberInfo
 
 TITLES = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
-_PEER_URLS = "where the other members reach it: URLs, by commas"
+_PEER_URLS = "comma-separated URLs at which the other members reach it"
 
 
 def add(nouns: Nouns) -> None:
@@ -32,13 +32,11 @@ def add(nouns: Nouns) -> None:
         "--learner",
         action=argparse.BooleanOptionalAction,
         default=True,
-        help="whether it counts for no quorum until it is promoted; the default",
+        help="add it as a learner, without a vote until promoted; the default",
     )
-    parser.add_argument(
-        "--promote", action="store_true", help="make a voter of it once it has caught up"
-    )
-    group.command("remove", remove, "ID", "remove a member for good")
-    group.command("promote", promote, "ID", "make a voter of a learner that has caught up")
+    parser.add_argument("--promote", action="store_true", help="promote it once it has caught up")
+    group.command("remove", remove, "ID", "remove a member permanently")
+    group.command("promote", promote, "ID", "promote a learner that has caught up to a voter")
     parser = group.command("update", update, "ID", "change the peer URLs of a member")
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
     nouns.command("move-leader", move_leader, "ID", "hand leadership over to a member")
@@ -64,8 +62,8 @@ async def list_all(context: Context) -> None:
 async def add_one(context: Context) -> None:
     """Add a member, and print how to start it."""
     if len(context.args) > 1:
-        meant = "".join(f", did you mean --peer-urls={url}" for url in context.args if "/" in url)
-        raise UsageError(f"too many arguments{meant}")
+        hint = "".join(f", did you mean --peer-urls={url}" for url in context.args if "/" in url)
+        raise UsageError(f"too many arguments{hint}")
     [name] = context.arguments(1, 1, "member name not provided")
     urls = _peer_urls(context)
     flags = context.flags
@@ -143,7 +141,7 @@ def _show_change(context: Context, client: Client, result: MemberChangeResult, w
 
 def _header(client: Client) -> dict[str, int]:
     head = output.header(client)
-    del head["revision"]  # as in etcd: members have none
+    del head["revision"]  # As in etcd, member responses have no revision.
     return head
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.keys import kv
-from coordinator.cli.values import whole
+from coordinator.cli.values import integer
 from coordinator_sdk import Client, Event, Password
 from coordinator_sdk.credentials import TLS
 from coordinator_sdk.errors import ConnectFailed, OutcomeUnknown, RequestTooLarge, Unavailable
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from coordinator.cli.command import Context, Nouns
 
 PAGE_KEYS = 100
-"""So many of the largest records there are by default fit the largest answer."""
-TELL_SECONDS = 30.0
+"""Keys per page: this many records of the default maximum size fit into one response."""
+REPORT_SECONDS = 30.0
 RETRY_SECONDS = 1.0
 QUEUE_EVENTS = 4096
 
@@ -33,13 +33,13 @@ Op = Put | Delete
 
 def add(nouns: Nouns) -> None:
     """Add the command."""
-    summary = "copy keys to another cluster, and go on with every change"
+    summary = "copy keys to another cluster, then every later change"
     add_flag = nouns.command("make-mirror", mirror, "<destination>", summary).add_argument
-    add_flag("--prefix", default="", help="only keys that begin with it")
-    add_flag("--dest-prefix", default="", help="takes the place of the prefix")
-    add_flag("--no-dest-prefix", action="store_true", help="leave the prefix out")
-    add_flag("--rev", type=whole, default=0, help="go on with the changes after this revision")
-    add_flag("--max-txn-ops", type=whole, default=128, help="keys written at once")
+    add_flag("--prefix", default="", help="only keys with this prefix")
+    add_flag("--dest-prefix", default="", help="replaces the prefix at the destination")
+    add_flag("--no-dest-prefix", action="store_true", help="strip the prefix at the destination")
+    add_flag("--rev", type=integer, default=0, help="copy only the changes after this revision")
+    add_flag("--max-txn-ops", type=integer, default=128, help="keys per transaction")
     for name in ("cacert", "cert", "key", "user", "password"):
         add_flag(f"--dest-{name}", default="", help=f"as --{name}, of the destination")
     add_flag("--dest-insecure-transport", nargs="?", const="true", default="true", help="http")
@@ -50,43 +50,45 @@ class Mirror:
     """Writes keys and changes to the destination cluster.
 
     Attributes:
-        target: Where it goes.
-        prefix: What the keys begin with here.
-        instead: What they begin with there.
-        most: Keys written at once.
+        target: The client of the destination.
+        prefix: The key prefix at the source.
+        dest_prefix: The key prefix at the destination.
+        max_txn_ops: Keys per transaction.
         copied: How many changes have been copied.
     """
 
     target: Client
     prefix: bytes
-    instead: bytes
-    most: int
+    dest_prefix: bytes
+    max_txn_ops: int
     copied: int = 0
 
     def key(self, key: bytes) -> bytes:
-        """Give the destination's name of a key."""
-        return self.instead + key[len(self.prefix) :]
+        """Return the destination's name of a key."""
+        return self.dest_prefix + key[len(self.prefix) :]
 
     def of_event(self, event: Event) -> Op:
-        """Give the operation that repeats an event at the destination."""
+        """Return the operation that repeats an event at the destination."""
         key = self.key(event.key)
         return Put(key, event.value) if event.is_put else Delete(key)
 
     async def write(self, ops: Sequence[Op]) -> None:
         """Write to the destination, and retry until it is done; each write may be repeated.
 
-        What is too large for one request goes in several.
+        A batch that is too large for one request is split.
 
         Raises:
             CommandError: A single record is larger than the destination takes.
         """
-        parts = deque(ops[at : at + self.most] for at in range(0, len(ops), self.most))
+        parts = deque(
+            ops[at : at + self.max_txn_ops] for at in range(0, len(ops), self.max_txn_ops)
+        )
         while parts:
             part = parts.popleft()
             try:
                 await self.target.kv.txn((), part)
             except (ConnectFailed, OutcomeUnknown, Unavailable) as error:
-                output.tell(f"the destination cannot be written to, trying on: {error}")
+                output.notify(f"the destination cannot be written to, trying on: {error}")
                 await asyncio.sleep(RETRY_SECONDS)
                 parts.appendleft(part)
             except RequestTooLarge as error:
@@ -112,7 +114,7 @@ async def mirror(context: Context) -> None:
     if flags.max_txn_ops < 1:
         raise UsageError("--max-txn-ops: must be positive")
     prefix = kv.encode(flags.prefix)
-    instead = b"" if flags.no_dest_prefix else kv.encode(flags.dest_prefix) or prefix
+    dest_prefix = b"" if flags.no_dest_prefix else kv.encode(flags.dest_prefix) or prefix
     is_tls = flags.dest_cacert or flags.dest_cert or flags.dest_insecure_transport == "false"
     if is_tls and "://" not in destination:
         destination = f"https://{destination}"
@@ -124,19 +126,19 @@ async def mirror(context: Context) -> None:
         timeout=context.command_timeout,
     )
     async with context.client() as source, target:
-        copy = Mirror(target, prefix, instead, flags.max_txn_ops)
-        telling = asyncio.create_task(_tell(copy))
+        copy = Mirror(target, prefix, dest_prefix, flags.max_txn_ops)
+        reporting = asyncio.create_task(_report_progress(copy))
         try:
             revision = flags.rev or await _copy(source, copy)
             await _follow(source, copy, revision)
         finally:
-            telling.cancel()
+            reporting.cancel()
 
 
-async def _tell(mirror: Mirror) -> None:
+async def _report_progress(mirror: Mirror) -> None:
     due = time.monotonic()
     while True:
-        due += TELL_SECONDS
+        due += REPORT_SECONDS
         await asyncio.sleep(max(due - time.monotonic(), 0))
         output.say(str(mirror.copied))
 
@@ -173,9 +175,9 @@ async def _follow(source: Client, mirror: Mirror, revision: int) -> None:
                 group = [await waiting]
             except asyncio.CancelledError:
                 if receiving.done():
-                    receiving.result()  # Tells what ended the watch.
+                    receiving.result()  # Raises the error that ended the watch.
                 raise
-            await asyncio.sleep(0)  # The rest of the revision has come with it.
+            await asyncio.sleep(0)  # Let the other events of this revision reach the queue.
             while not events.empty():
                 event = events.get_nowait()
                 if event.revision != group[-1].revision:

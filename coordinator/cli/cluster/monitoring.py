@@ -1,4 +1,4 @@
-"""The ``events`` and ``metrics`` commands: what happened in the last hour, and how figures went."""
+"""The ``events`` and ``metrics`` commands: a member's events and metrics of the last hour."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ def add(nouns: Nouns) -> None:
     """Add the commands."""
     summary = "show the events of the last hour"
     command = nouns.command("events", events, "", summary, 0, formats=tables.FORMATS)
-    command.add_argument("--follow", action="store_true", help="go on with what happens")
-    command.add_argument("--interval", type=seconds, default=1.0, help="seconds between two looks")
+    command.add_argument("--follow", action="store_true", help="keep printing new events")
+    command.add_argument("--interval", type=seconds, default=1.0, help="time between polls")
     summary = "show the metrics of a member over the last hour"
     nouns.command("metrics", metrics, "[name...]", summary, 0, formats=tables.FORMATS)
 
 
 async def events(context: Context) -> None:
-    """Print what a member has seen happen, the oldest first."""
+    """Print the events that a member has recorded, oldest first."""
     context.arguments(0, 0, "events takes no argument")
     async with context.client() as client:
         result = await client.cluster.events()
@@ -49,19 +49,19 @@ def _row(event: ClusterEvent) -> tuple[object, ...]:
 
 
 async def metrics(context: Context) -> None:
-    """Print for each figure its last value, and the least and the most of the last hour."""
+    """Print the last, minimum and maximum value of each metric over the last hour."""
     names = context.arguments(0, 1000, "metrics takes names")
     async with context.client() as client:
         result = await client.cluster.metrics(names)
     rows = []
     for name, values in result.metrics.items():
-        there = [value for value in values if value is not None]
-        if there:
-            shown = [f"{value:.10g}" for value in (there[-1], min(there), max(there))]
-            rows.append((name, *shown, len(there)))
+        samples = [value for value in values if value is not None]
+        if samples:
+            shown = [f"{value:.10g}" for value in (samples[-1], min(samples), max(samples))]
+            rows.append((name, *shown, len(samples)))
     tables.show(context, METRIC_TITLES, rows, vars(result))
 
 
 def moment(milliseconds: int) -> str:
-    """Write a moment of Unix time as the clock on the wall says it."""
+    """Format a timestamp as the local time of day."""
     return datetime.fromtimestamp(milliseconds / 1000).astimezone().strftime("%H:%M:%S")

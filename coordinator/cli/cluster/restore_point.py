@@ -1,4 +1,4 @@
-"""Which backup has a revision or a time, and what a restore to it would change."""
+"""Choose the backup for a revision or a time, and show what restoring it would change."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NAMES_SHOWN = 20
 
 
 def histories(folder: str) -> list[BackupHistory]:
-    """Read the backups in a folder, or a single one; those that can't be read are named."""
+    """Read one backup, or all in a folder; unreadable ones in a folder are reported and skipped."""
     if not os.path.isdir(folder):
         return [read_history(Path(folder))]
     backups = []
@@ -30,7 +30,7 @@ def histories(folder: str) -> list[BackupHistory]:
         try:
             backups.append(read_history(path))
         except StorageError as error:
-            output.tell(f"left out: {error}")
+            output.notify(f"left out: {error}")
     if not backups:
         raise CommandError(f"{folder} has no backup; their names end in .db")
     return sorted(backups, key=lambda backup: (backup.revision, backup.saved_ms))
@@ -41,13 +41,13 @@ def choose(path: str, when: str) -> tuple[str, int]:
 
     Args:
         path: A backup, or a folder of them.
-        when: A revision or a time; empty for all that the newest backup has.
+        when: A revision or a time; empty for the latest state of the newest backup.
 
     Returns:
         The file, and the revision; 0 for its newest.
 
     Raises:
-        CommandError: None of them has it.
+        CommandError: No backup covers it.
     """
     if not when and not os.path.isdir(path):
         return path, 0
@@ -58,7 +58,7 @@ def choose(path: str, when: str) -> tuple[str, int]:
         return str(backups[-1].path), 0
     if when.isascii() and when.isdigit():
         revision = int(when)
-        # The oldest one that has it: what is not part of the history is nearest to it there.
+        # Take the oldest: its unversioned state is the closest to that revision.
         for backup in backups:
             if backup.has(revision):
                 return str(backup.path), revision
@@ -71,39 +71,41 @@ def choose(path: str, when: str) -> tuple[str, int]:
         revision = backup.revision_at(moment_ms)
         if revision and backup.has(revision):
             return str(backup.path), revision
-    raise CommandError(f"--to: no backup reaches {output.moment(moment_ms)}; {_reach(backups)}")
+    raise CommandError(
+        f"--to: no backup reaches {output.moment(moment_ms)}; {_time_ranges(backups)}"
+    )
 
 
-def _reach(backups: Iterable[BackupHistory]) -> str:
-    """Say between which times backups can be restored."""
+def _time_ranges(backups: Iterable[BackupHistory]) -> str:
+    """Describe the time ranges that the backups cover."""
     spans = [
         f"{output.moment(backup.times[0][0])} to {output.moment(backup.saved_ms)}"
         for backup in backups
         if backup.times and backup.saved_ms
     ]
     if not spans:
-        return "name a revision: they do not tell when theirs were"
+        return "name a revision: the backups have no timestamps"
     return f"they have {', '.join(spans)}"
 
 
-def tell_plan(file: str, revision: int, is_json: bool) -> None:
-    """Print what a restore would make of a backup."""
+def print_plan(file: str, revision: int, is_json: bool) -> None:
+    """Print what restoring a backup to a revision would change."""
     backup = read_history(Path(file))
     revision = revision or backup.revision
     changes = differences(Path(file), revision)
     moment_ms = backup.saved_ms if revision == backup.revision else backup.time_of(revision)
-    besides = Counter(str(systemkey.unpack(key)[1]) for key in changes.records)
+    records_by_domain = Counter(str(systemkey.unpack(key)[1]) for key in changes.records)
     if is_json:
-        facts = {
+        plan = {
             "file": file,
             "revision": revision,
             "time": moment_ms,
             "back": changes.back,
             "former": changes.former,
             "gone": changes.gone,
-            "records": besides,
+            "records": records_by_domain,
         }
-        output.say_json(facts)
+        output.say_json(plan)
         return
     output.say(
         f"{file}: revisions {max(1, backup.compact_revision)} to {backup.revision}",
@@ -119,6 +121,6 @@ def tell_plan(file: str, revision: int, is_json: bool) -> None:
         output.say(*(f"  {sign} {output.clean(output.decoded(key))}" for key in keys[:NAMES_SHOWN]))
         if len(keys) > NAMES_SHOWN:
             output.say(f"  … and {len(keys) - NAMES_SHOWN} more")
-    for domain, count in sorted(besides.items()):
+    for domain, count in sorted(records_by_domain.items()):
         output.say(f"{count} records of {domain} differ")
     output.say("nothing was written")

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 STANDARD_INPUT, STANDARD_OUTPUT = "/dev/fd/0", "/dev/fd/1"
 PROGRESS_STEPS = 20
-"""How often, at most, the progress of a backup is told."""
+"""The number of steps in which the progress of a download is reported."""
 _SESSIONS_ENDED = "sessions have ended, and with them all locks, leaderships and registrations"
 LAST_TITLES = ("MADE", "FILE", "REVISION", "SIZE", "KEPT", "BY", "LAST ATTEMPT")
 
@@ -37,62 +37,62 @@ LAST_TITLES = ("MADE", "FILE", "REVISION", "SIZE", "KEPT", "BY", "LAST ATTEMPT")
 def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("snapshot", "backups: take, check and restore them")
-    group.command("save", save, "<file>", "back up everything a member has into a file")
+    group.command("save", save, "<file>", "save the whole state of a member to a file")
     summary = "show the newest scheduled backup"
     group.command("last", last, "", summary, formats=tables.FORMATS)
     summary = "verify a backup and show what it holds"
     check = group.command("status", status, "<file>", summary, formats=tables.FORMATS)
     check.set_defaults(connects=False)
-    bring = group.command(
+    restoring = group.command(
         "restore", restore, "<file or folder>", "make a data directory from a backup"
     )
-    bring.set_defaults(connects=False)
-    bring.add_argument(
+    restoring.set_defaults(connects=False)
+    restoring.add_argument(
         "--to",
         default="",
         metavar="WHEN",
-        help="as of a revision, a time ago such as 10m, or 2030-01-31T12:00; the newest by default",
+        help="a revision, a duration ago such as 10m, or 2030-01-31T12:00; the newest by default",
     )
-    bring.add_argument(
-        "--dry-run", action="store_true", help="tell what it would be, and write nothing"
+    restoring.add_argument(
+        "--dry-run", action="store_true", help="show what would change; write nothing"
     )
-    bring.add_argument(
+    restoring.add_argument(
         "--data-dir", default="", metavar="DIR", help="new or empty; NAME.coordinator by default"
     )
-    bring.add_argument(
+    restoring.add_argument(
         "--wal-dir",
         default="",
         metavar="DIR",
-        help="not offered: the log lies in --data-dir",
+        help="not supported: the log is in --data-dir",
     )
-    bring.add_argument("--name", default="default", help="name of the member")
-    bring.add_argument(
+    restoring.add_argument("--name", default="default", help="name of the member")
+    restoring.add_argument(
         "--initial-cluster",
         default="",
         metavar="MEMBERS",
         help="all members restored from this file: name=url,...",
     )
-    bring.add_argument(
-        "--initial-cluster-token", default="", metavar="TOKEN", help="tells clusters apart"
+    restoring.add_argument(
+        "--initial-cluster-token", default="", metavar="TOKEN", help="distinguishes clusters"
     )
-    bring.add_argument(
+    restoring.add_argument(
         "--initial-advertise-peer-urls",
         default="",
         metavar="URLS",
         help="where the other members reach this one",
     )
-    bring.add_argument(
-        "--skip-hash-check", action="store_true", help="not offered: a backup is always checked"
+    restoring.add_argument(
+        "--skip-hash-check", action="store_true", help="not supported: backups are always checked"
     )
-    add_log_settings(bring)
+    add_log_settings(restoring)
 
 
 async def save(context: Context) -> None:
     """Save a backup of the whole cluster state."""
     [path] = context.arguments(1, 1, "snapshot save needs one argument, the file")
     target = STANDARD_OUTPUT if path == "-" else path
-    # What is said must not come in between the bytes of the backup.
-    say = output.tell if _is_standard_output(target) else output.say
+    # Messages must not mix with the backup on standard output.
+    say = output.notify if _is_standard_output(target) else output.say
     async with context.client() as client:
         try:
             info = await client.cluster.snapshot(target, on_progress=_progress())
@@ -100,14 +100,14 @@ async def save(context: Context) -> None:
             raise CommandError(f"{path} can't be written: {error.strerror or error}") from None
         url = client.endpoint
     if context.is_json:
-        facts = {
+        details = {
             "file": path,
             "sha256": info.sha256,
             "revision": info.revision,
             "totalSize": info.size_bytes,
             "endpoint": url,
         }
-        say(output.json_text(facts))
+        say(output.json_text(details))
         return
     for line in (
         f"Snapshot saved at {path}",
@@ -118,30 +118,30 @@ async def save(context: Context) -> None:
 
 
 async def last(context: Context) -> int:
-    """Tell of the newest scheduled backup; fails if there is none, or the last attempt failed."""
+    """Show the newest scheduled backup; fail if there is none, or the last attempt failed."""
     context.arguments(0, 0, "snapshot last takes no argument")
     async with context.client() as client:
-        standing = await client.cluster.status()
+        member_status = await client.cluster.status()
         members = await client.cluster.members()
-    leader = next((member for member in members if member.member == standing.leader), None)
-    if leader is not None and leader.member != standing.member and leader.client_urls:
+    leader = next((member for member in members if member.member == member_status.leader), None)
+    if leader is not None and leader.member != member_status.member and leader.client_urls:
         async with context.client(leader.client_urls[0]) as client:
-            standing = await client.cluster.status()
-    report = standing.backup
-    if standing.member != standing.leader or report is None:
+            member_status = await client.cluster.status()
+    report = member_status.backup
+    if member_status.member != member_status.leader or report is None:
         reason = "the cluster has no leader, who would make the backups"
-        if standing.leader:
-            reason = f"the leader, {standing.name}, makes no backups"
+        if member_status.leader:
+            reason = f"the leader, {member_status.name}, makes no backups"
         raise CommandError(f"{reason}: start every member with --backup-dir")
     saved, size = output.moment(report.saved_ms), endpoint.size(report.size_bytes)
     row = (saved, report.file or "-", str(report.revision), size, str(report.kept))
-    tables.show(context, LAST_TITLES, [(*row, standing.name, report.error or "ok")], report)
+    tables.show(context, LAST_TITLES, [(*row, member_status.name, report.error or "ok")], report)
     return ERROR if report.error or not report.saved_ms else 0
 
 
 @contextlib.contextmanager
-def _whole(path: str) -> Iterator[str]:
-    """Give a backup as a file that can be read twice; a pipe is copied to a temporary file."""
+def _as_regular_file(path: str) -> Iterator[str]:
+    """Return a backup as a file that can be read twice; a pipe is copied to a temporary file."""
     source = STANDARD_INPUT if path == "-" else path
     if not os.path.exists(source) or os.path.isfile(source) or os.path.isdir(source):
         yield source
@@ -159,27 +159,27 @@ def _is_standard_output(path: str) -> bool:
 
 
 def _progress() -> Callable[[int, int], None] | None:
-    """Show a person at the terminal how far the download is."""
+    """Return a callback that prints the download progress; None without a terminal."""
     if not sys.stderr.isatty():
         return None
     last_step = -1
 
-    def tell(come: int, size: int) -> None:
+    def report(received: int, size: int) -> None:
         nonlocal last_step
-        step = come * PROGRESS_STEPS // max(size, 1)
+        step = received * PROGRESS_STEPS // max(size, 1)
         if step > last_step:
             last_step = step
-            output.tell(f"{endpoint.size(come)} of {endpoint.size(size)}")
+            output.notify(f"{endpoint.size(received)} of {endpoint.size(size)}")
 
-    return tell
+    return report
 
 
 async def status(context: Context) -> None:
-    """Check a backup file and show its facts, without a member."""
+    """Verify a backup file and describe it, without a member."""
     from coordinator.storage.backup import verify_backup
 
     [path] = context.arguments(1, 1, "snapshot status needs one argument, the file")
-    with _whole(path) as file:
+    with _as_regular_file(path) as file:
         backup = await asyncio.to_thread(verify_backup, file)
     if context.is_json:
         output.say_json(
@@ -200,8 +200,8 @@ async def status(context: Context) -> None:
         titles = ("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE")
         output.say(*tables.boxed(titles, [_row(backup)]))
     elif context.write_out == "fields":
-        facts: dict[str, object] = {"Hash": backup.sha256, "Revision": backup.revision}
-        output.say(*fields.lines(**facts, Keys=backup.keys, Size=backup.size_bytes))
+        details: dict[str, object] = {"Hash": backup.sha256, "Revision": backup.revision}
+        output.say(*fields.lines(**details, Keys=backup.keys, Size=backup.size_bytes))
     else:
         output.say(", ".join(_row(backup)))
 
@@ -211,7 +211,7 @@ def _row(backup: BackupStatus) -> tuple[str, ...]:
 
 
 async def restore(context: Context) -> None:
-    """Create a data directory from a backup file, without a member."""
+    """Restore a backup into a data directory or a shared log, without a member."""
     from coordinator.cli.cluster import restore_point
     from coordinator.storage.backup import verify_backup
 
@@ -230,11 +230,11 @@ async def restore(context: Context) -> None:
         restore_from = partial(_restore_directory, context, _origin(context))
     else:
         restore_from = partial(_restore_log, context, log)
-    with _whole(path) as source:
+    with _as_regular_file(path) as source:
         file, revision = await asyncio.to_thread(restore_point.choose, source, flags.to)
         if flags.dry_run:
             await asyncio.to_thread(verify_backup, file)
-            await asyncio.to_thread(restore_point.tell_plan, file, revision, context.is_json)
+            await asyncio.to_thread(restore_point.print_plan, file, revision, context.is_json)
             return
         await restore_from(file, revision, path if file == source else file)
 
@@ -287,7 +287,7 @@ async def _restore_directory(
 
 
 def _shared_log(context: Context) -> SharedLog | None:
-    """Give the log that is to be restored into; None for a data directory."""
+    """Return the shared log to restore into; None to restore into a data directory."""
     from coordinator.node.engines import shared_log_of
     from coordinator.node.group import LogUnusable
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output, tables
 from coordinator.cli.cluster import endpoint
 from coordinator.cli.errors import UsageError
-from coordinator.cli.values import seconds, whole
+from coordinator.cli.values import integer, seconds
 from coordinator_sdk import CoordinatorError
 
 if TYPE_CHECKING:
@@ -28,14 +28,14 @@ TITLES = (
     *("KEYS", "SPACE", "CLIENTS", "WATCHES", "LEASES", "UP", "ALARMS"),
 )
 
-Standing = tuple[float, "ClusterStatusResult | None"]
+StatusSample = tuple[float, "ClusterStatusResult | None"]
 
 
 def add(nouns: Nouns) -> None:
     """Add the command."""
-    parser = nouns.command("top", top, "", "show how all members stand, again and again")
-    parser.add_argument("--interval", type=seconds, default=1.0, help="pause between two looks")
-    parser.add_argument("--count", type=whole, default=0, help="end after so many looks")
+    parser = nouns.command("top", top, "", "show the status of all members, refreshed periodically")
+    parser.add_argument("--interval", type=seconds, default=1.0, help="time between refreshes")
+    parser.add_argument("--count", type=integer, default=0, help="exit after this many refreshes")
 
 
 async def top(context: Context) -> None:
@@ -55,19 +55,19 @@ async def top(context: Context) -> None:
         for client in clients.values():
             stack.push_async_callback(client.close)
         screen = stack.enter_context(_screen()) if _is_live(context) else None
-        before: dict[str, Standing] = {}
-        looks = 0
+        before: dict[str, StatusSample] = {}
+        polls = 0
         while True:
-            now = await _look(clients, context.dial_timeout)
-            rows = [_row(name, before.get(name), standing) for name, standing in now.items()]
+            now = await _poll(clients, context.dial_timeout)
+            rows = [_row(name, before.get(name), sample) for name, sample in now.items()]
             if screen is not None:
-                screen.update(tables.drawn(TITLES, rows), refresh=True)
+                screen.update(tables.rich_table(TITLES, rows), refresh=True)
             elif context.is_json:
                 output.say_json({name: output.plain(status) for name, (_, status) in now.items()})
             else:
                 output.say(*output.columns(TITLES, rows), "")
-            before, looks = now, looks + 1
-            if looks == flags.count:
+            before, polls = now, polls + 1
+            if polls == flags.count:
                 return
             await asyncio.sleep(flags.interval)
 
@@ -76,8 +76,8 @@ def _is_live(context: Context) -> bool:
     return sys.stdout.isatty() and context.write_out == "simple"
 
 
-async def _look(clients: Mapping[str, Client], timeout: float) -> dict[str, Standing]:
-    async def ask(client: Client) -> Standing:
+async def _poll(clients: Mapping[str, Client], timeout: float) -> dict[str, StatusSample]:
+    async def ask(client: Client) -> StatusSample:
         try:
             async with asyncio.timeout(timeout):
                 await client.connect()
@@ -85,19 +85,19 @@ async def _look(clients: Mapping[str, Client], timeout: float) -> dict[str, Stan
         except (CoordinatorError, TimeoutError):
             return time.monotonic(), None
 
-    standings = await asyncio.gather(*map(ask, clients.values()))
-    return dict(zip(clients, standings, strict=True))
+    samples = await asyncio.gather(*map(ask, clients.values()))
+    return dict(zip(clients, samples, strict=True))
 
 
-def _row(name: str, before: Standing | None, now: Standing) -> tuple[object, ...]:
+def _row(name: str, before: StatusSample | None, now: StatusSample) -> tuple[object, ...]:
     at, status = now
     if status is None:
         return (name, "unreachable", *[""] * (len(TITLES) - 2))
     reads = writes = "-"
     if before is not None and before[1] is not None and at > before[0]:
-        spent = at - before[0]
-        reads = f"{max(status.reads - before[1].reads, 0) / spent:.0f}"
-        writes = f"{max(status.writes - before[1].writes, 0) / spent:.0f}"
+        elapsed = at - before[0]
+        reads = f"{max(status.reads - before[1].reads, 0) / elapsed:.0f}"
+        writes = f"{max(status.writes - before[1].writes, 0) / elapsed:.0f}"
     share = status.bytes_used / max(status.bytes_quota, 1)
     return (
         *(name, status.role, status.term, status.revision, status.index - status.applied_index),

@@ -1,4 +1,4 @@
-"""The ``upgrade`` command: have the members restarted with a new release, one after the other."""
+"""The ``upgrade`` command: a rolling restart of the members with a new release."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from coordinator.cli.command import Context, Nouns
     from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
 
-LOOK_SECONDS = 0.25
+POLL_SECONDS = 0.25
 UPTIME_SLACK_MS = 500
-"""How far the uptime that a member tells may be off without a restart."""
+"""Tolerance when a restart is detected from a member's uptime."""
 LAG_ENTRIES = 100
 """A member that is further behind has not caught up."""
 SILENT_SECONDS = 15.0
@@ -31,23 +31,23 @@ AGAIN = "run the same command again then: it goes on with the members that are l
 
 def add(nouns: Nouns) -> None:
     """Add the command."""
-    summary = "have the members restarted with a new release, one after the other"
+    summary = "restart the members with a new release, one at a time"
     parser = nouns.command("upgrade", upgrade, "", summary)
     add_flag = parser.add_argument
     add_flag(
         "--restart",
         default="",
         metavar="COMMAND",
-        help="restarts a member; the shell has $MEMBER, $HOST and $URL. You are asked to without",
+        help="restarts a member, given $MEMBER, $HOST and $URL; without it, restart each by hand",
     )
     add_flag(
         "--to",
         default=__version__,
         metavar="VERSION",
-        help=f"the release; members that run it are left alone. That of coordctl: {__version__}",
+        help=f"target release; members that run it are skipped. This coordctl is {__version__}",
     )
-    add_flag("--all", action="store_true", help="restart those, too: for new settings")
-    add_flag("--within", type=seconds, default=600.0, help="how long each may take; 10m")
+    add_flag("--all", action="store_true", help="restart every member, e.g. for new settings")
+    add_flag("--within", type=seconds, default=600.0, help="timeout for each member; 10m")
     parser.epilog = (
         "Install the new release on each machine before, or in the command: --restart "
         "'ssh $HOST sudo systemctl restart coordinator'. Leadership is moved away from a member "
@@ -64,54 +64,54 @@ async def upgrade(context: Context) -> None:
     async with context.client() as client:
         members = await client.cluster.members()
     rolling = _Upgrade(context, members)
-    standings = await rolling.require_health()
+    statuses = await rolling.require_health()
     target = context.flags.to
-    left = [
+    pending = [
         member
         for member in members
-        if context.flags.all or standings[member.member].version != target
+        if context.flags.all or statuses[member.member].version != target
     ]
-    has_votes = all(standing.engine == "raft" for standing in standings.values())
-    if has_votes and len([each for each in members if not each.is_learner]) < 3 and left:
-        output.tell("fewer than three voters: while one restarts, requests wait")
-    # Learners first, and the leader last: then leadership moves once.
-    leader = next(iter(standings.values())).leader
-    left.sort(key=lambda member: (member.member == leader, not member.is_learner, member.name))
-    for member in left:
+    uses_raft = all(status.engine == "raft" for status in statuses.values())
+    if uses_raft and len([each for each in members if not each.is_learner]) < 3 and pending:
+        output.notify("fewer than three voters: while one restarts, requests wait")
+    # Learners first and the leader last, so that leadership moves only once.
+    leader = next(iter(statuses.values())).leader
+    pending.sort(key=lambda member: (member.member == leader, not member.is_learner, member.name))
+    for member in pending:
         await rolling.restart(member)
-    standings = await rolling.require_health()
-    versions = {members_name(member): standings[member.member].version for member in members}
-    formats = {standing.format for standing in standings.values()}
+    statuses = await rolling.require_health()
+    versions = {member_name(member): statuses[member.member].version for member in members}
+    formats = {status.format for status in statuses.values()}
     output.answer(
         context,
-        {"restarted": [members_name(member) for member in left], "versions": versions},
+        {"restarted": [member_name(member) for member in pending], "versions": versions},
         f"all {len(members)} members run {', '.join(sorted(set(versions.values())))}, "
-        f"format {min(formats)}; {len(left)} were restarted",
+        f"format {min(formats)}; {len(pending)} were restarted",
     )
 
 
-def members_name(member: MemberInfo) -> str:
-    """Give the name of a member for people."""
+def member_name(member: MemberInfo) -> str:
+    """Return the name of a member for people."""
     return output.clean(member.name) or f"{member.member:x}"
 
 
-def _unrest(standings: dict[int, ClusterStatusResult]) -> str:
-    """Say what is wrong with members that answer; empty if nothing is.
+def _health_problem(statuses: dict[int, ClusterStatusResult]) -> str:
+    """Describe what is wrong with members that all answer; empty if nothing is.
 
     Raises:
-        CommandError: One has an alarm, which does not pass by waiting.
+        CommandError: A member has an alarm, which waiting does not clear.
     """
-    newest = max(standing.commit_index for standing in standings.values())
-    if len({standing.leader for standing in standings.values()} | {0}) != 2:
+    newest = max(status.commit_index for status in statuses.values())
+    if len({status.leader for status in statuses.values()} | {0}) != 2:
         return "the members do not agree on a leader"
-    for standing in standings.values():
-        name = output.clean(standing.name)
-        if standing.alarms:
+    for status in statuses.values():
+        name = output.clean(status.name)
+        if status.alarms:
             raise CommandError(
-                f"{name} has the alarm {', '.join(standing.alarms)}: `coordctl doctor` tells what "
+                f"{name} has the alarm {', '.join(status.alarms)}: `coordctl doctor` tells what "
                 f"to do; {AGAIN}"
             )
-        if standing.applied_index < newest - LAG_ENTRIES:
+        if status.applied_index < newest - LAG_ENTRIES:
             return f"{name} has not caught up"
     return ""
 
@@ -129,10 +129,10 @@ class _Upgrade:
         self._members = members
 
     def _say(self, line: str) -> None:
-        (output.tell if self._context.is_json else output.say)(line)
+        (output.notify if self._context.is_json else output.say)(line)
 
     async def _status(self, member: MemberInfo) -> ClusterStatusResult | None:
-        """Ask a member how it stands; None if it does not answer."""
+        """Fetch the status of a member; None if it does not answer."""
         if not member.client_urls:
             return None
         with suppress(CoordinatorError):
@@ -140,7 +140,7 @@ class _Upgrade:
                 return await client.cluster.status()
         return None
 
-    async def _standings(self) -> dict[int, ClusterStatusResult | None]:
+    async def _statuses(self) -> dict[int, ClusterStatusResult | None]:
         answers = await asyncio.gather(*map(self._status, self._members))
         return {
             member.member: answer for member, answer in zip(self._members, answers, strict=True)
@@ -150,37 +150,39 @@ class _Upgrade:
         """Wait until all members serve, agree on a leader and have caught up.
 
         Raises:
-            CommandError: They do not, with what is wrong.
+            CommandError: They do not in time; the message says why.
         """
         begun = time.monotonic()
         while True:
-            standings = await self._standings()
-            there = {id: standing for id, standing in standings.items() if standing is not None}
-            silent = [member for member in self._members if member.member not in there]
-            reason = f"{members_name(silent[0])} does not answer" if silent else _unrest(there)
+            statuses = await self._statuses()
+            answered = {id: status for id, status in statuses.items() if status is not None}
+            silent = [member for member in self._members if member.member not in answered]
+            reason = (
+                f"{member_name(silent[0])} does not answer" if silent else _health_problem(answered)
+            )
             if not reason:
-                return there
-            # Members catch up by themselves; one that is silent for long has ended.
-            patience = SILENT_SECONDS if silent else self._context.flags.within
-            if time.monotonic() >= begun + patience:
+                return answered
+            # A lagging member catches up by itself; one that stays silent is down.
+            timeout = SILENT_SECONDS if silent else self._context.flags.within
+            if time.monotonic() >= begun + timeout:
                 raise CommandError(
                     f"{reason}: no member is restarted while another one is not well. "
                     f"`coordctl doctor` tells what to do; {AGAIN}"
                 )
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     async def restart(self, member: MemberInfo) -> None:
-        """Have a member restarted, and wait until it serves again.
+        """Restart a member, or ask the operator to, and wait until it serves again.
 
         Raises:
-            CommandError: It does not in time, or not with the new release.
+            CommandError: It does not come back in time, or not with the new release.
         """
-        name, flags = members_name(member), self._context.flags
-        standings = await self.require_health()
-        before = standings[member.member]
+        name, flags = member_name(member), self._context.flags
+        statuses = await self.require_health()
+        before = statuses[member.member]
         leads = before.engine == "raft" and before.leader == member.member
         if leads and len(self._members) > 1:
-            await self._move_leadership(member, standings)
+            await self._move_leadership(member, statuses)
         asked_at = time.monotonic()
         if flags.restart:
             self._say(f"{name} ({before.version}): restarting")
@@ -189,24 +191,24 @@ class _Upgrade:
             self._say(f"{name} ({before.version}): restart it now with {flags.to}; waiting")
         deadline = asked_at + flags.within
         while True:
-            standing = await self._status(member)
+            status = await self._status(member)
             passed_ms = (time.monotonic() - asked_at) * 1000
-            if standing is not None and (
-                standing.uptime_ms < before.uptime_ms + passed_ms - UPTIME_SLACK_MS
+            if status is not None and (
+                status.uptime_ms < before.uptime_ms + passed_ms - UPTIME_SLACK_MS
             ):
                 break
             if time.monotonic() >= deadline:
-                raise CommandError(self._late(name, standing is not None))
-            await asyncio.sleep(LOOK_SECONDS)
-        if standing.version != flags.to:
+                raise CommandError(self._timeout_message(name, status is not None))
+            await asyncio.sleep(POLL_SECONDS)
+        if status.version != flags.to:
             raise CommandError(
-                f"{name} came back with {standing.version} and not {flags.to}: install that on its "
+                f"{name} came back with {status.version} and not {flags.to}: install that on its "
                 f"machine (--to names another release); {AGAIN}"
             )
         await self.require_health()
-        self._say(f"{name} serves with {standing.version}")
+        self._say(f"{name} serves with {status.version}")
 
-    def _late(self, name: str, answers: bool) -> str:
+    def _timeout_message(self, name: str, answers: bool) -> str:
         within = output.span(self._context.flags.within)
         if answers:
             return f"{name} was not restarted within {within}; {AGAIN}"
@@ -216,15 +218,15 @@ class _Upgrade:
         )
 
     async def _move_leadership(
-        self, member: MemberInfo, standings: dict[int, ClusterStatusResult]
+        self, member: MemberInfo, statuses: dict[int, ClusterStatusResult]
     ) -> None:
-        """Have another voter lead, one of the new release if there is any."""
+        """Transfer leadership to another voter, preferably one that runs the new release."""
         to = self._context.flags.to
         voters = [other for other in self._members if not other.is_learner and other is not member]
         if not voters:
             return
-        successor = max(voters, key=lambda voter: standings[voter.member].version == to)
-        self._say(f"{members_name(member)} leads: {members_name(successor)} takes over")
+        successor = max(voters, key=lambda voter: statuses[voter.member].version == to)
+        self._say(f"{member_name(member)} leads: {member_name(successor)} takes over")
         deadline = time.monotonic() + self._context.flags.within
         while True:
             try:
@@ -234,7 +236,7 @@ class _Upgrade:
             except CoordinatorError as error:
                 if time.monotonic() >= deadline:
                     raise CommandError(f"leadership could not be moved: {error}; {AGAIN}") from None
-                await asyncio.sleep(LOOK_SECONDS)
+                await asyncio.sleep(POLL_SECONDS)
 
     async def _run(self, member: MemberInfo) -> None:
         """Run the command that restarts a member.
@@ -243,11 +245,11 @@ class _Upgrade:
             CommandError: It failed, or takes too long.
         """
         url = member.client_urls[0]
-        facts = {"MEMBER": member.name, "URL": url, "HOST": urlsplit(url).hostname or ""}
+        variables = {"MEMBER": member.name, "URL": url, "HOST": urlsplit(url).hostname or ""}
         process = await asyncio.create_subprocess_shell(
-            self._context.flags.restart, env={**os.environ, **facts}
+            self._context.flags.restart, env={**os.environ, **variables}
         )
-        name = members_name(member)
+        name = member_name(member)
         try:
             status = await asyncio.wait_for(process.wait(), self._context.flags.within)
         except TimeoutError:

@@ -1,1 +1,1 @@
-"""Commands for services, locks, topics and all else that is more than keys."""
+"""Commands for services, locks, topics and the other domains."""

@@ -1,4 +1,4 @@
-"""Health checks that are commands of a shell, such as ``curl -fsS http://127.0.0.1/healthz``."""
+"""Health checks that run a shell command, such as ``curl -fsS http://127.0.0.1/healthz``."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ class ExitStatus(Exception):
 
 
 async def run_check(command: str) -> None:
-    """Run a command; if it is cancelled, all that it started is killed.
+    """Run a shell command; on cancellation, kill its whole process group.
 
     Raises:
-        ExitStatus: It has failed; with the last line of its output.
+        ExitStatus: It failed; the message has the exit code and the last line of its output.
     """
     process = await asyncio.create_subprocess_shell(
         command, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, start_new_session=True

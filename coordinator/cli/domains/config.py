@@ -1,4 +1,4 @@
-"""The ``config`` commands: documents that programs follow, tried out by some of them first."""
+"""The ``config`` commands: versioned configuration documents, with trials on some instances."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import msgspec
 from coordinator.cli import output, tables
 from coordinator.cli.domains import documents
 from coordinator.cli.errors import CommandError, UsageError
-from coordinator.cli.values import whole
+from coordinator.cli.values import integer
 from coordinator_sdk.errors import NotFound
 
 if TYPE_CHECKING:
@@ -20,58 +20,60 @@ if TYPE_CHECKING:
     from coordinator_sdk import Client, ConfigVersion
 
 HISTORY_MAX = 100
-"""How far back `diff` looks for another document."""
+"""How many versions `diff` searches for a different document."""
 _PUT_EPILOG = (
-    "The file is JSON, TOML or YAML, by its name; a document can also stand in its place, as in "
+    "The file is JSON, TOML or YAML, by its extension. JSON can also be given inline, as in "
     "'{\"max_items\": 80}', or come from standard input."
 )
 
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("config", "configuration: documents that programs follow")
+    group = nouns.group("config", "configuration: documents that programs watch")
     listing = group.command("ls", ls, "[prefix]", "list the documents", formats=tables.FORMATS)
     listing.set_defaults(reads_past=True)
     getting = group.command("get", get, "<name>", "print a document")
     getting.set_defaults(reads_past=True)
-    getting.add_argument("--rev", type=whole, default=0, help="as it was at this revision")
-    getting.add_argument("--trial", action="store_true", help="the one that some instances have")
+    getting.add_argument("--rev", type=integer, default=0, help="as it was at this revision")
+    getting.add_argument("--trial", action="store_true", help="the version on trial")
 
     putting = group.command("put", put, "<name> [file]", "write a document")
     putting.epilog = _PUT_EPILOG
     putting.add_argument(
-        "--share", type=_share, default=0, metavar="10", help="only for so many %%"
+        "--share", type=_share, default=0, metavar="10", help="only for this %% of instances"
     )
-    putting.add_argument("--instances", default="", metavar="NAMES", help="for these, with commas")
-    putting.add_argument("--model", default="", help="check it: module:Class, as in shop:Checkout")
+    putting.add_argument(
+        "--instances", default="", metavar="NAMES", help="only for these, by commas"
+    )
+    putting.add_argument("--model", default="", help="validate against a type: module:Class")
     usage = "<name> [revision | file] [revision]"
     difference = group.command("diff", diff, usage, "show what changed, or what is on trial")
     difference.epilog = (
-        "Without more: the document on trial beside that of all or, without a trial, what the last "
-        "change did. With a revision or a file: how that differs from the document of now."
+        "With only a name: compares the trial with the current document or, without a trial, shows "
+        "the last change. With a revision or a file: compares that with the current document."
     )
     summary = "show who changed a document, and why"
     versions = group.command("history", history, "<name>", summary, formats=tables.FORMATS)
-    versions.add_argument("--limit", type=whole, default=20, help="the newest so many versions")
-    promoting = group.command("promote", promote, "<name>", "give all what is on trial")
+    versions.add_argument("--limit", type=integer, default=20, help="number of versions to show")
+    promoting = group.command("promote", promote, "<name>", "roll the trial out to all instances")
     usage = "<name> [revision]"
     rolling = group.command("rollback", rollback, usage, "end a trial, or undo the last change")
     for parser in (putting, promoting, rolling):
         parser.add_argument("--reason", default="", help="reason to record in the history")
         summary = "only if the document is still at this revision; 0 if it must not exist"
-        parser.add_argument("--if-revision", type=whole, metavar="REV", help=summary)
+        parser.add_argument("--if-revision", type=integer, metavar="REV", help=summary)
     group.command("rm", remove, "<name>", "delete a document; rollback brings it back")
 
 
 def _share(text: str) -> float:
-    """Read a share such as ``10`` or ``10%``."""
+    """Parse a share such as ``10`` or ``10%``."""
     try:
         return float(text.removesuffix("%"))
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is no share; it looks like 10 or 10%") from None
 
 
-# ---------------------------------------------------------------- looking
+# ---------------------------------------------------------------- reading
 
 
 async def ls(context: Context) -> None:
@@ -102,7 +104,7 @@ async def get(context: Context) -> None:
 
 
 async def history(context: Context) -> None:
-    """Tell who changed a document, and why."""
+    """Show who changed a document, and why."""
     [name] = context.arguments(1, 1, "config history takes the name of a document")
     async with context.client() as client:
         versions = await client.config.history(name, limit=context.flags.limit)
@@ -127,7 +129,7 @@ async def diff(context: Context) -> None:
     """Show how two documents differ."""
     name, *others = context.arguments(1, 3, "config diff takes a name, and what to compare with")
     async with context.client() as client:
-        before, after = await _both(client, name, others)
+        before, after = await _documents_to_compare(client, name, others)
     (title, old), (new_title, new) = before, after
     names = [each for each in {**old, **new} if old.get(each, ...) != new.get(each, ...)]
     fields = {each: {"from": old.get(each), "to": new.get(each)} for each in names}
@@ -138,8 +140,10 @@ async def diff(context: Context) -> None:
     output.answer(context, value, *lines)
 
 
-async def _both(client: Client, name: str, others: list[str]) -> list[tuple[str, dict[str, Any]]]:
-    """Find the two documents that are meant, each with a title."""
+async def _documents_to_compare(
+    client: Client, name: str, others: list[str]
+) -> list[tuple[str, dict[str, Any]]]:
+    """Return the two documents to compare, each with a title."""
     if len(others) == 2 and not all(map(_is_revision, others)):
         raise UsageError("config diff: two documents are named by revisions")
     if others and not _is_revision(others[0]):
@@ -194,7 +198,7 @@ async def put(context: Context) -> None:
 
 
 async def promote(context: Context) -> None:
-    """Give all instances what is on trial."""
+    """Roll the document on trial out to all instances."""
     [name] = context.arguments(1, 1, "config promote takes the name of a document")
     flags = context.flags
     async with context.client() as client:
@@ -205,7 +209,7 @@ async def promote(context: Context) -> None:
 
 
 async def rollback(context: Context) -> None:
-    """End a trial, or go back."""
+    """End a trial, or restore an earlier version."""
     name, *revision = context.arguments(1, 2, "config rollback takes a name, and a revision")
     flags = context.flags
     if revision and not _is_revision(revision[0]):

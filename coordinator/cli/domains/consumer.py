@@ -1,4 +1,4 @@
-"""The ``consumer`` commands: share messages between processes; see who has them."""
+"""The ``consumer`` commands: run workers that share messages, and manage their groups."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 from coordinator.cli import output, tables
 from coordinator.cli.command import Context, Nouns, reads
 from coordinator.cli.domains import listing, messages
-from coordinator.cli.domains.piped import find, headers_of, perform
-from coordinator.cli.values import pairs, seconds, whole
+from coordinator.cli.domains.piped import header_variables, require_program, run_piped
+from coordinator.cli.values import integer, pairs, seconds
 from coordinator_sdk.errors import CoordinatorError, MessageLost
 
 if TYPE_CHECKING:
@@ -22,59 +22,57 @@ if TYPE_CHECKING:
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("consumer", "consumer groups: each message for one of many workers")
+    group = nouns.group("consumer", "consumer groups: each message goes to one of many workers")
     summary = "run a command for each message that this worker gets"
     parser = group.command("run", run, "<group> <pattern> -- <command> [arguments]", summary, 2)
     parser.epilog = (
         "The command gets the payload on standard input, and COORD_TOPIC, COORD_SEQUENCE, "
         "COORD_TRIES, the fencing token COORD_MESSAGE_TOKEN, and a header such as customer-id in "
-        "COORD_HEADER_CUSTOMER_ID. If it ends with 0, the message is acknowledged; else it comes "
-        "again, and after its tries it is a dead letter. Any number of workers can run."
+        "COORD_HEADER_CUSTOMER_ID. Exit code 0 acknowledges the message; otherwise it is "
+        "redelivered, and after --tries it becomes a dead letter. Any number of workers can run."
     )
-    parser.add_argument("--workers", type=whole, default=1, help="commands at the same time")
-    parser.add_argument("--count", type=whole, default=0, help="end after so many messages")
+    parser.add_argument("--workers", type=integer, default=1, help="concurrent commands")
+    parser.add_argument("--count", type=integer, default=0, help="exit after this many messages")
     _add_settings(parser)
-    summary = "make a group before it has workers, or change how it works"
+    summary = "create a group without workers, or change its settings"
     _add_settings(group.command("set", change, "<group> [pattern]", summary))
     listing.tabular(group.command("ls", ls, "[prefix]", "list the consumer groups"))
-    reads(group.command("show", show, "<group>", "tell what a group has, and how far it has come"))
+    reads(group.command("show", show, "<group>", "show the state and the backlog of a group"))
     listing.tabular(
         group.command("dead", dead, "<group>", "list the messages that nobody could handle")
     )
     _add_start(
         group.command(
-            "rewind", rewind, "<group>", "have messages handled again, or pass over what is left"
+            "rewind", rewind, "<group>", "redeliver earlier messages, or skip the backlog"
         )
     )
     group.command("replay", replay, "<group> [letter ...]", "have dead letters handled again")
-    group.command("drop", drop, "<group> [letter ...]", "forget dead letters")
+    group.command("drop", drop, "<group> [letter ...]", "delete dead letters")
     group.command("rm", remove, "<group>", "remove a group; the messages stay")
 
 
 def _add_settings(parser: Parser) -> None:
-    """Let a command tell how a group is to work; what is left out stays as the group has it."""
+    """Add the flags for the settings of a group; omitted ones keep their current value."""
     add_flag = parser.add_argument
-    add_flag("--tries", type=whole, help="how often a message is tried [5]")
-    add_flag("--within", type=seconds, help="how long a command may take [30s]")
+    add_flag("--tries", type=integer, help="attempts per message [5]")
+    add_flag("--within", type=seconds, help="time limit of each attempt [30s]")
     _add_start(parser)
-    add_flag("--ordered-by", metavar="HEADER", help="equal values one after the other")
-    summary = "retention leaves what is still to be handled"
+    add_flag("--ordered-by", metavar="HEADER", help="messages with the same value run in order")
+    summary = "protect unhandled messages from retention"
     add_flag("--hold", action=argparse.BooleanOptionalAction, help=summary)
     messages.add_header_filter(parser)
 
 
 def _add_start(parser: Parser) -> None:
-    """Let a command tell where a group begins."""
+    """Add the flags that choose where a group starts."""
     add_flag = parser.add_argument
-    summary = "with all messages, or those to come"
+    summary = "start with all messages, or only with new ones"
     add_flag("--start", choices=("earliest", "latest"), default="earliest", help=summary)
-    add_flag(
-        "--since", type=messages.since, help="with those since 1h ago, or since this time, instead"
-    )
+    add_flag("--since", type=messages.since, help="start at a time, or a duration ago such as 1h")
 
 
 def _settings(context: Context) -> dict[str, Any]:
-    """Give what was told of these settings, as `Topics.consume` takes them."""
+    """Convert the flags to the keyword arguments of `Topics.consume`."""
     flags = context.flags
     return {
         "ack_within": flags.within,
@@ -97,7 +95,7 @@ async def run(context: Context) -> None:
         "run billing 'orders.>' -- ./bill.sh"
     )
     name, pattern, *command = context.arguments_and_command(2, usage)
-    find(command[0])
+    require_program(command[0])
     left = context.flags.count or -1
 
     async with context.client() as client:
@@ -111,22 +109,24 @@ async def run(context: Context) -> None:
                 try:
                     async with message:
                         variables = {
-                            **headers_of(message.headers),
+                            **header_variables(message.headers),
                             "COORD_TOPIC": message.topic,
                             "COORD_SEQUENCE": str(message.sequence),
                             "COORD_TRIES": str(message.tries),
                             "COORD_MESSAGE_TOKEN": str(message.token),
                         }
-                        code, _ = await perform(command, message.payload, variables)
+                        code, _ = await run_piped(command, message.payload, variables)
                         if code:
                             note = f"exit status {code}"
-                            output.tell(f"{output.clean(message.topic)} {message.sequence}: {note}")
+                            output.notify(
+                                f"{output.clean(message.topic)} {message.sequence}: {note}"
+                            )
                             await message.retry(reason=note)
                 except MessageLost as error:
-                    output.tell(output.clean(str(error)))
-                except CoordinatorError as error:  # of this message; what concerns all comes again
+                    output.notify(output.clean(str(error)))
+                except CoordinatorError as error:  # A general failure recurs in `anext`.
                     place = f"{message.topic} {message.sequence}"
-                    output.tell(output.clean(f"{place}: not acknowledged: {error}"))
+                    output.notify(output.clean(f"{place}: not acknowledged: {error}"))
 
         try:
             async with consumer, asyncio.TaskGroup() as group:
@@ -137,7 +137,7 @@ async def run(context: Context) -> None:
 
 
 async def change(context: Context) -> None:
-    """Make a group, or change how it works."""
+    """Create a group, or change its settings."""
     usage = "consumer set takes a group and, for a new one, the pattern of its topics"
     name, *pattern = context.arguments(1, 2, usage)
     async with context.client() as client:
@@ -149,7 +149,7 @@ async def change(context: Context) -> None:
     output.answer(context, {"name": name, **output.plain(result)}, *map(output.clean, lines))
 
 
-# ---------------------------------------------------------------- looking
+# ---------------------------------------------------------------- inspecting
 
 
 def _row(group: ConsumerGroupInfo) -> tuple[object, ...]:
@@ -162,7 +162,7 @@ ls = listing.ls(
 
 
 async def show(context: Context) -> None:
-    """Tell what a group has, and how far it has come."""
+    """Show the state of a group, and its backlog in each topic."""
     [name] = context.arguments(1, 1, "consumer show takes the name of a group")
     async with context.client() as client:
         group = await client.consumers.get(name, **context.reading)
@@ -179,9 +179,9 @@ async def show(context: Context) -> None:
         yield f"  busy members: {group.members}"
         if group.dead:
             yield f"  {group.dead} dead letters: coordctl consumer dead {group.name}"
-        most = "up to " if group.headers else ""
+        qualifier = "up to " if group.headers else ""
         for position in positions:
-            count = f"{most}{position.behind}" if position.behind else "none"
+            count = f"{qualifier}{position.behind}" if position.behind else "none"
             yield f"  {position.topic}: {count} to come"
 
     output.answer(context, value, *map(output.clean, lines()))
@@ -203,7 +203,7 @@ async def dead(context: Context) -> None:
 
 
 async def rewind(context: Context) -> None:
-    """Have a group begin anew at another place."""
+    """Move a group to another position."""
     [name] = context.arguments(1, 1, "consumer rewind takes the name of a group")
     flags = context.flags
     async with context.client() as client:
@@ -213,16 +213,16 @@ async def rewind(context: Context) -> None:
 
 
 async def replay(context: Context) -> None:
-    """Have dead letters handled again."""
-    await _change(context, "replay", "come again")
+    """Redeliver dead letters."""
+    await _change_dead_letters(context, "replay", "come again")
 
 
 async def drop(context: Context) -> None:
-    """Forget dead letters."""
-    await _change(context, "drop", "are forgotten")
+    """Delete dead letters."""
+    await _change_dead_letters(context, "drop", "are forgotten")
 
 
-async def _change(context: Context, verb: str, words: str) -> None:
+async def _change_dead_letters(context: Context, verb: str, words: str) -> None:
     usage = f"consumer {verb} takes a group, and letters as `consumer dead` tells them"
     name, *letters = context.arguments(1, 1000, usage)
     async with context.client() as client:

@@ -6,7 +6,7 @@ import time
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.values import whole
+from coordinator.cli.values import integer
 from coordinator_sdk.discovery import split_url
 
 if TYPE_CHECKING:
@@ -16,10 +16,10 @@ if TYPE_CHECKING:
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("discovery", "tokens by which a new cluster forms itself")
+    group = nouns.group("discovery", "discovery tokens, for bootstrapping a new cluster")
     new = group.command("new", make, "", "make a token and print its URL")
-    new.add_argument("--size", type=whole, default=3, help="members that the cluster begins with")
-    group.command("status", status, "<url or token>", "tell who has come, and who is awaited")
+    new.add_argument("--size", type=integer, default=3, help="number of initial members")
+    group.command("status", status, "<url or token>", "show which members have registered")
 
 
 async def make(context: Context) -> None:

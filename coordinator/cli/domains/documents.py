@@ -1,4 +1,4 @@
-"""Documents as people write them: JSON, TOML or YAML, as their editors save it."""
+"""Read configuration documents in JSON, TOML or YAML."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def read_document(word: str) -> dict[str, Any]:
             input. Files are JSON unless they are called ``.toml``, ``.yaml`` or ``.yml``.
 
     Raises:
-        CommandError: It can't be read, or is no document.
+        CommandError: It cannot be read or parsed, or is not a mapping.
     """
     if word.lstrip().startswith("{"):
         return _parse(word.encode("utf-8", "surrogateescape"), "the document", "")
@@ -45,14 +45,14 @@ def read_document(word: str) -> dict[str, Any]:
 
 
 def check_model(document: dict[str, Any], model: str) -> None:
-    """See that a document fits a type of the program, which lies below this folder or is installed.
+    """Validate a document against a type, imported from the current folder or the environment.
 
     Args:
         document: The document.
         model: Module and name, such as ``shop.settings:Checkout``.
 
     Raises:
-        CommandError: It does not, or there is no such type.
+        CommandError: The document does not match, or the type cannot be imported.
     """
     module, _, name = model.partition(":")
     sys.path.insert(0, str(Path.cwd()))
@@ -77,7 +77,7 @@ def _parse(data: bytes, name: str, suffix: str) -> dict[str, Any]:
     try:
         value = load(text_of(data))
         json.dumps(value, allow_nan=False, default=str)
-        # JSON has no dates, and its names are text: whatever comes in is what programs get.
+        # Round-trip through JSON (no dates, only string keys) to get what programs will see.
         document = msgspec.json.decode(msgspec.json.encode(value))
     except (ValueError, TypeError, RecursionError) as error:
         raise CommandError(f"{name}: {error}", BAD_INPUT) from None
@@ -87,7 +87,7 @@ def _parse(data: bytes, name: str, suffix: str) -> dict[str, Any]:
 
 
 def _is_json(word: str) -> bool:
-    """Tell whether a word is JSON, and not the name of a file."""
+    """Return whether a word is JSON, and not the name of a file."""
     try:
         json.loads(word)
     except ValueError:
@@ -100,10 +100,10 @@ def _load_json(text: str) -> Any:
 
 
 def _load_yaml(text: str) -> Any:
-    import yaml  # takes a while, and few have such files
+    import yaml  # Slow to import, and rarely needed.
 
     class YamlLoader(yaml.SafeLoader):
-        """Takes names as they are written: YAML has a truth value for ``on``."""
+        """Keeps mapping keys as strings; YAML would read ``on`` as a boolean."""
 
         def compose_mapping_node(self, anchor: Any) -> Any:
             node: Any = super().compose_mapping_node(anchor)
@@ -125,10 +125,10 @@ def _refuse(name: str) -> None:
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Make an object; of two values for one name, one would be lost."""
+    """Build a dict, and reject duplicate keys, which would lose a value."""
     values = dict(pairs)
     if len(values) < len(pairs):
         names = [name for name, _ in pairs]
-        twice = next(name for name in names if names.count(name) > 1)
-        raise ValueError(f"{twice!r} is there twice")
+        duplicate = next(name for name in names if names.count(name) > 1)
+        raise ValueError(f"{duplicate!r} is there twice")
     return values

@@ -25,7 +25,7 @@ DEFAULT_TTL = 10.0
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    summary = "stand for election and lead until a signal; with -l, listen to who leads"
+    summary = "campaign, and lead until a signal; with -l, follow the leader"
     usage = "<name> [value] [-- command [arguments]]"
     parser = nouns.command("elect", elect, usage, summary, 1)
     parser.epilog = (
@@ -33,17 +33,19 @@ def add(nouns: Nouns) -> None:
         "With ETCDCTL_API=3 in the environment the election is one of keys, as with etcdctl."
     )
     parser.add_argument("-l", "--listen", action="store_true", help="print every new leader")
-    parser.add_argument("--ttl", type=seconds, help="how long leading outlives this process [10s]")
     parser.add_argument(
-        "--timeout", type=seconds, help="how long to wait to be elected; for ever unless given"
+        "--ttl", type=seconds, help="how long leadership outlives this process [10s]"
+    )
+    parser.add_argument(
+        "--timeout", type=seconds, help="how long to wait to be elected; forever by default"
     )
     loss_flags(parser)
     group = nouns.group("election", "elections: one leader out of many candidates")
     summary = "list the elections that have a leader"
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
     group.command("observe", observe, "<name>", "print every new leader, the present one first")
-    reads(group.command("show", show, "<name>", "tell the leader and the candidates, in order"))
-    summary = "tell what the leader waits for, and who holds that"
+    reads(group.command("show", show, "<name>", "show the leader and the candidates, in order"))
+    summary = "show what the leader waits for, and who holds that"
     group.command("why", partial(waits.why, "elections"), "<name>", summary)
 
 
@@ -98,7 +100,7 @@ def _announce(context: Context, term: Leadership) -> None:
         )
     else:
         output.write(_lines(term.name, term.session.id, term.value, context.hex))
-        output.tell(f"leading {term.name!r} with fencing token {term.token}; Ctrl-C resigns")
+        output.notify(f"leading {term.name!r} with fencing token {term.token}; Ctrl-C resigns")
 
 
 async def listen(context: Context, client: Client, name: str) -> None:
@@ -130,7 +132,7 @@ def _row(election: ElectionInfo) -> tuple[object, ...]:
 
 
 def lines(election: ElectionInfo) -> Iterator[str]:
-    """Tell who leads, and who stands for election."""
+    """Describe the leader and the candidates of an election."""
     if (leader := election.leader) is None:
         yield f"{election.name} has no leader"
         return

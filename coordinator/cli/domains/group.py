@@ -1,4 +1,4 @@
-"""The ``group`` command: who works together, and who is missing at the barrier."""
+"""The ``group`` commands: list groups, show their members and barrier, and remove a member."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def add(nouns: Nouns) -> None:
     removing = group.command(
         "remove", remove, "<name> <ticket> --reason <why>", "take a member out"
     )
-    removing.add_argument("--reason", default="", help="for the member and for the record")
+    removing.add_argument("--reason", default="", help="shown to the member, and recorded")
 
 
 def _row(info: GroupInfo) -> tuple[object, ...]:
@@ -34,7 +34,7 @@ def _row(info: GroupInfo) -> tuple[object, ...]:
 
 
 def lines(info: GroupInfo) -> Iterator[str]:
-    """Tell the members of a group by rank, and who is missing at the barrier."""
+    """Describe the members of a group by rank, and who is missing at the barrier."""
     if not info.members:
         yield f"{info.name} has no members"
         return
@@ -58,7 +58,7 @@ show = listing.show("groups", lines)
 
 
 async def remove(context: Context) -> None:
-    """Take a member out of its group, such as one that hangs."""
+    """Remove a member from its group, for example one that hangs."""
     usage = "group remove takes a name, and a ticket as `group show` tells it"
     name, ticket = context.arguments(2, 2, usage)
     reason = context.flags.reason

@@ -28,19 +28,19 @@ async def hold(
     command: Sequence[str],
     environment: Mapping[str, str],
 ) -> int | None:
-    """Hold what was granted until a signal or while a command runs, then give it back.
+    """Hold a grant until a signal or while a command runs, then release it.
 
     Args:
-        context: The command line.
-        grant: What is held.
-        noun: What messages call it.
-        release: Gives it back.
-        announce: Says that it is held, if no command runs.
-        command: What to run; empty to wait for a signal.
-        environment: What the command is told of the grant.
+        context: The invocation.
+        grant: The lock, permit or leadership.
+        noun: Its kind, for messages.
+        release: Releases the grant.
+        announce: Prints that it is held; called only without a command.
+        command: The command to run; empty to wait for a signal.
+        environment: Variables that describe the grant to the command.
 
     Raises:
-        CommandError: It was lost.
+        CommandError: The grant was lost.
     """
     name, code = f"{noun} {grant.name!r}", None
     if command:
@@ -58,16 +58,16 @@ async def hold(
     try:
         await release()
     except OutcomeUnknown:
-        output.tell("Warning: the cluster does not answer; what was held ends with its TTL")
+        output.notify("Warning: the cluster does not answer; what was held ends with its TTL")
     if code:
-        output.tell(f"Error: exit status {code}")
+        output.notify(f"Error: exit status {code}")
     return code
 
 
 async def wait_for_signal(
     context: Context, lost: asyncio.Event, announce: Callable[[], None]
 ) -> None:
-    """Wait until a signal asks to end, or what is held is lost; the signal is caught first."""
+    """Wait for a signal or for ``lost``; signals are already caught when ``announce`` runs."""
     signals = context.signals.catch()
     announce()
     waits = [asyncio.ensure_future(signals.get()), asyncio.ensure_future(lost.wait())]
@@ -79,7 +79,7 @@ async def wait_for_signal(
 def row(
     info: LockInfo | ElectionInfo, holder: LockHolder | ElectionLeader | None, note: str
 ) -> tuple[object, ...]:
-    """Make the line of a table: name, token, holder, since when, how many wait, and a note."""
+    """Build a table row: name, token, holder, age, number of waiters, and a note."""
     assert holder is not None, "only what is held is listed"
     since = output.since(holder.since_ms)
     return info.name, holder.token, output.process(holder), since, info.waiting, note

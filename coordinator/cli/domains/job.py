@@ -1,4 +1,4 @@
-"""The ``once`` and ``job`` commands: run a command once in the whole cluster; see what has run."""
+"""The ``once`` and ``job`` commands: run a command once in the whole cluster, and list jobs."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ WORK_SHOWN_MAX = 200
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    summary = "run a command once in the whole cluster; elsewhere, wait for its end"
+    summary = "run a command once in the whole cluster; other callers wait for it"
     parser = nouns.command("once", once, "<name> -- <command> [arguments]", summary, 1)
     parser.epilog = (
-        "Whoever is first runs the command; the others wait, and end with 0 if it has. Later calls "
-        "find the job done, and end at once. If the command fails, so do those who wait, and the "
+        "The first caller runs the command; the others wait, and exit with 0 if it succeeds. Later "
+        "calls exit at once. If the command fails, the waiting callers fail too, and the "
         "next call runs it again. The command gets the fencing token in COORD_JOB_TOKEN. "
         "`coordctl job rm <name>` lets a job run again."
     )
     add_flag = parser.add_argument
-    add_flag("--ttl", type=seconds, default=10.0, help="how long it outlives this process")
-    add_flag("--timeout", type=seconds, help="how long to wait for others; for ever unless given")
+    add_flag("--ttl", type=seconds, default=10.0, help="how long the job outlives this process")
+    add_flag("--timeout", type=seconds, help="how long to wait for others; forever by default")
     loss_flags(parser)
-    group = nouns.group("job", "jobs: what runs once, and what came of it")
+    group = nouns.group("job", "jobs: work that runs once, and its outcome")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the jobs that run or have run"))
-    reads(group.command("show", show, "<name>", "tell who runs a job, and how it ended"))
+    reads(group.command("show", show, "<name>", "show who runs a job, and how it ended"))
     group.command("rm", remove, "<name>", "forget how a job ended, so that it can run again")
 
 
@@ -45,7 +45,7 @@ def add(nouns: Nouns) -> None:
 
 
 async def once(context: Context) -> None:
-    """Run a command, unless another process has or does."""
+    """Run a command, unless another process has run it or is running it."""
     usage = (
         "once takes the name of a job, then -- and the command: coordctl once schema-7 -- "
         "alembic upgrade head"
@@ -58,21 +58,21 @@ async def once(context: Context) -> None:
         has_run = True
         await _perform(context, command, run)
 
-    # What others are told that the job does.
+    # The SDK records the function's name as the description of the job.
     work.__qualname__, work.__module__ = output.clean(shlex.join(command))[:WORK_SHOWN_MAX], ""
     async with context.client() as client:
         await client.jobs.once(name, work, timeout=flags.timeout, ttl=flags.ttl)
         if not has_run:
             job = await client.jobs.get(name)
             if job.last is not None:
-                output.tell(
+                output.notify(
                     f"{output.clean(name)} has run on {output.clean(output.process(job.last))} "
                     f"{output.since(job.last.ended_ms)} ago"
                 )
 
 
 async def _perform(context: Context, command: list[str], run: Run) -> None:
-    """Run the command to its end, also if the run is lost meanwhile.
+    """Run the command, and wait for its exit even if this task is cancelled.
 
     Raises:
         CommandError: It has failed.
@@ -90,17 +90,16 @@ async def _perform(context: Context, command: list[str], run: Run) -> None:
         await ending
         raise
     if context.signals.number:
-        # Somebody ended this process, not the job: another one runs it.
+        # The signal was for this process and is no failure of the job: another process runs it.
         raise asyncio.CancelledError
     if code:
         raise CommandError(f"exit status {code}", code)
 
 
-# ---------------------------------------------------------------- looking
+# ---------------------------------------------------------------- inspecting
 
 
 def _row(job: JobInfo) -> tuple[object, ...]:
-    """Make the line of a table."""
     if (runner := job.runner) is not None:
         since = output.since(runner.since_ms)
         return job.name, job.state, output.process(runner), since, "", runner.work
@@ -112,7 +111,7 @@ def _row(job: JobInfo) -> tuple[object, ...]:
 
 
 def lines(job: JobInfo) -> Iterator[str]:
-    """Tell who runs a job, and how its last run ended."""
+    """Describe who runs a job, and how its last run ended."""
     if (runner := job.runner) is not None:
         yield (
             f"{job.name} runs on {output.process(runner)}, token {runner.token}, for "

@@ -23,11 +23,13 @@ def add(nouns: Nouns) -> None:
     listing.tabular(group.command("ls", ls, "[prefix]", "list the latches with arrivals"))
     reads(group.command("show", show, "<name>", "show who has arrived, and who is missing"))
     usage = "<name> <count, or names joined by commas>"
-    arriving = group.command("arrive", arrive, f"{usage} [party]", "say that one of all is ready")
-    arriving.epilog = "The party is this host unless given; one that arrives again counts once."
+    arriving = group.command(
+        "arrive", arrive, f"{usage} [party]", "record that a party has arrived"
+    )
+    arriving.epilog = "The party is this host by default. A party that arrives twice counts once."
     waiting = group.command("wait", wait, usage, "wait until all have arrived")
-    waiting.add_argument("--timeout", type=seconds, help="how long; for ever unless given")
-    group.command("reset", reset, "<name>", "forget who has arrived, which closes it again")
+    waiting.add_argument("--timeout", type=seconds, help="how long to wait; forever by default")
+    group.command("reset", reset, "<name>", "clear the arrivals, which closes the latch")
 
 
 def _row(info: LatchInfo) -> tuple[object, ...]:
@@ -35,7 +37,7 @@ def _row(info: LatchInfo) -> tuple[object, ...]:
 
 
 def lines(info: LatchInfo) -> Iterator[str]:
-    """Tell who has arrived at a latch, and who is missing."""
+    """Describe who has arrived at a latch, and who is missing."""
     if not info.count:
         yield f"{info.name}: nobody has arrived"
         return
@@ -75,7 +77,7 @@ async def wait(context: Context) -> None:
 
 
 async def reset(context: Context) -> None:
-    """Forget who has arrived at a latch."""
+    """Clear the arrivals of a latch."""
     [name] = context.arguments(1, 1, "latch reset takes the name of a latch")
     async with context.client() as client:
         result = await client.latches.reset(name)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output
 from coordinator.cli.command import reads
 from coordinator.cli.domains import listing
-from coordinator.cli.values import seconds, whole, whole_argument
+from coordinator.cli.values import integer, integer_argument, seconds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,19 +18,19 @@ if TYPE_CHECKING:
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("limit", "rate limits: what all clients together may use in a while")
+    group = nouns.group("limit", "rate limits: budgets that all clients share")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the rate limits in use"))
-    reads(group.command("show", show, "<name>", "tell the rate, who has units, and the queue"))
+    reads(group.command("show", show, "<name>", "show the rate, the holders and the queue"))
     taking = group.command("take", take, "<name> <units> --rate <n>", "wait until units are free")
     taking.epilog = (
         "coordctl limit take api 1 --rate 10 && curl https://api.example.com waits for its turn."
     )
-    taking.add_argument("--rate", type=whole, required=True, help="how many units come back")
-    taking.add_argument("--timeout", type=seconds, help="how long to wait; for ever unless given")
+    taking.add_argument("--rate", type=integer, required=True, help="units per period")
+    taking.add_argument("--timeout", type=seconds, help="how long to wait; forever by default")
     setting = group.command("set", change, "<name> <rate>", "set how many units come back")
     for parser in (taking, setting):
         parser.add_argument("--per", type=seconds, default=1.0, help="the period of the rate")
-        parser.add_argument("--burst", type=whole, help="units that can accumulate [the rate]")
+        parser.add_argument("--burst", type=integer, help="units that can accumulate [the rate]")
 
 
 def _rate(info: LimitInfo) -> str:
@@ -38,7 +38,7 @@ def _rate(info: LimitInfo) -> str:
 
 
 def lines(info: LimitInfo) -> Iterator[str]:
-    """Tell the rate of a limit, who has units, and who waits for some."""
+    """Describe the rate of a limit, its holders and its waiters."""
     if not info.rate:
         yield f"{info.name} is not in use"
         return
@@ -84,4 +84,4 @@ async def change(context: Context) -> None:
 
 def _named_number(context: Context, usage: str) -> tuple[str, int]:
     name, number = context.arguments(2, 2, usage)
-    return name, whole_argument(number, usage)
+    return name, integer_argument(number, usage)

@@ -14,18 +14,18 @@ if TYPE_CHECKING:
 
 
 def tabular(parser: Parser) -> None:
-    """Make a command a listing that can be a table."""
+    """Mark a command as a listing that supports the table formats."""
     parser.set_defaults(formats=tables.FORMATS)
     reads(parser)
 
 
 def ls(domain: str, titles: Sequence[str], row: Callable[[Any], Sequence[object]]) -> Run:
-    """Make the command that lists what a domain has, as a table.
+    """Build the ``ls`` command of a domain.
 
     Args:
-        domain: What `Client` calls the domain.
+        domain: The attribute of `Client` for the domain.
         titles: A title for each column.
-        row: Gives the cells of a lock, an election and so on.
+        row: Returns the cells for one item, such as a lock.
     """
 
     async def run(context: Context) -> None:
@@ -38,11 +38,11 @@ def ls(domain: str, titles: Sequence[str], row: Callable[[Any], Sequence[object]
 
 
 def show(domain: str, lines: Callable[[Any], Iterable[str]]) -> Run:
-    """Make the command that tells everything about one thing of a domain.
+    """Build the ``show`` command of a domain.
 
     Args:
-        domain: What `Client` calls the domain.
-        lines: Tells it to people; control characters are escaped afterwards.
+        domain: The attribute of `Client` for the domain.
+        lines: Describes one item for people; control characters are escaped afterwards.
     """
 
     async def run(context: Context) -> None:

@@ -1,4 +1,4 @@
-"""lock: hold a lock or a permit, alone or while a command runs; see who holds what.
+"""The ``lock`` command: hold a lock or a permit, and inspect or release the locks of others.
 
 `lock NAME` takes the lock called NAME. The words `ls`, `show`, `why`, `release` and
 `force-release` directly after `lock` are commands; a lock of such a name is taken with
@@ -15,7 +15,7 @@ from coordinator.cli.child import loss_flags
 from coordinator.cli.command import Context, Nouns, reads
 from coordinator.cli.domains import holding, listing, recipe, waits
 from coordinator.cli.errors import UsageError
-from coordinator.cli.values import seconds, whole
+from coordinator.cli.values import integer, seconds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -27,7 +27,7 @@ WORDS = ("ls", "show", "why", "release", "force-release")
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    summary = "hold a lock, alone or while a command runs; ls, show, release"
+    summary = "hold a lock until a signal or while a command runs; ls, show, release"
     parser = nouns.command("lock", hold, "<name> [[--] command [arguments]]", summary, 1)
     parser.epilog = (
         "`lock ls [prefix]` lists the locks that are held, `lock show <name>` tells who holds one, "
@@ -44,31 +44,31 @@ def add(nouns: Nouns) -> None:
     add_flag(
         "--shared",
         action="store_true",
-        help="hold it together with others that say so, too; without, it is held alone",
+        help="hold it in shared mode; exclusive by default",
     )
     add_flag(
         "--also",
         action="append",
         default=[],
         metavar="NAME",
-        help="take this lock with it, all or none; may be given several times",
+        help="also take this lock, all or none; may be repeated",
     )
     add_flag(
         "--permits",
-        type=whole,
+        type=integer,
         metavar="N",
-        help="let N hold it at a time: take one of N permits of the semaphore of that name",
+        help="take one permit of the semaphore of that name, which has N",
     )
-    add_flag("--reason", default="", help="why it is taken, for operators")
+    add_flag("--reason", default="", help="reason, shown to operators")
     loss_flags(parser)
     listing.tabular(parser.add_word("ls", ls, "[prefix]"))
     reads(parser.add_word("show", show, "<name>"))
     parser.add_word("why", partial(waits.why, "locks"), "<name>")
     for word in ("release", "force-release"):
         release_flag = parser.add_word(word, release, "<name> --reason <why>").add_argument
-        release_flag("--reason", default="", help="for the holder and for the record")
+        release_flag("--reason", default="", help="shown to the holder, and recorded")
         release_flag(
-            "--ticket", default="", help="only from whom has it; else from all who share it"
+            "--ticket", default="", help="release only this holder; all holders by default"
         )
 
 
@@ -105,14 +105,14 @@ async def hold(context: Context) -> int | None:
                 raise UsageError("--also: etcd's kind of lock is taken alone")
             await recipe.lock(context, client, name, args)
             return None
-        facts = {"timeout": flags.timeout, "ttl": flags.ttl, "reason": flags.reason}
+        options = {"timeout": flags.timeout, "ttl": flags.ttl, "reason": flags.reason}
         lock: Lock | Semaphore
         if flags.also:
-            noun, lock = "lock", client.locks.all(name, *flags.also, shared=flags.shared, **facts)
+            noun, lock = "lock", client.locks.all(name, *flags.also, shared=flags.shared, **options)
         elif flags.permits is None:
-            noun, lock = "lock", client.locks.lock(name, shared=flags.shared, **facts)
+            noun, lock = "lock", client.locks.lock(name, shared=flags.shared, **options)
         else:
-            noun, lock = "semaphore", client.locks.semaphore(name, limit=flags.permits, **facts)
+            noun, lock = "semaphore", client.locks.semaphore(name, limit=flags.permits, **options)
         await lock.acquire()
         environment = {
             "COORD_LOCK_TOKEN": str(lock.token),
@@ -128,12 +128,12 @@ def _announce(context: Context, lock: Lock | Semaphore, noun: str) -> None:
     """Print the lock's key as etcdctl does."""
     if context.is_json:
         assert lock.session is not None
-        facts = {"name": lock.name, "token": lock.token, "session": f"{lock.session.id:016x}"}
-        output.say_json(facts)
+        session = f"{lock.session.id:016x}"
+        output.say_json({"name": lock.name, "token": lock.token, "session": session})
     else:
         output.say(key_of(lock), "")
         hint = " (`coordctl lock ls` lists locks)" if lock.name == "list" else ""
-        output.tell(
+        output.notify(
             f"holding {noun} {lock.name!r} with fencing token {lock.token}; Ctrl-C releases{hint}"
         )
 
@@ -144,7 +144,7 @@ def key_of(lock: Lock | Semaphore) -> str:
     return f"{lock.name}/{lock.session.id:x}"
 
 
-# ---------------------------------------------------------------- looking
+# ---------------------------------------------------------------- inspecting
 
 
 def _row(lock: LockInfo) -> tuple[object, ...]:
@@ -156,7 +156,7 @@ def _row(lock: LockInfo) -> tuple[object, ...]:
 
 
 def lines(lock: LockInfo) -> Iterator[str]:
-    """Tell who holds a lock, and who waits for it."""
+    """Describe the holders and the waiters of a lock."""
     if lock.holder is None:
         also = " and ".join(lock.queue[0].also) if lock.queue else ""
         yield f"{lock.name} is free" + (f", and kept until {also} is, too" if also else "")

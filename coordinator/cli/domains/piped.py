@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 
-def find(program: str) -> None:
-    """See that a program is there, before anything is taken for it.
+def require_program(program: str) -> None:
+    """Check that a program can be executed, before any message is taken for it.
 
     Raises:
         CommandError: It cannot be started.
@@ -28,34 +28,38 @@ def find(program: str) -> None:
         raise CommandError(f"{program}: command not found", NOT_FOUND)
 
 
-def headers_of(headers: Mapping[str, str]) -> dict[str, str]:
-    """Give the headers of a message as variables, named as web servers do it for their programs."""
+def header_variables(headers: Mapping[str, str]) -> dict[str, str]:
+    """Convert message headers to environment variables, in the style of CGI."""
     return {
         f"COORD_HEADER_{re.sub('[^A-Z0-9]', '_', name.upper())}": value
         for name, value in headers.items()
     }
 
 
-async def perform(
-    command: Sequence[str], payload: bytes, facts: Mapping[str, str], *, wants_output: bool = False
+async def run_piped(
+    command: Sequence[str],
+    payload: bytes,
+    environment: Mapping[str, str],
+    *,
+    wants_output: bool = False,
 ) -> tuple[int, bytes]:
     """Run a command with a payload; it is stopped if the caller is cancelled.
 
     Args:
         command: The command, with its arguments.
-        payload: What it reads.
-        facts: What is added to its environment.
-        wants_output: Whether to collect what it prints; else it prints that itself.
+        payload: Its standard input.
+        environment: Additional environment variables.
+        wants_output: Whether to capture its standard output instead of inheriting ours.
 
     Returns:
-        Its exit status, and what it has printed.
+        Its exit status, and the captured output.
 
     Raises:
         CommandError: It cannot be started.
     """
     pipe = asyncio.subprocess.PIPE
     stdout = pipe if wants_output else None
-    process = await spawn(command, facts, stdin=pipe, stdout=stdout, process_group=0)
+    process = await spawn(command, environment, stdin=pipe, stdout=stdout, process_group=0)
     try:
         output, _ = await process.communicate(payload)
     except asyncio.CancelledError:

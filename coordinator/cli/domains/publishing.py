@@ -1,4 +1,4 @@
-"""``topic publish``, now and for later, and the commands for what is still to be published."""
+"""The ``topic`` commands that publish messages, now or later, and manage planned messages."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator.cli import output, tables
 from coordinator.cli.domains import listing, messages
 from coordinator.cli.errors import UsageError
-from coordinator.cli.values import pairs, seconds, whole
+from coordinator.cli.values import integer, pairs, seconds
 from coordinator_sdk import NewMessage
 
 if TYPE_CHECKING:
@@ -18,23 +18,26 @@ if TYPE_CHECKING:
 
 
 def add(group: Nouns) -> None:
-    """Add the commands to those of topics."""
+    """Add the commands to the ``topic`` group."""
     summary = "append a message; without a payload, read it from standard input"
     parser = group.command("publish", publish, "<topic> [payload]", summary, 1)
     messages.add_header_flag(parser)
     add_flag = parser.add_argument
-    add_flag("--id", default="", help="the topic has one message of this id: safe to repeat")
-    add_flag("--delay", type=seconds, default=0.0, help="publish it later, after 10m or so")
-    add_flag("--at", default="", metavar="TIME", help="publish it then: 2030-01-31T12:00")
+    add_flag("--id", default="", help="deduplication id, which makes a retry safe")
+    add_flag("--delay", type=seconds, default=0.0, help="publish after this delay, e.g. 10m")
+    add_flag("--at", default="", metavar="TIME", help="publish at this time: 2030-01-31T12:00")
     add_flag(
-        "--expect", type=whole, metavar="SEQUENCE", help="only if this is the last one; 0 for none"
+        "--expect",
+        type=integer,
+        metavar="SEQUENCE",
+        help="only if the topic ends at this; 0 if empty",
     )
     add_flag(
-        "--lines", action="store_true", help="each line of stdin is a message; all of them or none"
+        "--lines", action="store_true", help="publish each line of standard input, all or none"
     )
-    summary = "list the messages that are still to be published"
+    summary = "list the planned messages"
     listing.tabular(group.command("planned", planned, "[pattern]", summary))
-    group.command("cancel", cancel, "<topic> <id>", "take back a message that is still to come")
+    group.command("cancel", cancel, "<topic> <id>", "cancel a planned message")
 
 
 async def publish(context: Context) -> None:
@@ -74,10 +77,10 @@ def _outcome(result: TopicPublishResult) -> str:
 
 
 def moment_of(text: str) -> datetime:
-    """Parse a time that is to come; without a zone it is that of this machine.
+    """Parse ``--at``; a time without a zone is local.
 
     Raises:
-        CommandError: It is none.
+        CommandError: It is not a date with time.
     """
     try:
         return datetime.fromisoformat(text).astimezone(UTC)
@@ -87,7 +90,7 @@ def moment_of(text: str) -> datetime:
 
 
 async def planned(context: Context) -> None:
-    """List what is still to be published."""
+    """List the planned messages."""
     words = context.arguments(0, 1, "topic planned takes at most a topic or pattern")
     async with context.client() as client:
         pending = await client.topics.planned(*words)
@@ -105,7 +108,7 @@ async def planned(context: Context) -> None:
 
 
 async def cancel(context: Context) -> None:
-    """Take a message back."""
+    """Cancel a planned message."""
     topic, id = context.arguments(2, 2, "topic cancel takes a topic and an id")
     async with context.client() as client:
         result = await client.topics.cancel(topic, id)

@@ -1,8 +1,8 @@
-"""Locks and elections as etcdctl keeps them: keys of a lease below a name, in order of creation.
+"""Locks and elections by etcd's recipe: leased keys under a name, ordered by creation.
 
-They exclude and see what etcdctl holds, and are asked for by ``ETCDCTL_API=3`` in the environment,
-as etcdctl's scripts have it. Nothing refuses a holder that did not notice its loss: the locks and
-elections of the cluster itself do.
+They interoperate with etcdctl's, and are selected by ``ETCDCTL_API=3`` in the environment, which
+scripts for etcdctl set. Unlike the cluster's own locks and elections they are not fenced: nothing
+stops a holder that has not noticed its loss.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SHORTEST_TTL = 2.0
 
 
 def is_wanted() -> bool:
-    """Tell whether ``ETCDCTL_API=3`` asks for etcdctl's kind of locks."""
+    """Return whether ``ETCDCTL_API=3`` asks for etcdctl's kind of locks."""
     return os.environ.get("ETCDCTL_API", "") == "3"
 
 
@@ -42,7 +42,7 @@ class Claim(NamedTuple):
     Attributes:
         key: The key: the name, and the lease in hexadecimal digits.
         lease: Its lease, which is renewed.
-        revision: When it was created, its place in line.
+        revision: Its create revision, which is its place in the queue.
     """
 
     key: bytes
@@ -60,7 +60,7 @@ async def claimed(client: Client, name: str, value: bytes, ttl: float) -> AsyncI
         yield Claim(key, lease, result.revision)
 
 
-async def first_in_line(client: Client, name: str, claim: Claim) -> None:
+async def wait_until_first(client: Client, name: str, claim: Claim) -> None:
     """Wait until all keys created earlier are deleted."""
     prefix = kv.encode(f"{name}/")
     while True:
@@ -85,9 +85,9 @@ async def _wait_for_turn(context: Context, client: Client, name: str, claim: Cla
     timeout = context.flags.timeout
     try:
         async with asyncio.timeout(timeout):
-            await first_in_line(client, name, claim)
+            await wait_until_first(client, name, claim)
     except TimeoutError:
-        raise CommandError(f"{name!r} was not to be had within {timeout:g} s") from None
+        raise CommandError(f"{name!r} was not acquired within {timeout:g} s") from None
 
 
 async def lock(context: Context, client: Client, name: str, command: list[str]) -> None:

@@ -1,4 +1,4 @@
-"""run: start a server, and register its port for as long as it takes connections."""
+"""The ``run`` command: start a server, and register it while its port accepts connections."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from coordinator.cli import output
 from coordinator.cli.child import Child
 from coordinator.cli.domains.service import registration_flags, registration_options
 from coordinator.cli.errors import UsageError
-from coordinator.cli.values import seconds, whole
+from coordinator.cli.values import integer, seconds
 from coordinator_sdk.web import DRAIN_SECONDS, SERVICE_VARIABLE, ServedPort
 
 if TYPE_CHECKING:
@@ -21,14 +21,14 @@ def add(nouns: Nouns) -> None:
     summary = "run a server, registered while its port is open, and drained before it closes"
     parser = nouns.command("run", run, "<service> --port PORT -- command [arguments]", summary, 1)
     parser.epilog = (
-        "SIGTERM reaches the command when the instance has been drained. Without a cluster the "
-        "command runs all the same, and is registered later."
+        "SIGTERM is forwarded after the instance has drained. If the cluster is unreachable, the "
+        "command starts anyway and is registered later."
     )
     add_flag = parser.add_argument
-    add_flag("--port", type=whole, help="where others reach it")
-    add_flag("--address", default="", help="as well; this host's, on the way to the cluster")
-    notice = "time for clients to notice that it leaves"
-    add_flag("--drain", type=seconds, default=DRAIN_SECONDS, help=notice)
+    add_flag("--port", type=integer, help="the port that the command listens on")
+    add_flag("--address", default="", help="address to register; by default this host's")
+    summary = "time for clients to notice that it is draining"
+    add_flag("--drain", type=seconds, default=DRAIN_SECONDS, help=summary)
     add_flag("--required", action="store_true", help="do not start without the cluster")
     registration_flags(parser)
 
@@ -49,5 +49,5 @@ async def run(context: Context) -> int:
         async with served:
             code = await child.wait_and_forward(context.signals, partial(served.drain, flags.drain))
         if served.registration is None:
-            output.tell(f"{command[0]} has ended before port {flags.port} was registered")
+            output.notify(f"{command[0]} has ended before port {flags.port} was registered")
     return code

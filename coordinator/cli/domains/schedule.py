@@ -1,4 +1,4 @@
-"""The ``schedule`` commands: what runs when, what came of it; run now, pause, resume, remove."""
+"""The ``schedule`` commands: list, show, run, pause, resume and remove schedules."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ if TYPE_CHECKING:
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("schedule", "schedules: functions that run once in the fleet when planned")
+    group = nouns.group("schedule", "schedules: periodic work, run by one worker each time")
     summary = "list schedules, each with its last run"
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
-    reads(group.command("show", show, "<name>", "tell the plan, the workers and the last runs"))
-    group.command("run", run, "<name>", "have a worker run it now, besides its planned times")
-    group.command("pause", pause, "<name>", "let planned times pass without a run")
-    group.command("resume", resume, "<name>", "go on with the next planned time")
+    reads(group.command("show", show, "<name>", "show the timing, the workers and the last runs"))
+    group.command("run", run, "<name>", "run it now, in addition to its planned times")
+    group.command("pause", pause, "<name>", "skip planned times until it is resumed")
+    group.command("resume", resume, "<name>", "resume at the next planned time")
     group.command("rm", remove, "<name>", "remove a schedule with its history")
 
 
 def _row(schedule: ScheduleInfo) -> tuple[object, ...]:
-    last = _came(schedule.runs[0]) if schedule.runs else ""
+    last = _outcome(schedule.runs[0]) if schedule.runs else ""
     plan = schedule.name, schedule.every, schedule.zone
     return *plan, _next(schedule), schedule.ready, last
 
 
 def lines(schedule: ScheduleInfo) -> Iterator[str]:
-    """Tell the plan of a schedule, who stands ready for it, and its runs."""
+    """Describe the timing of a schedule, its ready workers and its runs."""
     yield f"{schedule.name} runs every {schedule.every} ({schedule.zone}); next: {_next(schedule)}"
     if not schedule.ready and not any(run.state == "running" for run in schedule.runs):
         yield "no worker stands ready: start a program that serves it"
@@ -93,7 +93,7 @@ async def _change(
 
 
 def planned(run: ScheduledRunInfo) -> str:
-    """Write the time for which a run was planned, as the clocks of its zone show it."""
+    """Format the planned time of a run, in the schedule's time zone."""
     return f"{planned_of(run):%Y-%m-%d %H:%M:%S%z}"
 
 
@@ -105,7 +105,7 @@ def _next(schedule: ScheduleInfo) -> str:
     return f"in {output.span(max(0.0, schedule.next_ms / 1000 - time.time()))}"
 
 
-def _came(run: ScheduledRunInfo) -> str:
+def _outcome(run: ScheduledRunInfo) -> str:
     return f"{run.state}, {output.since(run.ended_ms or run.started_ms or run.planned_ms)} ago"
 
 

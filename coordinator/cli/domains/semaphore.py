@@ -1,6 +1,6 @@
-"""The ``semaphore`` command: who has permits of what; more or fewer of them.
+"""The ``semaphore`` commands: inspect and resize semaphores, and force-release permits.
 
-`lock NAME --permits LIMIT` takes one.
+A permit is acquired with `lock NAME --permits LIMIT`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from coordinator.cli import output
 from coordinator.cli.command import reads
 from coordinator.cli.domains import listing, waits
 from coordinator.cli.errors import UsageError
-from coordinator.cli.values import whole_argument
+from coordinator.cli.values import integer_argument
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,13 +26,16 @@ def add(nouns: Nouns) -> None:
     group = nouns.group("semaphore", "semaphores: who has permits, and how many there are")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the semaphores in use"))
     reads(group.command("show", show, "<name>", "show who has permits, and the queue"))
-    summary = "tell what those who have permits wait for, and who holds that"
+    summary = "show what the holders wait for, and who holds that"
     group.command("why", partial(waits.why, "semaphores"), "<name>", summary)
     group.command("resize", resize, "<name> <permits>", "change how many permits there are")
     taking = group.command(
-        "force-release", force_release, "<name> <ticket> --reason <why>", "take permits back"
+        "force-release",
+        force_release,
+        "<name> <ticket> --reason <why>",
+        "release a holder's permits",
     )
-    taking.add_argument("--reason", default="", help="for the holder and for the record")
+    taking.add_argument("--reason", default="", help="shown to the holder, and recorded")
 
 
 def _row(info: SemaphoreInfo) -> tuple[object, ...]:
@@ -40,7 +43,7 @@ def _row(info: SemaphoreInfo) -> tuple[object, ...]:
 
 
 def lines(info: SemaphoreInfo) -> Iterator[str]:
-    """Tell who has permits of a semaphore, and who waits for some."""
+    """Describe the holders and the waiters of a semaphore."""
     if not info.limit:
         yield f"{info.name} is not in use"
         return
@@ -66,7 +69,7 @@ show = listing.show("semaphores", lines)
 async def resize(context: Context) -> None:
     """Change how many permits a semaphore has."""
     name, limit = context.arguments(2, 2, "semaphore resize takes a name and a number of permits")
-    permits = whole_argument(limit, "semaphore resize")
+    permits = integer_argument(limit, "semaphore resize")
     async with context.client() as client:
         changed = await client.semaphores.resize(name, permits)
         value = {"name": name, "limit": permits, "revision": changed.revision}
@@ -74,7 +77,7 @@ async def resize(context: Context) -> None:
 
 
 async def force_release(context: Context) -> None:
-    """Take permits from their holder, or send a waiter away."""
+    """Release the permits of a holder, or cancel a waiter."""
     usage = "semaphore force-release takes a name, and a ticket as `semaphore show` tells it"
     name, ticket = context.arguments(2, 2, usage)
     reason = context.flags.reason

@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("session", "sessions: what locks, leaderships and instances hang on")
+    group = nouns.group("session", "sessions: the leases behind locks, leaderships and instances")
     group.command("ls", list_all, "", "list sessions and what they hold", formats=tables.FORMATS)
-    group.command("end", end, "<session>", "end a session: what it holds goes to others at once")
+    group.command("end", end, "<session>", "end a session and release all that it holds")
 
 
 async def list_all(context: Context) -> None:

@@ -1,4 +1,4 @@
-"""The ``topic`` commands for what is not kept: signals, and requests with their answers."""
+"""The ``topic`` commands for messages that are not stored: signals and requests."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.domains import messages
-from coordinator.cli.domains.piped import find, headers_of, perform
-from coordinator.cli.values import pairs, seconds, whole
+from coordinator.cli.domains.piped import header_variables, require_program, run_piped
+from coordinator.cli.values import integer, pairs, seconds
 
 if TYPE_CHECKING:
     from coordinator.cli.command import Context, Nouns
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 def add(group: Nouns) -> None:
     """Add the commands."""
-    summary = "send a signal to those who listen now; nobody keeps it"
+    summary = "send a signal to the current listeners; it is not stored"
     messages.add_header_flag(group.command("signal", send, "<topic> [payload]", summary, 1))
     listen_flag = group.command(
         "listen", listen, "<pattern>", "print signals as they come"
     ).add_argument
-    listen_flag("--count", type=whole, default=0, help="end after so many signals")
+    listen_flag("--count", type=integer, default=0, help="exit after this many signals")
     listen_flag("--payload-only", action="store_true", help="print nothing but payloads")
     summary = "print the answer of one who serves the topic"
     request_parser = group.command("request", request, "<topic> [payload]", summary, 1)
@@ -36,7 +36,7 @@ def add(group: Nouns) -> None:
         "such as currency in COORD_HEADER_CURRENCY. If it does not end with 0, the caller gets an "
         "error. Any number of servers can run; each request goes to one of them."
     )
-    serve_parser.add_argument("--workers", type=whole, default=1, help="commands at the same time")
+    serve_parser.add_argument("--workers", type=integer, default=1, help="concurrent commands")
 
 
 def _message(context: Context, verb: str) -> tuple[str, bytes, dict[str, str]]:
@@ -61,7 +61,7 @@ async def listen(context: Context) -> None:
     async with context.client() as client, client.topics.listen(pattern) as listener:
         async for signal in listener:
             if listener.lost > lost:
-                output.tell(f"{listener.lost - lost} signals were lost: they come too fast")
+                output.notify(f"{listener.lost - lost} signals were lost: they come too fast")
                 lost = listener.lost
             messages.print_message(context, signal, signal.topic)
             left -= 1
@@ -82,21 +82,21 @@ async def request(context: Context) -> None:
 
 
 async def serve(context: Context) -> None:
-    """Answer requests with what a command prints."""
+    """Answer requests with the output of a command."""
     usage = (
         "topic serve takes a topic or pattern, then -- and the command: coordctl topic serve "
         "price -- ./price.sh"
     )
     pattern, *command = context.arguments_and_command(1, usage)
-    find(command[0])
+    require_program(command[0])
 
     async def answer(question: Question) -> bytes | None:
-        variables = {**headers_of(question.headers), "COORD_TOPIC": question.topic}
-        code, printed = await perform(command, question.payload, variables, wants_output=True)
+        variables = {**header_variables(question.headers), "COORD_TOPIC": question.topic}
+        code, printed = await run_piped(command, question.payload, variables, wants_output=True)
         if not code:
             return printed.removesuffix(b"\n")
         note = f"exit status {code}"
-        output.tell(f"{output.clean(question.topic)}: {note}")
+        output.notify(f"{output.clean(question.topic)}: {note}")
         await question.fail(note)
         return None
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator.cli import output
 from coordinator.cli.domains import listing, messages, publishing, signals
 from coordinator.cli.errors import CommandError, UsageError
-from coordinator.cli.values import pairs, seconds, whole
+from coordinator.cli.values import integer, pairs, seconds
 
 if TYPE_CHECKING:
     from coordinator.cli.command import Context, Nouns
@@ -18,11 +18,11 @@ def add(nouns: Nouns) -> None:
     """Add the commands."""
     group = nouns.group("topic", "topics: durable publish and subscribe")
     create_flag = group.command(
-        "create", create, "<topic>", "create a topic, or change what it keeps"
+        "create", create, "<topic>", "create a topic, or change its retention"
     ).add_argument
-    create_flag("--max-age", type=seconds, help="how long to keep messages, such as 24h; 0: ever")
-    create_flag("--max-messages", type=whole, help="how many to keep; 0: no limit")
-    create_flag("--max-bytes", type=whole, help="how much to keep; 0: no limit")
+    create_flag("--max-age", type=seconds, help="how long to keep messages, e.g. 24h; 0: no limit")
+    create_flag("--max-messages", type=integer, help="how many to keep; 0: no limit")
+    create_flag("--max-bytes", type=integer, help="how much to keep; 0: no limit")
     publishing.add(group)
     summary = "print messages of the topics that match, as they come"
     parser = group.command("subscribe", subscribe, "<pattern>", summary)
@@ -35,10 +35,10 @@ def add(nouns: Nouns) -> None:
     add_flag(
         "--since",
         type=messages.since,
-        help="begin so long ago, such as 1h, or at 2030-01-31T12:00 instead",
+        help="start a duration ago, such as 1h, or at 2030-01-31T12:00",
     )
-    add_flag("--after-revision", type=whole, help="begin after this revision instead")
-    add_flag("--count", type=whole, default=0, help="end after so many messages")
+    add_flag("--after-revision", type=integer, help="begin after this revision instead")
+    add_flag("--count", type=integer, default=0, help="exit after this many messages")
     add_flag("--payload-only", action="store_true", help="print nothing but payloads")
     add_flag("--name", default="", help="name of the subscription, for operators")
     messages.add_header_filter(parser)
@@ -107,7 +107,7 @@ async def subscribe(context: Context) -> None:
                 if len(subscription.gaps) > gaps:
                     gaps = len(subscription.gaps)
                     gap = subscription.gaps[-1]
-                    output.tell(
+                    output.notify(
                         f"{output.clean(gap.topic)}: retention removed messages before they "
                         f"came; going on with {gap.first_sequence}"
                     )
@@ -131,10 +131,10 @@ def _print(context: Context, message: TopicMessage) -> None:
 
 def _row(topic: TopicInfo) -> tuple[object, ...]:
     span = topic.first_sequence, topic.last_sequence
-    return topic.topic, topic.messages, *span, topic.bytes, _keeps(topic.retention)
+    return topic.topic, topic.messages, *span, topic.bytes, _retention(topic.retention)
 
 
-def _keeps(retention: Any) -> str:
+def _retention(retention: Any) -> str:
     parts = []
     if retention.max_age_ms:
         parts.append(output.span(retention.max_age_ms / 1000))

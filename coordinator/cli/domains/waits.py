@@ -1,4 +1,4 @@
-"""``lock why`` and the like: who holds it, what that one waits for, who holds that, and so on."""
+"""The ``why`` commands: follow the chain from a holder to what it waits for, and its holder."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ if TYPE_CHECKING:
     from coordinator.cli.command import Context
     from coordinator_sdk.protocol.locks import LockWaiter
 
-LOOKED_AT_MAX = 100
-"""How many locks and the like are looked at."""
+VISITED_MAX = 100
+"""The most locks, semaphores and elections that one command visits."""
 
 
 async def why(kind: str, context: Context) -> None:
-    """Follow those who hold something to what they wait for themselves.
+    """Print the holders of a name, what they wait for, and so on, breadth first.
 
     Args:
-        kind: What the name given belongs to: ``locks``, ``semaphores`` or ``elections``.
+        kind: The domain of the name: ``locks``, ``semaphores`` or ``elections``.
         context: The command line.
     """
-    places = [(kind, context.arguments(1, 1, "why takes one name")[0])]
+    to_visit = [(kind, context.arguments(1, 1, "why takes one name")[0])]
     answers = []
     async with context.client() as client:
-        for kind, name in places:
+        for kind, name in to_visit:
             info = await getattr(client, kind).get(name)
             holders = _holders(info)
             answers.append({"kind": kind, "name": name, "holders": output.plain(holders)})
@@ -32,28 +32,28 @@ async def why(kind: str, context: Context) -> None:
             if not holders and kind == "locks" and info.queue:
                 wanted = [(kind, other) for other in info.queue[0].also]
             if not context.is_json:
-                _say(f"{_noun(kind)} {output.clean(name)}", holders)
+                _print_holders(f"{_noun(kind)} {output.clean(name)}", holders)
                 if wanted:
-                    _say_first(info.queue[0])
+                    _print_reserved(info.queue[0])
             for holder in holders:
                 awaited = holder.waits_for
                 if awaited is not None and awaited.namespace == context.namespace:
                     wanted += [(awaited.kind, other) for other in (awaited.name, *awaited.also)]
-            for place in wanted:
-                if place not in places and len(places) < LOOKED_AT_MAX:
-                    places.append(place)
+            for target in wanted:
+                if target not in to_visit and len(to_visit) < VISITED_MAX:
+                    to_visit.append(target)
     if context.is_json:
         output.say_json(answers)
 
 
 def _holders(info: Any) -> list[Any]:
-    """Give everybody who holds something, however its view calls them."""
+    """Return the holders of a lock or semaphore, or the leader of an election."""
     leader = getattr(info, "leader", None)
     return [leader] if leader else getattr(info, "holders", [])
 
 
-def _say_first(waiter: LockWaiter) -> None:
-    """Tell for whom a lock is kept that nobody holds."""
+def _print_reserved(waiter: LockWaiter) -> None:
+    """Print the waiter for which a free lock is reserved."""
     output.say(
         f"  it is kept for {output.clean(output.process(waiter))}, owner "
         f"{output.clean(waiter.owner)}, who waits for {_and(waiter.also)} as well"
@@ -61,7 +61,7 @@ def _say_first(waiter: LockWaiter) -> None:
 
 
 def _noun(kind: str) -> str:
-    """Name what somebody holds: whoever wins an election has its leadership."""
+    """Return the noun for a grant of a domain; that of an election is a leadership."""
     return "leadership" if kind == "elections" else kind.removesuffix("s")
 
 
@@ -69,7 +69,7 @@ def _and(names: list[str]) -> str:
     return " and ".join(map(output.clean, names))
 
 
-def _say(title: str, holders: list[Any]) -> None:
+def _print_holders(title: str, holders: list[Any]) -> None:
     if not holders:
         output.say(f"{title} is free")
     for holder in holders:

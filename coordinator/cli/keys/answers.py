@@ -33,7 +33,7 @@ def show(context: Context, client: Client, response: Response) -> None:
 
 def _encoded(response: Response, head: Mapping[str, int]) -> bytes:
     """Encode a result as etcd's protobuf message."""
-    # Making the message classes takes a while, and few ask for them.
+    # Imported here: building the message classes is slow, and protobuf is rarely used.
     from coordinator.etcd.messages import translate
 
     if isinstance(response, PutResult):

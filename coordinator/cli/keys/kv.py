@@ -8,7 +8,7 @@ from coordinator.cli import output
 from coordinator.cli.command import Context, Nouns, Parser, Run, is_serializable
 from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.keys import answers
-from coordinator.cli.values import hexadecimal, whole
+from coordinator.cli.values import hexadecimal, integer
 from coordinator_sdk.protocol.kv import (
     FROM_KEY,
     Delete,
@@ -30,7 +30,7 @@ _SORTS = {
     "VALUE": SortTarget.VALUE,
     "VERSION": SortTarget.VERSION,
 }
-"""What --sort-by takes."""
+"""The values of ``--sort-by``."""
 
 
 def add(nouns: Nouns) -> None:
@@ -47,7 +47,7 @@ def add(nouns: Nouns) -> None:
 
 
 def encode(text: str) -> bytes:
-    """Give an argument as the bytes that the shell passed."""
+    """Return an argument as the bytes that the shell passed."""
     return text.encode("utf-8", "surrogateescape")
 
 
@@ -57,7 +57,7 @@ def encode(text: str) -> bytes:
 def put_flags(parser: Parser) -> None:
     """Add the flags of put."""
     add_flag = parser.add_argument
-    add_flag("--lease", default="0", metavar="ID", help="lease that the key hangs on (in hex)")
+    add_flag("--lease", default="0", metavar="ID", help="lease to attach the key to (in hex)")
     add_flag("--prev-kv", action="store_true", help="print the record as it was before")
     add_flag("--ignore-value", action="store_true", help="keep the value, change the lease")
     add_flag("--ignore-lease", action="store_true", help="keep the lease, change the value")
@@ -69,10 +69,10 @@ def get_flags(parser: Parser) -> None:
     add_flag("--consistency", default="l", help="l (linearizable) or s (serializable)")
     add_flag("--order", default="", help="ASCEND or DESCEND")
     add_flag("--sort-by", default="", help="CREATE, KEY, MODIFY, VALUE or VERSION")
-    add_flag("--limit", type=whole, default=0, help="at most so many records")
-    add_flag("--prefix", action="store_true", help="all keys that begin with the key")
+    add_flag("--limit", type=integer, default=0, help="maximum number of records")
+    add_flag("--prefix", action="store_true", help="all keys with the key as prefix")
     add_flag("--from-key", action="store_true", help="all keys from the key on")
-    add_flag("--rev", type=whole, default=0, help="as it was at this revision")
+    add_flag("--rev", type=integer, default=0, help="as it was at this revision")
     add_flag("--keys-only", action="store_true", help="leave the values out")
     add_flag("--count-only", action="store_true", help="print only how many there are")
     add_flag("--print-value-only", action="store_true", help="leave the keys out")
@@ -81,7 +81,7 @@ def get_flags(parser: Parser) -> None:
 def del_flags(parser: Parser) -> None:
     """Add the flags of del."""
     add_flag = parser.add_argument
-    add_flag("--prefix", action="store_true", help="all keys that begin with the key")
+    add_flag("--prefix", action="store_true", help="all keys with the key as prefix")
     add_flag("--from-key", action="store_true", help="all keys from the key on")
     add_flag("--prev-kv", action="store_true", help="print the records as they were")
 
@@ -95,7 +95,7 @@ def put_of(flags: argparse.Namespace, args: list[str]) -> Put:
         raise UsageError("put command needs 1 argument and input from stdin or 2 arguments")
     if flags.ignore_value and len(args) > 1:
         raise UsageError("put command needs only 1 argument when 'ignore-value' is set")
-    tell_of_more(args, "a value")
+    _warn_of_extra_arguments(args, "a value")
     lease = hexadecimal(flags.lease, "bad lease ID")
     if flags.ignore_value:
         value = b""
@@ -140,27 +140,27 @@ def del_of(flags: argparse.Namespace, args: list[str]) -> Delete:
     return Delete(key, end, flags.prev_kv)
 
 
-def tell_of_more(args: list[str], what: str) -> None:
+def _warn_of_extra_arguments(args: list[str], what: str) -> None:
     """Warn of extra arguments, which are ignored, as with etcdctl.
 
     Args:
-        args: All arguments; two count.
-        what: What may have been meant as one.
+        args: All arguments; only the first two are used.
+        what: What the user probably forgot to quote, such as ``a value``.
     """
     if len(args) > 2:
         left_out = " ".join(args[2:])
-        output.tell(f"warning: {left_out!r} is left out; {what} with spaces is written in quotes")
+        output.notify(f"warning: {left_out!r} is left out; {what} with spaces is written in quotes")
 
 
 def bounds(args: list[str], prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
-    """Give the bounds of a range; an empty end means one key."""
+    """Return the bounds of a range; an empty end means one key."""
     if prefix and from_key:
         raise UsageError("`--prefix` and `--from-key` cannot be set at the same time, choose one")
     if (prefix or from_key) and len(args) > 1:
         raise UsageError(
             "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
         )
-    tell_of_more(args, "a key")
+    _warn_of_extra_arguments(args, "a key")
     key = encode(args[0])
     if prefix:
         return (key, prefix_end(key)) if key else (FROM_KEY, FROM_KEY)

@@ -17,12 +17,12 @@ if TYPE_CHECKING:
     from coordinator.cli.command import Context, Nouns
 
 SHORTEST_SECONDS = 2
-"""What is shorter is raised, as etcd does."""
+"""Shorter TTLs are raised to this, as in etcd."""
 
 
 def add(nouns: Nouns) -> None:
     """Add the commands."""
-    group = nouns.group("lease", "leases: keys that go when nobody renews them")
+    group = nouns.group("lease", "leases: keys that expire unless renewed")
     command = partial(group.command, formats=fields.FORMATS)
     command("grant", grant, "<ttl>", "create a lease that lives for <ttl> seconds")
     command("revoke", revoke, "<id>", "end a lease and delete its keys")
@@ -93,9 +93,9 @@ async def timetolive(context: Context) -> None:
             output.say_json({**output.header(client), **answer})
         elif context.write_out == "fields":
             head = output.header(client)
-            facts = fields.lines(ID=lease, TTL=left, GrantedTTL=granted)
+            ttl_lines = fields.lines(ID=lease, TTL=left, GrantedTTL=granted)
             keys = [fields.line("Key", key) for key in info.keys]
-            output.say(*fields.head_lines(head), *facts, *keys)
+            output.say(*fields.head_lines(head), *ttl_lines, *keys)
         elif gone:
             output.say(f"lease {lease:016x} already expired")
         else:

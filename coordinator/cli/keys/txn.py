@@ -72,7 +72,7 @@ def words(line: str) -> list[str]:
     """Split a line as a shell would: words, "double quoted", 'single quoted'.
 
     Raises:
-        CommandError: A quote is not closed on it.
+        CommandError: A quote is not closed.
     """
     if any(quote in _WORD.sub("", line) for quote in "\"'"):
         raise CommandError(
@@ -154,7 +154,7 @@ async def run(context: Context) -> None:
         if context.flags.interactive:
             output.say(text)
 
-    # Nothing else happens yet, so reading may block. An empty line ends a part.
+    # Nothing else runs yet, so a blocking read is fine. An empty line ends each section.
     typed = lines_of(sys.stdin.buffer)
     prompt("compares:")
     compares = [compare_of(line) for line in takewhile(str.strip, typed)]

@@ -17,7 +17,7 @@ from coordinator.cli.command import Context, Nouns, Parser, split_at_dashes
 from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
 from coordinator.cli.keys import kv
 from coordinator.cli.keys.txn import words
-from coordinator.cli.values import whole
+from coordinator.cli.values import integer
 from coordinator_sdk import Client, Compacted, CoordinatorError
 from coordinator_sdk import Event as KeyEvent
 from coordinator_sdk.files import LineDecoder
@@ -28,11 +28,11 @@ if TYPE_CHECKING:
 CANCELLED = 5
 PROGRESS = "progress"
 VARIABLE_BYTES_MAX = 100_000
-"""Size of a key or value that is handed over in a variable."""
+"""The largest key or value that is passed in an environment variable."""
 
 
 @dataclass(frozen=True)
-class Wanted:
+class WatchSpec:
     """The key range of one watch, and the command to run for each event."""
 
     key: bytes
@@ -56,13 +56,13 @@ def add(nouns: Nouns) -> None:
 def watch_flags(parser: Parser) -> None:
     """Add the flags of a single watch."""
     add_flag = parser.add_argument
-    add_flag("--prefix", action="store_true", help="all keys that begin with the key")
+    add_flag("--prefix", action="store_true", help="all keys with the key as prefix")
     add_flag("--from-key", action="store_true", help="all keys from the key on")
     add_flag("--prev-kv", action="store_true", help="also print the record as it was before")
-    add_flag("--rev", type=whole, default=0, help="begin with this revision")
+    add_flag("--rev", type=integer, default=0, help="begin with this revision")
 
 
-def wanted_of(flags: Namespace) -> Wanted:
+def spec_of(flags: Namespace) -> WatchSpec:
     """Parse the arguments of a watch; key and range end may come from the environment."""
     keys, command = split_at_dashes(flags)
     if flags.dashed is not None and not command:
@@ -72,7 +72,7 @@ def wanted_of(flags: Namespace) -> Wanted:
     if not 1 <= len(keys) <= 2:
         raise UsageError("bad number of arguments")
     key, end = kv.bounds(keys, flags.prefix, flags.from_key)
-    return Wanted(key, end, max(flags.rev, 0), flags.prev_kv, command)
+    return WatchSpec(key, end, max(flags.rev, 0), flags.prev_kv, command)
 
 
 def _environment() -> list[str]:
@@ -88,33 +88,27 @@ async def run(context: Context) -> int | None:
     """Watch until a signal comes."""
     if context.flags.interactive:
         return await interactive(context)
-    wanted = wanted_of(context.flags)
+    spec = spec_of(context.flags)
     async with context.client() as client:
-        await Following(context, client, wanted).follow()
+        await WatchPrinter(context, client, spec).follow()
     return None
 
 
-class Following:
-    """One open watch whose events are printed.
+class WatchPrinter:
+    """Opens one watch and prints its events."""
 
-    Args:
-        context: What was asked for.
-        client: The client.
-        wanted: What is watched.
-    """
-
-    def __init__(self, context: Context, client: Client, wanted: Wanted) -> None:
+    def __init__(self, context: Context, client: Client, spec: WatchSpec) -> None:
         self._context = context
         self._client = client
-        self._wanted = wanted
-        self._arrived: asyncio.Queue[KeyEvent | int] = asyncio.Queue(4096)
-        """Events, and between them revisions up to which everything has come."""
+        self._spec = spec
+        self._queue: asyncio.Queue[KeyEvent | int] = asyncio.Queue(4096)
+        """Events, and between them the revisions of progress notifications."""
         self._is_open = asyncio.Event()
         self._watch = client.kv.watch(
-            wanted.key,
-            range_end=wanted.end or None,
-            start_revision=wanted.revision,
-            prev_kv=wanted.prev_kv,
+            spec.key,
+            range_end=spec.end or None,
+            start_revision=spec.revision,
+            prev_kv=spec.prev_kv,
         )
 
     async def follow(self) -> None:
@@ -132,7 +126,7 @@ class Following:
                     await self._print_progress(item)
                 await self._print(events)
         except Compacted as error:
-            output.tell(f"watch was canceled ({error})")
+            output.notify(f"watch was canceled ({error})")
             raise CommandError(
                 f"{error}; begin at {error.details.get('compact_revision', 'a later revision')}",
                 CANCELLED,
@@ -143,25 +137,25 @@ class Following:
                 await receiving
             await self._watch.close()
 
-    async def tell_progress(self) -> None:
+    async def request_progress(self) -> None:
         """Request a progress notification, to be printed after the events before it."""
         await self._is_open.wait()
         revision = await self._watch.progress()
-        while self._watch.unread:  # noqa: ASYNC110 - whoever prints is slower than the cluster
+        while self._watch.unread:  # noqa: ASYNC110 - printing is slower than the cluster
             await asyncio.sleep(0.01)
-        await self._arrived.put(revision)
+        await self._queue.put(revision)
 
     async def _receive(self) -> None:
         await self._watch.open()
         self._is_open.set()
         async for event in self._watch:
-            await self._arrived.put(event)
+            await self._queue.put(event)
 
     async def _batch(self, receiving: asyncio.Task[None]) -> list[KeyEvent | int]:
         """Wait for an item, and take all others that have arrived already."""
-        arrived, batch = self._arrived, []
-        if arrived.empty():
-            first = asyncio.ensure_future(arrived.get())
+        queue, batch = self._queue, []
+        if queue.empty():
+            first = asyncio.ensure_future(queue.get())
             try:
                 await asyncio.wait({first, receiving}, return_when=asyncio.FIRST_COMPLETED)
                 if not first.done():
@@ -170,8 +164,8 @@ class Following:
                 batch = [first.result()]
             finally:
                 first.cancel()
-        while not arrived.empty():
-            batch.append(arrived.get_nowait())
+        while not queue.empty():
+            batch.append(queue.get_nowait())
         return batch
 
     async def _print(self, batch: list[KeyEvent]) -> None:
@@ -182,9 +176,9 @@ class Following:
             output.write(b"".join(output.event_lines(event, context.hex) for event in batch))
         else:
             await self._print_answer(batch[-1].revision, batch)
-        if self._wanted.command:
+        if self._spec.command:
             for event in batch:
-                await _execute(self._wanted.command, event)
+                await _execute(self._spec.command, event)
 
     async def _print_progress(self, revision: int) -> None:
         output.say(f"progress notify: {revision}")
@@ -212,7 +206,7 @@ class Following:
 async def _execute(command: list[str], event: KeyEvent) -> None:
     """Run the watch's command for one event.
 
-    A variable can hold 128 KiB at most on Linux, and text alone; a file holds every value as it is.
+    On Linux a variable holds only text, up to 128 KiB, so key and value are also passed as files.
     """
     environment = {
         "ETCD_WATCH_REVISION": str(event.revision),
@@ -228,7 +222,7 @@ async def _execute(command: list[str], event: KeyEvent) -> None:
             ):
                 environment[f"ETCD_WATCH_{name}"] = text
             else:
-                output.tell(
+                output.notify(
                     f"revision {event.revision}: {len(data)} bytes are too many for "
                     f"ETCD_WATCH_{name}: they are in the file that COORDCTL_WATCH_{name}_FILE names"
                 )
@@ -244,10 +238,10 @@ async def _execute(command: list[str], event: KeyEvent) -> None:
 async def interactive(context: Context) -> int | None:
     """Read lines such as ``watch --prefix foo/``, and print all of these watches.
 
-    ``progress`` asks every watch how far it has come.
+    The line ``progress`` requests a progress notification from every watch.
     """
     watches: set[asyncio.Task[None]] = set()
-    followings: list[Following] = []
+    printers: list[WatchPrinter] = []
     decoder = LineDecoder()
     async with context.client() as client:
         reader = asyncio.StreamReader()
@@ -267,14 +261,16 @@ async def interactive(context: Context) -> int | None:
                 for line in decoder.feed(data, is_last=not data):
                     parsed = _parse_line(line.strip())
                     if parsed == PROGRESS:
-                        telling = [asyncio.create_task(each.tell_progress()) for each in followings]
-                        watches.update(telling)
-                    elif isinstance(parsed, Wanted):
-                        followings.append(Following(context, client, parsed))
-                        watches.add(asyncio.create_task(followings[-1].follow()))
+                        requests = [
+                            asyncio.create_task(each.request_progress()) for each in printers
+                        ]
+                        watches.update(requests)
+                    elif isinstance(parsed, WatchSpec):
+                        printers.append(WatchPrinter(context, client, parsed))
+                        watches.add(asyncio.create_task(printers[-1].follow()))
                 if not data:
                     await asyncio.gather(*watches)
-                    return None if followings else BAD_INPUT
+                    return None if printers else BAD_INPUT
                 reading = asyncio.ensure_future(reader.readline())
         finally:
             reading.cancel()
@@ -284,7 +280,7 @@ async def interactive(context: Context) -> int | None:
             transport.close()
 
 
-def _parse_line(line: str) -> Wanted | str | None:
+def _parse_line(line: str) -> WatchSpec | str | None:
     """Parse a typed line as a watch or `PROGRESS`; print an error for anything else."""
     try:
         arguments = words(line)
@@ -296,7 +292,7 @@ def _parse_line(line: str) -> Wanted | str | None:
             raise CommandError("only support watch")
         parser = Parser(prog="watch", add_help=False)
         watch_flags(parser)
-        return wanted_of(parser.parse_known_args(arguments[1:])[0])
+        return spec_of(parser.parse_known_args(arguments[1:])[0])
     except CommandError as error:
-        output.tell(f"Invalid command {line!r} ({error})")
+        output.notify(f"Invalid command {line!r} ({error})")
         return None

@@ -1,1 +1,1 @@
-"""What the programs that serve need beside the server: flags, logs, limits, data to import."""
+"""Support for the server's command lines: flags, logging, systemd, file limits, etcd import."""

@@ -8,11 +8,11 @@ from typing import Any, Final
 import yaml
 
 from coordinator.config import ConfigError
-from coordinator.config.values import written
+from coordinator.config.values import file_value_text
 from coordinator_sdk.files import text_of
 
 SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "peer-"}
-"""Keys with keys of their own, and what begins the flags that those stand for."""
+"""The nested sections, and the prefix of the flags that their keys stand for."""
 PLAIN_IN_SECTIONS: Final = frozenset(
     ("cipher-suites", "tls-min-version", "tls-max-version", "self-signed-cert-validity")
 )
@@ -21,13 +21,10 @@ FILE_BYTES_MAX: Final = 1 << 20
 
 
 def read_file(path: str) -> dict[str, str]:
-    """Read the file, and give its flags and their values.
-
-    Args:
-        path: Where it is.
+    """Read the file, and return its flags with their values.
 
     Raises:
-        ConfigError: It cannot be read, or is not written so.
+        ConfigError: It cannot be read, or is malformed.
     """
     try:
         data = Path(path).read_bytes()
@@ -46,18 +43,18 @@ def read_file(path: str) -> dict[str, str]:
         if key in SECTIONS and isinstance(value, dict):
             for name, inner_value in value.items():
                 prefix = "" if name in PLAIN_IN_SECTIONS else SECTIONS[key]
-                _take(f"{prefix}{name}", inner_value, settings, problems)
+                _add_setting(f"{prefix}{name}", inner_value, settings, problems)
         else:
-            _take(str(key), value, settings, problems)
+            _add_setting(str(key), value, settings, problems)
     if problems:
         raise ConfigError([f"--config-file {path}: {problem}" for problem in problems])
     return settings
 
 
-def _take(flag: str, value: Any, settings: dict[str, str], problems: list[str]) -> None:
+def _add_setting(flag: str, value: Any, settings: dict[str, str], problems: list[str]) -> None:
     if value is None:
         return
-    if (text := written(value)) is None:
+    if (text := file_value_text(value)) is None:
         problems.append(f"{flag}: a text, number, list, true or false")
     else:
         settings[flag] = text

@@ -14,11 +14,14 @@ from coordinator_sdk.protocol.auth import Access, KeyPermission
 from coordinator_sdk.protocol.kv import KeyValue, LeaseInfo
 
 PAGE: Final = 1000
-"""Keys that are asked for at first. etcd looks at all that follow for each page, so that many small
-ones would take it very long; large ones are for small values only."""
+"""Keys in the first page.
+
+For each page etcd scans all remaining keys, so many small pages are very slow; large pages only
+suit small values.
+"""
 PAGE_MAX: Final = 50_000
 PAGE_BYTES: Final = 8 << 20
-"""About as much as a page should have."""
+"""The target size of a page."""
 TIMEOUT_SECONDS: Final = 30.0
 _PREFIXES: Final = ("/v3", "/v3beta")
 
@@ -34,9 +37,9 @@ class Contents:
     Attributes:
         revision: The revision of the keys.
         keys: In the order in which they were created.
-        leases: Those that live.
-        users: Their roles, by name.
-        roles: Their permissions, by name.
+        leases: The leases that have not expired.
+        users: The roles of each user.
+        roles: The permissions of each role.
         warnings: What was not read, and why.
     """
 
@@ -60,9 +63,9 @@ class Source:
 
     Args:
         url: Its client URL.
-        cacert: File of who signed its certificate; the system's by default.
-        cert: File of the own certificate.
-        key: File of its private key.
+        cacert: CA file to verify it with; the system's CAs by default.
+        cert: Client certificate file.
+        key: Private key file of that certificate.
     """
 
     def __init__(self, url: str, cacert: str = "", cert: str = "", key: str = "") -> None:
@@ -81,7 +84,7 @@ class Source:
             self._connection = http.client.HTTPConnection(host, port, timeout=TIMEOUT_SECONDS)
 
     def ask(self, route: str, **body: Any) -> Any:
-        """Make a call.
+        """Call a route of the gateway, and return the decoded response.
 
         Raises:
             SourceError: It failed, or was refused.
@@ -138,8 +141,10 @@ class Source:
         contents = Contents(leases=self._leases())
         self._read_keys(contents)
         lease_ids = {lease.lease for lease in contents.leases}
-        late = {key.lease for key in contents.keys if key.lease} - lease_ids
-        contents.leases += [lease for lease_id in sorted(late) for lease in self._lease(lease_id)]
+        unlisted = {key.lease for key in contents.keys if key.lease} - lease_ids
+        contents.leases += [
+            lease for lease_id in sorted(unlisted) for lease in self._lease(lease_id)
+        ]
         lease_ids = {lease.lease for lease in contents.leases}
         live = [key for key in contents.keys if not key.lease or key.lease in lease_ids]
         if expired := len(contents.keys) - len(live):
@@ -161,7 +166,7 @@ class Source:
             answer = self.ask(
                 "kv/range", key=start, range_end=end, limit=str(limit), revision=str(revision)
             )
-            # Every page is of the same revision, however long it takes.
+            # Read every page at the revision of the first.
             revision = revision or int(answer["header"]["revision"])
             page = [
                 KeyValue(
@@ -178,7 +183,7 @@ class Source:
             start = b64encode(page[-1].key + b"\0").decode()
             limit = next_limit(limit, sum(len(row.key) + len(row.value) for row in page))
         contents.revision = revision
-        # The recipes of locks and elections go by who came first.
+        # The lock and election recipes depend on the order of creation.
         contents.keys.sort(key=lambda row: (row.create_revision, row.key))
 
     def _leases(self) -> list[LeaseInfo]:
@@ -196,13 +201,13 @@ class Source:
         for user in self.ask("auth/user/list").get("users", ()):
             contents.users[user] = self.ask("auth/user/get", name=user).get("roles", [])
         for role in self.ask("auth/role/list").get("roles", ()):
-            rights = self.ask("auth/role/get", role=role).get("perm", ())
+            permissions = self.ask("auth/role/get", role=role).get("perm", ())
             contents.roles[role] = [
                 KeyPermission(
-                    int(Access[right.get("permType", "READ")]),
-                    b64decode(right.get("key", "")),
-                    b64decode(right.get("range_end", "")),
+                    int(Access[permission.get("permType", "READ")]),
+                    b64decode(permission.get("key", "")),
+                    b64decode(permission.get("range_end", "")),
                 )
-                for right in rights
+                for permission in permissions
                 if role != "root"
             ]

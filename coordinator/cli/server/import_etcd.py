@@ -1,7 +1,7 @@
-"""The command ``coordinator import-etcd``: what is in a live etcd, as a backup.
+"""The command ``coordinator import-etcd``: copy a live etcd into a backup.
 
-What it reads it puts into a member of its own, which nobody reaches, and makes a backup of that. A
-backup that is restored begins at least 2**40 revisions further on: no client ever sees one go back.
+The data is loaded into a temporary member that serves no clients, which then writes the backup. A
+restored backup starts at least 2**40 revisions later, so clients never see a revision go back.
 """
 
 from __future__ import annotations
@@ -29,25 +29,25 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator.storage.backup import BackupStatus
 
-TOGETHER: Final = 256
-"""Writes that are under way at a time."""
-TOGETHER_BYTES: Final = 8 << 20
-"""Size of their values."""
+BATCH_COMMANDS: Final = 256
+"""The most writes in flight at a time."""
+BATCH_BYTES: Final = 8 << 20
+"""The most bytes of values in flight at a time."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of the command."""
-    parser.add_argument("file", metavar="FILE", help="where the backup goes; must not exist")
+    parser.add_argument("file", metavar="FILE", help="the backup file; must not exist")
     parser.add_argument("--from", dest="source", required=True, metavar="URL", help="client URL")
     parser.add_argument(
         "--remaining-ttl",
         action="store_true",
-        help="grant leases for the time they have left, instead of for all of their time anew",
+        help="grant leases with their remaining TTL instead of their full TTL",
     )
     parser.add_argument("--user", default="", metavar="NAME[:PASSWORD]", help="usually root")
-    parser.add_argument("--cacert", default="", metavar="FILE", help="who signed its certificate")
-    parser.add_argument("--cert", default="", metavar="FILE", help="own certificate")
-    parser.add_argument("--key", default="", metavar="FILE", help="its private key")
+    parser.add_argument("--cacert", default="", metavar="FILE", help="CA certificates to trust")
+    parser.add_argument("--cert", default="", metavar="FILE", help="client certificate")
+    parser.add_argument("--key", default="", metavar="FILE", help="private key of --cert")
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -58,37 +58,37 @@ def run(arguments: argparse.Namespace) -> int:
     """
     path = Path(arguments.file).absolute()
     if urlsplit(arguments.source).scheme not in ("http", "https"):
-        return _complain(f"--from {arguments.source}: a URL with http or https")
+        return _fail(f"--from {arguments.source}: a URL with http or https")
     if path.exists():
-        return _complain(f"{path}: exists already; a backup never takes the place of anything")
+        return _fail(f"{path}: exists already; a backup never takes the place of anything")
     if not path.parent.is_dir():
-        return _complain(f"{path}: there is no such directory")
+        return _fail(f"{path}: there is no such directory")
     name, _, password = arguments.user.partition(":")
     try:
         if name and not password:
             password = secret_of(os.environ, "COORDCTL_PASSWORD") or _ask_password(name)
             if not password:
-                return _complain(f"--user {name}: a password is needed")
+                return _fail(f"--user {name}: a password is needed")
         source = Source(arguments.source, arguments.cacert, arguments.cert, arguments.key)
         source.log_in(name, password)
         contents = source.read()
         if arguments.remaining_ttl:
-            # A lease that ends this very second still has its keys; they end soon after the start.
+            # A lease with 0 s left still has its keys; they expire soon after the start.
             for lease in contents.leases:
                 lease.ttl_ms = max(lease.remaining_ms, 1000)
         if contents.revision >= REVISIONS_SKIPPED:
-            return _complain(
+            return _fail(
                 f"revision {contents.revision}: a restored backup begins at {REVISIONS_SKIPPED}, "
                 "so that clients would see revisions go back"
             )
-        backup = asyncio.run(_backed_up(contents, path))
+        backup = asyncio.run(_write_backup(contents, path))
     except (SourceError, CoordinatorError, ConfigError, OSError) as error:
-        return _complain(str(error))
-    _tell(contents, backup, path)
+        return _fail(str(error))
+    _print_summary(contents, backup, path)
     return 0
 
 
-def _complain(text: str) -> int:
+def _fail(text: str) -> int:
     print(f"coordinator import-etcd: {text}", file=sys.stderr)
     return 1
 
@@ -99,7 +99,7 @@ def _ask_password(name: str) -> str:
     return prompt.ask(f"Password of {name}: ", sys.stderr)
 
 
-def _tell(contents: Contents, backup: BackupStatus, path: Path) -> None:
+def _print_summary(contents: Contents, backup: BackupStatus, path: Path) -> None:
     print(
         f"{len(contents.keys)} keys and {len(contents.leases)} leases of revision "
         f"{contents.revision}, {len(contents.users)} users and {len(contents.roles)} roles: "
@@ -118,7 +118,7 @@ def _tell(contents: Contents, backup: BackupStatus, path: Path) -> None:
 # ---------------------------------------------------------------- writing
 
 
-async def _backed_up(contents: Contents, path: Path) -> BackupStatus:
+async def _write_backup(contents: Contents, path: Path) -> BackupStatus:
     """Load everything into a temporary member, and write a backup of it."""
     from coordinator.domains import DOMAINS
     from coordinator.node.node import Node
@@ -143,36 +143,36 @@ async def _backed_up(contents: Contents, path: Path) -> BackupStatus:
 
 
 async def _write(node: Node, contents: Contents) -> None:
-    while not node.is_ready():  # noqa: ASYNC110 - the node tells nobody
+    while not node.is_ready():  # noqa: ASYNC110 - the node has no event for this
         await asyncio.sleep(0.01)
-    await _all(node, [LeaseGrant(lease.ttl_ms, lease.lease) for lease in contents.leases])
-    await _all(node, [Put(key.key, key.value, key.lease) for key in contents.keys])
+    await _execute_all(node, [LeaseGrant(lease.ttl_ms, lease.lease) for lease in contents.leases])
+    await _execute_all(node, [Put(key.key, key.value, key.lease) for key in contents.keys])
     bodies: list[Any] = []
-    for role, rights in contents.roles.items():
+    for role, permissions in contents.roles.items():
         bodies.append(auth.RoleAdd(role))
-        bodies += [auth.RoleGrant(role, key=right) for right in rights]
+        bodies += [auth.RoleGrant(role, key=permission) for permission in permissions]
     for user, roles in contents.users.items():
         bodies.append(auth.UserAdd(user, no_password=True))
         bodies += [auth.UserGrantRole(user, role) for role in roles]
-    await _all(node, bodies)
+    await _execute_all(node, bodies)
 
 
-async def _all(node: Node, bodies: list[Any]) -> None:
+async def _execute_all(node: Node, bodies: list[Any]) -> None:
     """Execute commands in order, many of them in flight."""
-    for group in together(bodies):
-        await asyncio.gather(*(node.execute(body) for body in group))
+    for batch in batches(bodies):
+        await asyncio.gather(*(node.execute(body) for body in batch))
 
 
-def together(bodies: Iterable[Any]) -> Iterator[list[Any]]:
+def batches(bodies: Iterable[Any]) -> Iterator[list[Any]]:
     """Group commands into batches that may be in flight together."""
-    group: list[Any] = []
+    batch: list[Any] = []
     size_bytes = 0
     for body in bodies:
         body_bytes = len(getattr(body, "value", b""))
-        if group and (len(group) == TOGETHER or size_bytes + body_bytes > TOGETHER_BYTES):
-            yield group
-            group, size_bytes = [], 0
-        group.append(body)
+        if batch and (len(batch) == BATCH_COMMANDS or size_bytes + body_bytes > BATCH_BYTES):
+            yield batch
+            batch, size_bytes = [], 0
+        batch.append(body)
         size_bytes += body_bytes
-    if group:
-        yield group
+    if batch:
+        yield batch

@@ -10,19 +10,14 @@ import time
 from coordinator.api.trace import TRACE, ids
 
 JSON = "json"
-_ORDINARY = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime"}
-"""What every record has; whatever else there is, is a fact of this one."""
+_STANDARD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime"}
+"""The attributes of every log record; any other is an extra field to include in the JSON."""
 
 
-def configure(level: str, form: str) -> None:
-    """Write records from a level on to standard error.
-
-    Args:
-        level: As ``--log-level`` names it.
-        form: As ``--log-format`` names it.
-    """
+def configure(level: str, log_format: str) -> None:
+    """Log to standard error, given the values of ``--log-level`` and ``--log-format``."""
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(JsonFormatter() if form == JSON else LineFormatter())
+    handler.setFormatter(JsonFormatter() if log_format == JSON else LineFormatter())
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
@@ -52,15 +47,17 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Format a record, with the trace of the request that it is about."""
-        facts = {
+        entry = {
             "time": _time_of(record),
             "level": record.levelname.lower(),
             "logger": record.name,
             "message": record.getMessage(),
         }
         if parent := TRACE.get():
-            facts["trace_id"], facts["span_id"] = ids(parent)
-        facts |= {name: value for name, value in vars(record).items() if name not in _ORDINARY}
+            entry["trace_id"], entry["span_id"] = ids(parent)
+        entry |= {
+            name: value for name, value in vars(record).items() if name not in _STANDARD_ATTRIBUTES
+        }
         if record.exc_info:
-            facts["exception"] = self.formatException(record.exc_info)
-        return json.dumps(facts, default=str)
+            entry["exception"] = self.formatException(record.exc_info)
+        return json.dumps(entry, default=str)

@@ -11,27 +11,23 @@ if TYPE_CHECKING:
     from coordinator.config import Config
 
 OWN_FILES: Final = 1536
-"""What the member opens besides: the log, the state, other members; and those who are not admitted,
-or not yet, as `coordinator.api.limits.settings.limits_of` bounds them."""
+"""Descriptors reserved for everything but admitted clients.
+
+These are the log, the state database, peers, and connections that are rejected or not yet admitted,
+which `coordinator.api.limits.settings.limits_of` bounds.
+"""
 OWN_FILES_MIN: Final = 96
-"""What it cannot do without, the connections kept for this machine and for root included."""
+"""The smallest reserve, including the connections kept for this machine and for root."""
 logger = logging.getLogger("coordinator")
 
 
 def fit_connections(config: Config) -> Config:
-    """Raise the open-file limit for the configured connections, or lower their number.
-
-    Args:
-        config: The settings.
-
-    Returns:
-        The settings with a ``max_connections`` that the process can keep.
-    """
-    allowed = _allow(config.max_connections + OWN_FILES)
-    # Where there are few, half of them do for a member that is not busy, and clients get in.
-    own = min(OWN_FILES, max(OWN_FILES_MIN, allowed // 2))
-    most = max(1, allowed - own)
-    if config.max_connections <= most:
+    """Raise the open-file limit for ``max_connections``, or return the settings with it lowered."""
+    allowed = _raise_limit(config.max_connections + OWN_FILES)
+    # Under a low limit, reserve only half: enough for a quiet member, and clients can connect.
+    reserved = min(OWN_FILES, max(OWN_FILES_MIN, allowed // 2))
+    limit = max(1, allowed - reserved)
+    if config.max_connections <= limit:
         return config
     logger.warning(
         "--max-connections %d needs %d open files, the process may have %d: at most %d clients "
@@ -39,19 +35,19 @@ def fit_connections(config: Config) -> Config:
         config.max_connections,
         config.max_connections + OWN_FILES,
         allowed,
-        most,
+        limit,
     )
-    return replace(config, max_connections=most)
+    return replace(config, max_connections=limit)
 
 
-def _allow(wanted: int) -> int:
-    """Raise the open-file limit as far as allowed; returns the limit that holds."""
+def _raise_limit(wanted: int) -> int:
+    """Raise the open-file limit toward ``wanted``; return how many of those files may be open."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY or soft >= wanted:
         return wanted
-    most = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+    limit = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
     try:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))
-    except (OSError, ValueError):  # Some systems have limits beside this one.
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+    except (OSError, ValueError):  # Some systems have other limits as well.
         return soft
-    return most
+    return limit

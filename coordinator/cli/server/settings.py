@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.config import LOG_GROUP, PASSWORDS, resolve, setting_fields
-from coordinator.config.values import count, duration_ms, flag_text, size_bytes, spelled
+from coordinator.config.values import count, duration_ms, flag_text, size_bytes, with_unit
 
 if TYPE_CHECKING:
     import argparse
@@ -23,7 +23,7 @@ FIRST: Final = (
     "initial-cluster",
     "log-level",
 )
-"""What people set most; the other flags follow in the groups of their settings."""
+"""The most used flags; the others follow, in the groups of their settings."""
 KINDS_BY_READER: Final = {duration_ms: "DURATION", size_bytes: "SIZE", count: "N"}
 KINDS_BY_ENDING: Final = {
     "-file": "FILE",
@@ -45,11 +45,11 @@ KINDS_BY_ENDING: Final = {
     "-token": "TOKEN",
     "discovery": "URL",
 }
-"""What a text is, by how its flag ends; others are names."""
+"""The metavar of a text setting, by the ending of its flag; ``NAME`` otherwise."""
 
 
 def add_settings(parser: argparse.ArgumentParser) -> None:
-    """Add a flag for each setting, and the one that names a file of them."""
+    """Add a flag for each setting, and ``--config-file``."""
     settings = setting_fields()
     most_used = parser.add_argument_group(MOST_USED)
     for flag in FIRST:
@@ -64,17 +64,17 @@ def add_settings(parser: argparse.ArgumentParser) -> None:
 
 
 def add_log_settings(parser: argparse.ArgumentParser) -> None:
-    """Add the flags that name a log which another system keeps."""
+    """Add the flags that configure a shared log."""
     for flag, setting in setting_fields().items():
         if setting.metadata["group"] == LOG_GROUP:
             _add(parser, flag, setting)
 
 
 def log_config(arguments: argparse.Namespace, environment: Mapping[str, str]) -> Config:
-    """Resolve what the flags of `add_log_settings` and the environment say, and nothing else.
+    """Resolve only the shared-log settings, from `add_log_settings` flags and the environment.
 
     Raises:
-        ConfigError: They are not acceptable.
+        ConfigError: The settings are invalid.
     """
     flags: dict[str, str | None] = {}
     variables: set[str] = set()
@@ -101,7 +101,7 @@ def _add(group: Any, flag: str, setting: Any) -> None:
 
 
 def kind_of(flag: str, setting: Any) -> str:
-    """Say what the value of a flag is, such as ``DURATION``."""
+    """Return the metavar of a flag, such as ``DURATION``."""
     if isinstance(setting.default, bool):
         return "true|false"
     if choices := setting.metadata["choices"]:
@@ -112,6 +112,6 @@ def kind_of(flag: str, setting: Any) -> str:
 
 
 def default_of(setting: Any) -> str:
-    """Write the default of a setting with its unit; empty if there is none."""
+    """Format the default of a setting with its unit; empty if there is none."""
     value = setting.default
-    return spelled(value, setting.metadata["read"]) if type(value) is int else flag_text(value)
+    return with_unit(value, setting.metadata["read"]) if type(value) is int else flag_text(value)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("coordinator")
 
 FIRST_SECONDS = 3.0
-"""Until a member that still waits says so for the first time; each later pause is twice as long."""
+"""Delay of the first report that a member is still starting; each later one doubles."""
 PAUSE_SECONDS_MAX = 60.0
 
 
@@ -26,7 +26,7 @@ class Systemd:
 
     Args:
         environment: ``NOTIFY_SOCKET`` names the socket, a path or an abstract name behind ``@``;
-            ``WATCHDOG_USEC`` tells how often it wants a sign of life.
+            ``WATCHDOG_USEC`` is the watchdog timeout.
     """
 
     def __init__(self, environment: Mapping[str, str]) -> None:
@@ -36,11 +36,11 @@ class Systemd:
         is_ours = environment.get("WATCHDOG_PID", "") in ("", str(os.getpid()))
         self.watchdog_s = int(microseconds) / 1e6 if microseconds.isdigit() and is_ours else 0.0
 
-    def tell(self, **facts: object) -> None:
+    def notify(self, **fields: object) -> None:
         """Send notifications, such as ``READY=1``; errors are ignored."""
         if not self._address:
             return
-        text = "\n".join(f"{name}={' '.join(str(fact).split())}" for name, fact in facts.items())
+        text = "\n".join(f"{name}={' '.join(str(value).split())}" for name, value in fields.items())
         with (
             contextlib.suppress(OSError),
             socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection,
@@ -48,26 +48,26 @@ class Systemd:
             connection.setblocking(False)
             connection.sendto(text.encode(), self._address)
 
-    async def watch(self) -> None:
+    async def feed_watchdog(self) -> None:
         """Send watchdog notifications while the event loop runs."""
         while self._address and self.watchdog_s:
-            self.tell(WATCHDOG=1)
+            self.notify(WATCHDOG=1)
             await asyncio.sleep(self.watchdog_s / 2)
 
 
 @contextlib.asynccontextmanager
-async def waiting(
+async def reporting_startup(
     node: Node, systemd: Systemd, first_s: float = FIRST_SECONDS
 ) -> AsyncIterator[None]:
-    """Report from time to time for which members a starting member waits.
+    """Periodically report which members a starting member is waiting for.
 
     Args:
         node: The member.
-        systemd: Who is to have patience.
-        first_s: Seconds until it says so for the first time.
+        systemd: Receives the status, and extensions of its start timeout.
+        first_s: Seconds until the first report.
     """
 
-    async def tell() -> None:
+    async def report() -> None:
         pause_s = first_s
         while True:
             await asyncio.sleep(pause_s)
@@ -75,13 +75,13 @@ async def waiting(
             text = node.awaited()
             if text:
                 logger.info("not serving yet: %s", text)
-            systemd.tell(
+            systemd.notify(
                 STATUS=f"Not serving yet: {text or 'starting'}",
                 EXTEND_TIMEOUT_USEC=round(3e6 * pause_s),
             )
 
-    telling = asyncio.create_task(tell())
+    reporting = asyncio.create_task(report())
     try:
         yield
     finally:
-        telling.cancel()
+        reporting.cancel()
