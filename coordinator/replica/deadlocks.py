@@ -36,6 +36,7 @@ from coordinator.replica.grant_records import (
     encode,
     holder_key,
     is_held_by,
+    order_of,
     permit_key,
 )
 from coordinator.wire import systemkey
@@ -227,7 +228,7 @@ class _Queue:
         self._largest: list[tuple[bytes, PermitWaiter]] = []
         """Who wants more than everybody before it, in the order of the queue."""
         sets = systemkey.children(namespace, domain, "set", name)
-        self.sets = [(_order(record), _decode_wait(record.value)) for record in scan(*sets)]
+        self.sets = [(order_of(record.key), _decode_wait(record.value)) for record in scan(*sets)]
         self.passed = 0
         waiters = systemkey.children(namespace, domain, "waiter", name)
         first = records.scan(*waiters, limit=1)
@@ -244,11 +245,6 @@ class _Queue:
         """Give who wants the most of those before a waiter."""
         place = bisect_left(self._largest, key, key=itemgetter(0))
         return self._largest[place - 1][1] if place else None
-
-
-def _order(record: KeyValue) -> bytes:
-    """Give the place in a queue that a record's key ends with."""
-    return record.key[-8:]
 
 
 def _needs(waiter: PermitWaiter) -> int:
@@ -276,7 +272,7 @@ class _Place:
         largest = queue.largest_before(record.key)
         if largest is not None and _needs(largest) > self.needs:
             self.needs, self.behind = _needs(largest), largest
-        self.sets = bisect_left(queue.sets, _order(record), key=itemgetter(0))
+        self.sets = bisect_left(queue.sets, order_of(record.key), key=itemgetter(0))
 
 
 class _Waiting(NamedTuple):

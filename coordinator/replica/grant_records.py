@@ -35,6 +35,7 @@ from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
 
 if TYPE_CHECKING:
+    from coordinator.sessions.records import SessionRecord
     from coordinator_sdk.protocol.kv import KeyValue
 
 
@@ -153,6 +154,27 @@ decode_permit_ticket = msgspec.msgpack.Decoder(PermitTicket).decode
 decode_limit = msgspec.msgpack.Decoder(Limit).decode
 
 
+NOBODY = Holder("", "", 0, "", "", "", 0, b"")
+"""A holder without an owner, such as the record of a shared lock itself."""
+
+WaiterFields = tuple[str, str, int, int | None, str, str, str, int, bytes]
+
+
+def waiter_fields(request: Any, session: SessionRecord, since_ms: int) -> WaiterFields:
+    """Return the fields of a request's `Waiter`, with which all longer waiter records begin."""
+    return (
+        request.owner,
+        request.ticket,
+        since_ms,
+        request.timeout_ms,
+        getattr(request, "reason", ""),
+        session.application,
+        session.host,
+        session.pid,
+        getattr(request, "value", b""),
+    )
+
+
 def holder_of(waiter: Waiter, since_ms: int) -> Holder:
     """Make the record of a holder that has waited."""
     return Holder(
@@ -197,6 +219,11 @@ def _counted(number: int) -> str:
 def holder_key(domain: str, namespace: str, name: str) -> bytes:
     """Give the key of the record of who holds, where one does at a time."""
     return systemkey.pack(namespace, domain, "holder", name)
+
+
+def order_of(waiter_key: bytes) -> int:
+    """Return the number that a waiter's key ends with, by which the queue is sorted."""
+    return int.from_bytes(waiter_key[-8:], "big")
 
 
 def permit_key(domain: str, claim: Any) -> bytes:

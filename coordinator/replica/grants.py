@@ -19,18 +19,19 @@ from __future__ import annotations
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
-from msgspec.structs import astuple
-
 from coordinator.replica.deadlocks import Wait, forget_holds, note_holds
 from coordinator.replica.domain import DomainTxn, session_record
 from coordinator.replica.grant_records import (
     COUNTED_MAX,
+    NOBODY,
     Holder,
+    PermitTicket,
     PermitWaiter,
     SetWaiter,
     TicketRecord,
     Waiter,
     decode_holder,
+    decode_permit_ticket,
     decode_sole_holder,
     decode_ticket,
     decode_waiter,
@@ -40,7 +41,9 @@ from coordinator.replica.grant_records import (
     holder_of,
     in_the_way,
     is_held_by,
+    order_of,
     permit_key,
+    waiter_fields,
 )
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
@@ -71,7 +74,6 @@ ENDED_TICKET_KEPT_MS = 60_000
 """How long the end of a ticket that was not granted, or was broken, stays readable."""
 POSITION_MAX = 1001
 """Positions beyond this are reported as this."""
-_NOBODY = Holder("", "", 0, "", "", "", 0, b"")
 
 
 @lru_cache(maxsize=4096)
@@ -127,6 +129,8 @@ class GrantQueue:
     """
 
     may_share = False
+    _ticket_record: type[TicketRecord] = TicketRecord
+    """The struct that a queued ticket is stored as."""
 
     def __init__(self, domain: str, result: Callable[[int, bool], Struct]) -> None:
         self.domain = domain
@@ -146,6 +150,17 @@ class GrantQueue:
         """Give the key of the record of a ticket that waits, or has ended."""
         return systemkey.pack(namespace, self.domain, "ticket", name, ticket)
 
+    def waiter_key(self, namespace: str, name: str, order: int) -> bytes:
+        """Return the key of a waiter's record."""
+        return systemkey.pack(namespace, self.domain, "waiter", name, order)
+
+    def holders(self, namespace: str, name: str) -> tuple[bytes, bytes]:
+        """Return the key range of all holder records of a grant."""
+        return systemkey.children(namespace, self.domain, "holder", name)
+
+    def _key(self, kind: str, namespace: str, name: str, *rest: str | int) -> bytes:
+        return systemkey.pack(namespace, self.domain, kind, name, *rest)
+
     def all_of(
         self, kind: str, namespace: str, prefix: str, after: str = ""
     ) -> tuple[bytes, bytes]:
@@ -156,6 +171,13 @@ class GrantQueue:
         return systemkey.text_prefix(namespace, self.domain, kind, prefix=prefix, after=after)
 
     # ------------------------------------------------------------- reading
+
+    def first_waiter(
+        self, records: Records | DomainTxn, namespace: str, name: str
+    ) -> KeyValue | None:
+        """Return the record at the head of a queue; None if the queue is empty."""
+        first = records.scan(*self.waiters(namespace, name), limit=1)
+        return first[0] if first else None
 
     def ticket(self, records: Records, namespace: str, name: str, ticket: str) -> TicketState:
         """Tell where a ticket stands."""
@@ -177,7 +199,7 @@ class GrantQueue:
     ) -> TicketState:
         """Tell the place of a ticket that waits; ``order`` is that of its waiter."""
         start, _ = self.waiters(namespace, name)
-        end = systemkey.pack(namespace, self.domain, "waiter", name, order)
+        end = start + systemkey.number(order)
         position = min(records.count(start, end) + 1, POSITION_MAX)
         return TicketState(ticket, QUEUED, position=position)
 
@@ -210,7 +232,7 @@ class GrantQueue:
         opener = session_record(txn, session)
         held_key = self.holder_key(namespace, name)
         held = txn.get(held_key)
-        holder = _NOBODY if held is None else decode_holder(held.value)
+        holder = NOBODY if held is None else decode_holder(held.value)
         ticket_key = self.ticket_key(namespace, name, ticket)
         earlier = txn.get(ticket_key)
         if earlier is None and holder.ticket == ticket:
@@ -229,10 +251,12 @@ class GrantQueue:
             # The holder's session has ended, but its hook is still to run: who waits is first.
             held = self._grant_next(txn, namespace, name)
         elif not held.lease and self.may_share:
-            held = self._still_shared(txn, namespace, name, held)
-        since_ms, reason = txn.meta.clock_ms, getattr(request, "reason", "")
-        value, is_shared = getattr(request, "value", b""), self.may_share and request.shared
+            # Likewise, if the session of the last shared holder has ended.
+            held = self._stop_sharing(txn, namespace, name)
+        is_shared = self.may_share and request.shared
         if held is None or (is_shared and not held.lease):
+            since_ms, reason = txn.meta.clock_ms, getattr(request, "reason", "")
+            value = getattr(request, "value", b"")
             holder = Holder(
                 owner, ticket, since_ms, reason, opener.application, opener.host, opener.pid, value
             )
@@ -244,33 +268,32 @@ class GrantQueue:
         if timeout_ms is not None and timeout_ms <= 0:
             reason = self._why_not(txn, namespace, name) or "held by another owner"
             return TicketState(ticket, EXPIRED, reason=reason)
-        waiter = Waiter(
-            owner,
-            ticket,
-            since_ms,
-            timeout_ms,
-            reason,
-            opener.application,
-            opener.host,
-            opener.pid,
-            value,
-        )
-        if is_shared:
-            sharer = PermitWaiter(*astuple(waiter))
-            sharer.permits, waiter = 1, sharer
-        order = txn.revision
-        waiter_key = systemkey.pack(namespace, self.domain, "waiter", name, order)
+        fields = waiter_fields(request, opener, txn.meta.clock_ms)
+        waiter = PermitWaiter(*fields, 1) if is_shared else Waiter(*fields)
+        return self._enqueue(txn, request, waiter, ticket_key, owner_key)
+
+    def _enqueue(
+        self, txn: DomainTxn, request: Any, waiter: Waiter, ticket_key: bytes, owner_key: bytes
+    ) -> TicketState:
+        """Append a waiter to its queue, and start the timer of its timeout.
+
+        Raises:
+            WouldDeadlock: Waiting would close a cycle of waiters.
+        """
+        session, order = request.session, txn.revision
+        start = self.waiters(request.namespace, request.name)[0]
+        waiter_key = start + systemkey.number(order)
         txn.put(waiter_key, encode(waiter), session)
-        txn.put(ticket_key, encode(TicketRecord(QUEUED, order, "")), session)
-        is_holding = txn.format >= 3 and getattr(request, "holds", False)
-        noted = b""
-        if is_holding:
-            noted = note_holds(txn, Wait(self.domain, namespace, name, ticket), request)
-        txn.put(owner_key, noted, session)
-        if timeout_ms is not None:
-            txn.set_timer(waiter_key, timeout_ms)
-        position = min(txn.count(self.waiters(namespace, name)[0], waiter_key) + 1, POSITION_MAX)
-        return TicketState(ticket, QUEUED, position=position)
+        txn.put(ticket_key, encode(self._ticket_record(QUEUED, order, "")), session)
+        holds = b""
+        if txn.format >= 3 and getattr(request, "holds", False):
+            wait = Wait(self.domain, request.namespace, request.name, waiter.ticket)
+            holds = note_holds(txn, wait, request)
+        txn.put(owner_key, holds, session)
+        if waiter.timeout_ms is not None:
+            txn.set_timer(waiter_key, waiter.timeout_ms)
+        position = min(txn.count(start, waiter_key) + 1, POSITION_MAX)
+        return TicketState(waiter.ticket, QUEUED, position=position)
 
     def _asked_again(self, txn: DomainTxn, request: Any, session: int) -> TicketState:
         """Tell the state of a ticket that exists, if its session is the one that asks.
@@ -355,8 +378,7 @@ class GrantQueue:
         """
         for record in txn.scan(*self.waiters(namespace, name)):
             if record.lease == session and decode_waiter(record.value).owner.startswith(owners):
-                order = int(systemkey.unpack(record.key)[-1])
-                self._leave(txn, namespace, name, order, CANCELLED, reason)
+                self._leave(txn, namespace, name, order_of(record.key), CANCELLED, reason)
         held = txn.get(self.holder_key(namespace, name))
         if held is not None and held.lease == session:
             if decode_holder(held.value).owner.startswith(owners):
@@ -430,6 +452,26 @@ class GrantQueue:
         holder = holder_of(waiter, txn.meta.clock_ms)
         return txn.put(self.holder_key(namespace, name), encode(holder), record.lease)
 
+    # Co-holders hold a grant together with others: permits, or a shared lock. Each has a holder
+    # record of its own, and keeps its ticket record while it holds.
+
+    def _add_co_holder(
+        self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int
+    ) -> int:
+        """Write the holder and ticket records of a co-holder; return its fencing token."""
+        key = self._key("holder", namespace, name, session, holder.owner)
+        token = txn.put(key, encode(holder), session).create_revision
+        ticket = PermitTicket(GRANTED, token, "", holder.owner)
+        txn.put(self.ticket_key(namespace, name, holder.ticket), encode(ticket), session)
+        return token
+
+    def _co_holder(self, txn: DomainTxn, namespace: str, name: str, ticket: KeyValue) -> KeyValue:
+        """Return the holder record that belongs to a co-holder's ticket record."""
+        owner = decode_permit_ticket(ticket.value).owner
+        held = txn.get(self._key("holder", namespace, name, ticket.lease, owner))
+        assert held is not None, "a granted ticket has a holder record"
+        return held
+
     # What only locks do, which several may share, and of which one can take several at once:
     # `coordinator.replica.lock_queue`.
 
@@ -441,11 +483,13 @@ class GrantQueue:
         """Tell whether the owner that asks shares it already."""
         return False
 
-    def _still_shared(
-        self, txn: DomainTxn, namespace: str, name: str, held: KeyValue
-    ) -> KeyValue | None:
-        """Give the record of what is shared, or of who comes first if the last ones have gone."""
-        return held
+    def _stop_sharing(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
+        """Grant a shared lock to the next waiter if its last holder has gone.
+
+        Returns:
+            The lock's record, or that of the waiter that is now first.
+        """
+        raise NotImplementedError
 
     def _join(self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int) -> int:
         """Grant at once to somebody who shares; gives the token, 0 if that has to wait."""
@@ -466,7 +510,7 @@ class GrantQueue:
         """
         if txn.format < 3:
             return ""
-        holders = systemkey.children(namespace, self.domain, "holder", name)
+        holders = self.holders(namespace, name)
         # The record of a shared lock itself has no session; those who share it follow.
         held = [record for record in txn.scan(*holders, limit=2) if record.lease]
         if not held:
@@ -481,7 +525,7 @@ class GrantQueue:
         self, txn: DomainTxn, namespace: str, name: str, order: int, state: str, reason: str
     ) -> None:
         """Take a waiter out of the queue that will not be granted."""
-        record = txn.get(systemkey.pack(namespace, self.domain, "waiter", name, order))
+        record = txn.get(self.waiter_key(namespace, name, order))
         if record is None:
             return
         waiter = decode_waiter(record.value)
@@ -499,8 +543,7 @@ class GrantQueue:
             wait = Wait(self.domain, namespace, name, waiter.ticket, tuple(waiter.also))
             forget_holds(txn, owner.value, wait)
         if waiter.also:
-            order = systemkey.unpack(record.key)[-1]
-            txn.delete(systemkey.pack(namespace, self.domain, "set", name, order))
+            txn.delete(self._key("set", namespace, name, order_of(record.key)))
         txn.cancel_timer(record.key)
 
     def _end_ticket(

@@ -24,6 +24,7 @@ from coordinator.replica.grant_records import (
     decode_waiter,
     encode,
     encode_sole_holder,
+    order_of,
 )
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotFound
@@ -89,28 +90,25 @@ class HandOver:
         held = txn.get(self._queue.holder_key(namespace, name))
         if held is None or held.create_revision != token:
             return
-        first = txn.scan(*self._queue.waiters(namespace, name), limit=1)
-        if first and self._queue.can_follow(txn, held, first[0]):
+        first = self._queue.first_waiter(txn, namespace, name)
+        if first is not None and self._queue.can_follow(txn, held, first):
             reason = decode_sole_holder(held.value).asked_to_leave
             self._queue.take_back(txn, namespace, name, held, f"{NOT_LEFT}: {reason}")
         else:
             self._tell(txn, held, "")
 
     def _tell(self, txn: DomainTxn, held: KeyValue, reason: str) -> None:
-        """Write down why a holder is asked to leave; empty if it may stay. Its token stays.
+        """Record why a holder is asked to leave; an empty reason lets it stay. The token stays.
 
-        Whoever has taken several locks at once gives all back, and follows only one of them.
+        The holder of a lock set watches only one of its locks, so all of them are marked.
         """
-        holder = decode_sole_holder(held.value)
-        holder.asked_to_leave = reason
-        txn.put(held.key, encode_sole_holder(holder), held.lease)
-        for name in holder.also:
-            key = self._queue.holder_key(str(systemkey.unpack(held.key)[0]), name)
-            other = txn.get(key)
-            assert other is not None, "what is taken at once ends at once"
-            holder = decode_sole_holder(other.value)
+        namespace, _, _, name = map(str, systemkey.unpack(held.key))
+        for each in (name, *decode_sole_holder(held.value).also):
+            record = txn.get(self._queue.holder_key(namespace, each))
+            assert record is not None, "the locks of a set end together"
+            holder = decode_sole_holder(record.value)
             holder.asked_to_leave = reason
-            txn.put(key, encode_sole_holder(holder), held.lease)
+            txn.put(record.key, encode_sole_holder(holder), held.lease)
 
     def _successor(self, txn: DomainTxn, request: Any, held: KeyValue) -> KeyValue:
         """Give the first waiter that can follow, on the host that a request names, if it does.
@@ -134,13 +132,13 @@ class HandOver:
         first = txn.scan(*queue.waiters(namespace, name), limit=1)[0]
         if first.key == record.key:
             return
-        order = int(systemkey.unpack(first.key)[4]) - 1
+        order = order_of(first.key) - 1
         if order < 0:
             raise Conflict(f"the queue for {name!r} was changed too often", name=name)
         waiter = decode_waiter(record.value)
         txn.delete(record.key)
         txn.cancel_timer(record.key)
-        key = systemkey.pack(namespace, queue.domain, "waiter", name, order)
+        key = queue.waiter_key(namespace, name, order)
         txn.put(key, record.value, record.lease)
         if waiter.timeout_ms is not None:
             txn.set_timer(key, waiter.timeout_ms)

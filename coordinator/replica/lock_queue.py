@@ -24,21 +24,22 @@ from msgspec.structs import astuple
 from coordinator.replica.deadlocks import Wait, keep_holds, note_holds
 from coordinator.replica.domain import session_record
 from coordinator.replica.grant_records import (
+    NOBODY,
     OF_SET,
     Holder,
-    PermitTicket,
     SetWaiter,
     SoleHolder,
     TicketRecord,
     decode_holder,
-    decode_permit_ticket,
     decode_sole_holder,
     decode_ticket,
     decode_waiter,
     encode,
     holder_of,
     is_held_by,
+    order_of,
     permit_key,
+    waiter_fields,
 )
 from coordinator.replica.grants import GrantQueue, not_held
 from coordinator.replica.permits import SERVED_PER_ENTRY
@@ -53,8 +54,6 @@ if TYPE_CHECKING:
     from coordinator.replica.domain import DomainTxn, Records
     from coordinator_sdk.protocol.kv import KeyValue
 
-_SHARED = encode(Holder("", "", 0, "", "", "", 0, b""))
-
 
 class LockQueue(GrantQueue):
     """The locks of a domain, and the queues for them; takes requests as `GrantQueue` does."""
@@ -62,8 +61,8 @@ class LockQueue(GrantQueue):
     may_share = True
 
     def sharers(self, namespace: str, name: str) -> tuple[bytes, bytes]:
-        """Give the range of those who share a lock."""
-        start, end = systemkey.children(namespace, self.domain, "holder", name)
+        """Return the key range of a lock's shared holders."""
+        start, end = self.holders(namespace, name)
         return start + b"\0", end
 
     def followed_key(self, records: Records, request: Any) -> bytes:
@@ -134,15 +133,11 @@ class LockQueue(GrantQueue):
         return super().cancel(txn, request)
 
     def _sharer(self, txn: DomainTxn, request: Any) -> KeyValue | None:
-        """Give the record of who shares a lock with the request's ticket, if somebody does."""
-        namespace, name = request.namespace, request.name
-        record = txn.get(self.ticket_key(namespace, name, request.ticket))
-        if record is None or (ticket := decode_permit_ticket(record.value)).state != GRANTED:
+        """Return the record of the shared holder with the request's ticket, if there is one."""
+        record = txn.get(self.ticket_key(request.namespace, request.name, request.ticket))
+        if record is None or decode_ticket(record.value).state != GRANTED:
             return None
-        place = (namespace, self.domain, "holder", name, record.lease, ticket.owner)
-        held = txn.get(systemkey.pack(*place))
-        assert held is not None, "whoever shares a lock has a ticket and a holder's record"
-        return held
+        return self._co_holder(txn, request.namespace, request.name, record)
 
     def _held_by(self, txn: DomainTxn, request: Any) -> KeyValue:
         """Give the record of the request's owner, who holds the lock alone or shares it."""
@@ -197,14 +192,17 @@ class LockQueue(GrantQueue):
     def queued(
         self, records: Records, namespace: str, name: str, ticket: str, order: int
     ) -> TicketState:
-        """Tell the place of a ticket that waits: the last one, if it waits in several queues."""
-        record = records.get(systemkey.pack(namespace, self.domain, "waiter", name, order))
-        assert record is not None, "a ticket that waits has its place"
-        names = [name, *decode_waiter(record.value).also]
-        places = [
-            super(LockQueue, self).queued(records, namespace, each, ticket, order) for each in names
-        ]
-        return max(places, key=attrgetter("position"))
+        """Return the state of a queued ticket; in several queues, with its worst position."""
+        queued = super().queued
+        names = self._awaited_locks(records, namespace, name, order)
+        states = [queued(records, namespace, each, ticket, order) for each in names]
+        return max(states, key=attrgetter("position"))
+
+    def _awaited_locks(self, records: Records, namespace: str, name: str, order: int) -> list[str]:
+        """Return the names of all locks that a queued waiter asked for, ``name`` first."""
+        record = records.get(self.waiter_key(namespace, name, order))
+        assert record is not None, "a queued ticket has a waiter"
+        return [name, *decode_waiter(record.value).also]
 
     def _acquire_set(self, txn: DomainTxn, request: Any) -> TicketState:
         """Take several locks, or join the queues of all.
@@ -231,18 +229,7 @@ class LockQueue(GrantQueue):
         for name in names:  # The hooks for what has ended with its session may be still to run.
             self._stop_sharing(txn, namespace, name)
             self._let_others_join(txn, namespace, name)
-        waiter = SetWaiter(
-            request.owner,
-            ticket,
-            txn.meta.clock_ms,
-            request.timeout_ms,
-            request.reason,
-            opener.application,
-            opener.host,
-            opener.pid,
-            b"",
-            int(request.shared),
-        )
+        waiter = SetWaiter(*waiter_fields(request, opener, txn.meta.clock_ms), int(request.shared))
         order = txn.revision
         if self._can_have(txn, namespace, names, order, is_shared=request.shared):
             token = self._grant_set(txn, namespace, names, waiter, session)
@@ -251,19 +238,18 @@ class LockQueue(GrantQueue):
             reason = self._why_not_all(txn, namespace, names, order)
             return TicketState(ticket, EXPIRED, reason=reason)
         wait = Wait(self.domain, namespace, request.name, ticket, tuple(request.also))
+        ticket_record = encode(TicketRecord(QUEUED, order, ""))
         for name in names:
             waiter.also = [other for other in names if other != name]
-            place = namespace, self.domain
-            txn.put(systemkey.pack(*place, "waiter", name, order), encode(waiter), session)
-            txn.put(systemkey.pack(*place, "set", name, order), encode(wait), session)
-            state = encode(TicketRecord(QUEUED, order, ""))
-            txn.put(self.ticket_key(namespace, name, ticket), state, session)
-        noted = note_holds(txn, wait, request) if request.holds else b""
+            txn.put(self.waiter_key(namespace, name, order), encode(waiter), session)
+            txn.put(self._key("set", namespace, name, order), encode(wait), session)
+            txn.put(self.ticket_key(namespace, name, ticket), ticket_record, session)
+        holds = note_holds(txn, wait, request) if request.holds else b""
         for name in names:
-            owner = systemkey.pack(*place, "owner", name, session, request.owner)
-            txn.put(owner, noted if name == request.name else b"", session)
+            owner_key = self._key("owner", namespace, name, session, request.owner)
+            txn.put(owner_key, holds if name == request.name else b"", session)
         if waiter.timeout_ms is not None:
-            txn.set_timer(systemkey.pack(*place, "waiter", request.name, order), waiter.timeout_ms)
+            txn.set_timer(self.waiter_key(namespace, request.name, order), waiter.timeout_ms)
         return self.queued(txn, namespace, request.name, ticket, order)
 
     def _record_of(self, txn: DomainTxn, namespace: str, name: str, ticket: str) -> KeyValue | None:
@@ -278,9 +264,7 @@ class LockQueue(GrantQueue):
         if earlier.key == self.holder_key(namespace, name):
             names = _names(name, earlier)
         elif (ticket := decode_ticket(earlier.value)).state == QUEUED:
-            waiter = txn.get(systemkey.pack(namespace, self.domain, "waiter", name, ticket.order))
-            assert waiter is not None, "a ticket that waits has its place"
-            names = [name, *decode_waiter(waiter.value).also]
+            names = self._awaited_locks(txn, namespace, name, ticket.order)
         elif (sharer := self._sharer(txn, request)) is not None:
             names = _names(name, sharer)
         else:
@@ -293,12 +277,11 @@ class LockQueue(GrantQueue):
         Raises:
             WouldDeadlock: It does.
         """
-        owner = request.session, request.owner
-        place = request.namespace, self.domain
-        held = txn.get(self.holder_key(request.namespace, name))
+        namespace, owner = request.namespace, (request.session, request.owner)
+        held = txn.get(self.holder_key(namespace, name))
         if (
-            txn.get(systemkey.pack(*place, "owner", name, *owner))
-            or txn.get(systemkey.pack(*place, "holder", name, *owner))
+            txn.get(self._key("owner", namespace, name, *owner))
+            or txn.get(self._key("holder", namespace, name, *owner))
             or (held is not None and (held.lease, decode_holder(held.value).owner) == owner)
         ):
             raise WouldDeadlock(
@@ -340,8 +323,7 @@ class LockQueue(GrantQueue):
                 if not after or decode_holder(held.value).ticket != after:
                     return False
             start, _ = self.waiters(namespace, name)
-            place = systemkey.pack(namespace, self.domain, "waiter", name, order)
-            if txn.scan(start, place, limit=1):
+            if txn.scan(start, self.waiter_key(namespace, name, order), limit=1):
                 return False
         return True
 
@@ -363,14 +345,13 @@ class LockQueue(GrantQueue):
         record = txn.get(waiter_key) if waiter_key else None
         also = [] if record is None else decode_waiter(record.value).also
         if also:
-            order = int(systemkey.unpack(waiter_key)[-1])
-            return self._why_not_all(txn, namespace, [name, *also], order)
+            return self._why_not_all(txn, namespace, [name, *also], order_of(waiter_key))
         return self._why_not_this(txn, namespace, name, waiter_key)
 
     def _why_not_all(self, txn: DomainTxn, namespace: str, names: list[str], order: int) -> str:
         """Say which of several locks somebody can't have yet at its place, and who has it."""
         for name in names:
-            key = systemkey.pack(namespace, self.domain, "waiter", name, order)
+            key = self.waiter_key(namespace, name, order)
             if why := self._why_not_this(txn, namespace, name, key):
                 return f"{name!r} is {why}"
         return ""
@@ -378,10 +359,10 @@ class LockQueue(GrantQueue):
     def _why_not_this(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes) -> str:
         """Say who has a lock, or for whom it is kept: who comes first and waits for others, too."""
         why = super()._why_not(txn, namespace, name, waiter_key)
-        first = txn.scan(*self.waiters(namespace, name), limit=1)
-        if why or not first or first[0].key == waiter_key:
+        first = self.first_waiter(txn, namespace, name)
+        if why or first is None or first.key == waiter_key:
             return why
-        waiter = decode_waiter(first[0].value)
+        waiter = decode_waiter(first.value)
         others = " and ".join(map(repr, waiter.also))
         kept = f"kept for {waiter.owner} on {waiter.host}, who waits for {others} as well"
         return kept if others else ""
@@ -407,8 +388,7 @@ class LockQueue(GrantQueue):
         is_shared = held.key != self.holder_key(namespace, name)
         for each in names:
             if is_shared:
-                place = namespace, self.domain, "holder", each, held.lease, holder.owner
-                txn.delete(systemkey.pack(*place))
+                txn.delete(self._key("holder", namespace, each, held.lease, holder.owner))
                 txn.delete(self.ticket_key(namespace, each, holder.ticket))
             else:
                 txn.delete(self.holder_key(namespace, each))
@@ -417,11 +397,6 @@ class LockQueue(GrantQueue):
             self._let_others_join(txn, namespace, each)
 
     def _stop_sharing(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
-        """Once the last of those who shared a lock has gone, grant it to whoever comes next.
-
-        Returns:
-            The record of the lock, or of who comes first now.
-        """
         key = self.holder_key(namespace, name)
         held = txn.get(key)
         if held is None or held.lease or txn.scan(*self.sharers(namespace, name), limit=1):
@@ -429,16 +404,10 @@ class LockQueue(GrantQueue):
         txn.delete(key)
         return self._grant_next(txn, namespace, name)
 
-    def _still_shared(
-        self, txn: DomainTxn, namespace: str, name: str, held: KeyValue
-    ) -> KeyValue | None:
-        # The session of the last ones may have ended, while its hooks are still to run.
-        return self._stop_sharing(txn, namespace, name)
-
     def _leave(
         self, txn: DomainTxn, namespace: str, name: str, order: int, state: str, reason: str
     ) -> None:
-        record = txn.get(systemkey.pack(namespace, self.domain, "waiter", name, order))
+        record = txn.get(self.waiter_key(namespace, name, order))
         names = [name] if record is None else [name, *decode_waiter(record.value).also]
         for each in names:
             super()._leave(txn, namespace, each, order, state, reason)
@@ -454,15 +423,14 @@ class LockQueue(GrantQueue):
             self._admit(txn, namespace, name)
 
     def _join(self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int) -> int:
-        if txn.scan(*self.waiters(namespace, name), limit=1):
+        if self.first_waiter(txn, namespace, name) is not None:
             return 0
         return self._let_in(txn, namespace, name, holder, session)
 
     def _admit(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         served, pending = 0, [name]
         while pending:
-            first = txn.scan(*self.waiters(namespace, pending[-1]), limit=1)
-            names = self._admit_first(txn, namespace, pending[-1], first[0]) if first else []
+            names = self._admit_first(txn, namespace, pending[-1])
             if not names:
                 pending.pop()
                 continue
@@ -472,19 +440,17 @@ class LockQueue(GrantQueue):
                 for each in dict.fromkeys(pending):
                     txn.set_timer(self.holder_key(namespace, each), 1)
                 break
-        held = txn.get(self.holder_key(namespace, name))
-        if held is None:
-            held = next(iter(txn.scan(*self.waiters(namespace, name), limit=1)), None)
-        return held
+        return txn.get(self.holder_key(namespace, name)) or self.first_waiter(txn, namespace, name)
 
-    def _admit_first(
-        self, txn: DomainTxn, namespace: str, name: str, record: KeyValue
-    ) -> list[str]:
+    def _admit_first(self, txn: DomainTxn, namespace: str, name: str) -> list[str]:
         """Grant the first waiter of a queue, if it can join those who share the lock.
 
         Or if it wants several locks and can have them all now. Gives the names of the locks that
         the next in their queues may share with it.
         """
+        record = self.first_waiter(txn, namespace, name)
+        if record is None:
+            return []
         waiter = decode_waiter(record.value)
         names = [name, *waiter.also]
         if not waiter.also:
@@ -494,11 +460,11 @@ class LockQueue(GrantQueue):
             holder = holder_of(waiter, txn.meta.clock_ms)
             self._let_in(txn, namespace, name, holder, record.lease)
             return names
-        order = int(systemkey.unpack(record.key)[-1])
+        order = order_of(record.key)
         if not self._can_have(txn, namespace, names, order, is_shared=waiter.shared):
             return []
         for each in names:
-            place = txn.get(systemkey.pack(namespace, self.domain, "waiter", each, order))
+            place = txn.get(self.waiter_key(namespace, each, order))
             assert place is not None, "who wants several locks waits in the queues of all"
             self._dequeue(txn, namespace, each, place, decode_waiter(place.value))
             txn.delete(self.ticket_key(namespace, each, waiter.ticket))
@@ -511,12 +477,8 @@ class LockQueue(GrantQueue):
         """Let an owner share a lock that is free or shared; returns the token."""
         key = self.holder_key(namespace, name)
         if txn.get(key) is None:
-            txn.put(key, _SHARED)
-        key = systemkey.pack(namespace, self.domain, "holder", name, session, holder.owner)
-        token = txn.put(key, encode(holder), session).create_revision
-        ticket = PermitTicket(GRANTED, token, "", holder.owner)
-        txn.put(self.ticket_key(namespace, name, holder.ticket), encode(ticket), session)
-        return token
+            txn.put(key, encode(NOBODY))
+        return self._add_co_holder(txn, namespace, name, holder, session)
 
 
 def _names(name: str, held: KeyValue) -> list[str]:

@@ -14,7 +14,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from coordinator.replica.deadlocks import Wait, note_holds
+from msgspec.structs import astuple
+
 from coordinator.replica.domain import DomainTxn, session_record
 from coordinator.replica.grant_records import (
     Limit,
@@ -23,11 +24,14 @@ from coordinator.replica.grant_records import (
     PermitWaiter,
     decode_limit,
     decode_permit_holder,
-    decode_permit_ticket,
+    decode_ticket,
     decode_waiter,
     encode,
+    holder_of,
     is_held_by,
+    order_of,
     permit_key,
+    waiter_fields,
 )
 from coordinator.replica.grants import GrantQueue
 from coordinator.wire import systemkey
@@ -59,6 +63,7 @@ class PermitQueue(GrantQueue):
     """
 
     noun = "semaphore"
+    _ticket_record = PermitTicket
 
     def grant_key(self, claim: Any) -> bytes:
         """Give the key of what the owner that a request names has."""
@@ -71,10 +76,6 @@ class PermitQueue(GrantQueue):
     def limit_key(self, namespace: str, name: str) -> bytes:
         """Give the key of the record that counts the permits."""
         return systemkey.pack(namespace, self.domain, "limit", name)
-
-    def holders(self, namespace: str, name: str) -> tuple[bytes, bytes]:
-        """Give the range of those who have permits."""
-        return systemkey.children(namespace, self.domain, "holder", name)
 
     # ------------------------------------------------------------- what requests do
 
@@ -93,24 +94,13 @@ class PermitQueue(GrantQueue):
         earlier = txn.get(ticket_key)
         if earlier is not None:
             return self._asked_again(txn, request, earlier.lease)
-        owner_key = systemkey.pack(namespace, self.domain, "owner", name, session, request.owner)
+        owner_key = self._key("owner", namespace, name, session, request.owner)
         if txn.get(self.grant_key(request)) or txn.get(owner_key):
             raise WouldDeadlock(
                 f"owner {request.owner!r} already holds or awaits permits of {name!r}", name=name
             )
         limit = self._limit_of(txn, request)
-        waiter = PermitWaiter(
-            request.owner,
-            request.ticket,
-            txn.meta.clock_ms,
-            request.timeout_ms,
-            getattr(request, "reason", ""),
-            opener.application,
-            opener.host,
-            opener.pid,
-            b"",
-            request.permits,
-        )
+        waiter = PermitWaiter(*waiter_fields(request, opener, txn.meta.clock_ms), request.permits)
         is_first = self._is_nobody_waiting(txn, namespace, name)
         if is_first and limit.taken + waiter.permits <= limit.limit:
             token = self._grant(txn, namespace, name, waiter, session, limit)
@@ -119,19 +109,9 @@ class PermitQueue(GrantQueue):
         if waiter.timeout_ms is not None and waiter.timeout_ms <= 0:
             reason = self._why_not(txn, namespace, name) or "not enough permits are free"
             return TicketState(request.ticket, EXPIRED, reason=reason)
-        order = txn.revision
-        waiter_key = systemkey.pack(namespace, self.domain, "waiter", name, order)
-        txn.put(waiter_key, encode(waiter), session)
-        txn.put(ticket_key, encode(PermitTicket(QUEUED, order, "")), session)
-        is_holding = txn.format >= 3 and getattr(request, "holds", False)
-        noted = b""
-        if is_holding:
-            noted = note_holds(txn, Wait(self.domain, namespace, name, request.ticket), request)
-        txn.put(owner_key, noted, session)
-        if waiter.timeout_ms is not None:
-            txn.set_timer(waiter_key, waiter.timeout_ms)
+        state = self._enqueue(txn, request, waiter, ticket_key, owner_key)
         self._keep(txn, namespace, name, limit)
-        return self.queued(txn, namespace, name, request.ticket, order)
+        return state
 
     def release(self, txn: DomainTxn, request: Any) -> Struct:
         """Give permits back, and grant those who can go on with them.
@@ -158,17 +138,14 @@ class PermitQueue(GrantQueue):
         """Withdraw a ticket; with a reason, its owner can read that for a while."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
         record = txn.get(self.ticket_key(namespace, name, ticket))
-        entry = None if record is None else decode_permit_ticket(record.value)
-        if record is None or entry is None or entry.state not in (QUEUED, GRANTED):
+        if record is None or (entry := decode_ticket(record.value)).state not in (QUEUED, GRANTED):
             return self._result(txn.revision - 1, False)
         if entry.state == QUEUED:
             reason = getattr(request, "reason", "") or "cancelled"
             self._leave(txn, namespace, name, entry.order, CANCELLED, reason)
             self._serve(txn, namespace, name)
             return self._result(txn.revision, True)
-        place = (namespace, self.domain, "holder", name, record.lease, entry.owner)
-        held = txn.get(systemkey.pack(*place))
-        assert held is not None, "a granted ticket has its permits"
+        held = self._co_holder(txn, namespace, name, record)
         return self._take_back(txn, namespace, name, held, getattr(request, "reason", ""))
 
     def resize(self, txn: DomainTxn, request: Any) -> Struct:
@@ -253,19 +230,18 @@ class PermitQueue(GrantQueue):
     def _serve_within(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
         """Grant the first waiters as long as there are enough permits for the next of them."""
         for _ in range(SERVED_PER_ENTRY):
-            first = txn.scan(*self.waiters(namespace, name), limit=1)
-            if not first:
+            first = self.first_waiter(txn, namespace, name)
+            if first is None:
                 break
-            waiter = decode_waiter(first[0].value)
+            waiter = decode_waiter(first.value)
             if waiter.permits > limit.most:
-                order = int(systemkey.unpack(first[0].key)[4])
                 reason = f"the {self.noun} was resized to {limit.most}"
-                self._leave(txn, namespace, name, order, EXPIRED, reason)
+                self._leave(txn, namespace, name, order_of(first.key), EXPIRED, reason)
                 continue
             if limit.taken + waiter.permits > limit.limit:
                 break
-            self._dequeue(txn, namespace, name, first[0], waiter)
-            self._grant(txn, namespace, name, waiter, first[0].lease, limit)
+            self._dequeue(txn, namespace, name, first, waiter)
+            self._grant(txn, namespace, name, waiter, first.lease, limit)
         else:
             txn.set_timer(self.limit_key(namespace, name), 1)
         self._keep(txn, namespace, name, limit)
@@ -280,26 +256,12 @@ class PermitQueue(GrantQueue):
         limit: Limit,
     ) -> int:
         """Give a waiter its permits; returns the token."""
-        holder = PermitHolder(
-            waiter.owner,
-            waiter.ticket,
-            txn.meta.clock_ms,
-            waiter.reason,
-            waiter.application,
-            waiter.host,
-            waiter.pid,
-            waiter.value,
-            waiter.permits,
-        )
-        key = systemkey.pack(namespace, self.domain, "holder", name, session, waiter.owner)
-        token = txn.put(key, encode(holder), session).create_revision
-        ticket = PermitTicket(GRANTED, token, "", waiter.owner)
-        txn.put(self.ticket_key(namespace, name, waiter.ticket), encode(ticket), session)
+        holder = PermitHolder(*astuple(holder_of(waiter, txn.meta.clock_ms)), waiter.permits)
         limit.taken += waiter.permits
-        return token
+        return self._add_co_holder(txn, namespace, name, holder, session)
 
     def _is_nobody_waiting(self, txn: DomainTxn, namespace: str, name: str) -> bool:
-        return not txn.scan(*self.waiters(namespace, name), limit=1)
+        return self.first_waiter(txn, namespace, name) is None
 
     def _keep(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
         """Write down how many permits are taken; forget what the next client will say anyway."""
