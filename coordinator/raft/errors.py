@@ -18,7 +18,12 @@ Invariants are raised rather than asserted: they hold whatever the interpreter's
 
 
 class RaftError(Exception):
-    """Anything the core raises."""
+    """Anything the core raises. Default messages are those of etcd's library."""
+
+    default_message = ""
+
+    def __init__(self, message: str = "") -> None:
+        super().__init__(message or self.default_message)
 
 
 class ProposalDropped(RaftError):
@@ -28,25 +33,19 @@ class ProposalDropped(RaftError):
     been removed, when forwarding is disabled, or when the uncommitted tail of the log is full.
     """
 
-    def __init__(self) -> None:
-        """Say it in the words every implementation of this family uses."""
-        super().__init__("raft proposal dropped")
+    default_message = "raft proposal dropped"
 
 
 class StepLocalMessage(RaftError):
     """A message that only this member may give itself came from somewhere else."""
 
-    def __init__(self) -> None:
-        """Say what happened."""
-        super().__init__("raft: cannot step raft local message")
+    default_message = "raft: cannot step raft local message"
 
 
 class StepPeerNotFound(RaftError):
     """An answer came from a member that is not in the configuration."""
 
-    def __init__(self) -> None:
-        """Say what happened."""
-        super().__init__("raft: cannot step as peer not found")
+    default_message = "raft: cannot step as peer not found"
 
 
 class ConfChangeRefused(RaftError):
@@ -64,33 +63,25 @@ class RaftStorageError(RaftError):
 class EntriesCompacted(RaftStorageError):
     """The entry has been compacted away: it lies before the first index kept."""
 
-    def __init__(self) -> None:
-        """Say what happened."""
-        super().__init__("requested index is unavailable due to compaction")
+    default_message = "requested index is unavailable due to compaction"
 
 
 class EntriesUnavailable(RaftStorageError):
     """The entry does not exist yet: it lies after the last index."""
 
-    def __init__(self) -> None:
-        """Say what happened."""
-        super().__init__("requested entry at index is unavailable")
+    default_message = "requested entry at index is unavailable"
 
 
 class SnapshotOutOfDate(RaftStorageError):
     """A newer snapshot is already there."""
 
-    def __init__(self) -> None:
-        """Say what happened."""
-        super().__init__("requested index is older than the existing snapshot")
+    default_message = "requested index is older than the existing snapshot"
 
 
 class SnapshotTemporarilyUnavailable(RaftStorageError):
     """A snapshot is being prepared; the core asks again with the next message to that member."""
 
-    def __init__(self) -> None:
-        """Say what happened."""
-        super().__init__("snapshot is temporarily unavailable")
+    default_message = "snapshot is temporarily unavailable"
 
 
 class InvariantBroken(RaftError):

@@ -17,6 +17,7 @@ snapshot has been reported.
 """
 
 from collections import deque
+from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from coordinator.raft.errors import InvariantBroken
@@ -100,83 +101,39 @@ class Inflights:
         self.bytes = 0
 
 
+@dataclass(slots=True, kw_only=True, eq=False)
 class FollowerProgress:
     """One follower (or the leader itself), as the leader sees it."""
-
-    __slots__ = (
-        "flow_paused",
-        "inflights",
-        "is_learner",
-        "match",
-        "next",
-        "pending_snapshot",
-        "recent_active",
-        "sent_commit",
-        "state",
-    )
 
     match: int
     """Highest index at which its log is known to agree with the leader's."""
     next: int
     """Index of the next entry to send. Invariant: match < next; what lies between is on its way.
     In SNAPSHOT it is pending_snapshot + 1."""
-    sent_commit: int
+    sent_commit: int = 0
     """Highest commit index on its way to it. Falls back when messages may have been lost."""
-    state: ProgressState
-    pending_snapshot: int
+    state: ProgressState = PROBE
+    pending_snapshot: int = 0
     """In SNAPSHOT: index of the snapshot that was sent. The follower leaves the state when it
     acknowledges an entry from which the log can continue, whatever its index: snapshots may come
     from elsewhere."""
-    recent_active: bool
+    recent_active: bool = False
     """Whether it has been heard from since the quorum was last checked. Always true for the
     leader."""
-    flow_paused: bool
+    flow_paused: bool = False
     """Whether MSG_APPs wait for the next answer to a heartbeat: a probe is under way, or the window
     is full. One message per interval still goes out, so that a window whose messages were all lost
     cannot stay full for ever."""
     inflights: Inflights
-    is_learner: bool
-
-    def __init__(
-        self,
-        *,
-        match: int,
-        next: int,
-        inflights: Inflights,
-        is_learner: bool = False,
-        recent_active: bool = False,
-    ) -> None:
-        """Start probing at `next`."""
-        self.match = match
-        self.next = next
-        self.sent_commit = 0
-        self.state = PROBE
-        self.pending_snapshot = 0
-        self.recent_active = recent_active
-        self.flow_paused = False
-        self.inflights = inflights
-        self.is_learner = is_learner
+    is_learner: bool = False
 
     def copy(self) -> "FollowerProgress":
-        """Return a copy for a new configuration; it shares the window of messages on their way."""
-        twin = FollowerProgress(
-            match=self.match,
-            next=self.next,
-            inflights=self.inflights,
-            is_learner=self.is_learner,
-            recent_active=self.recent_active,
-        )
-        twin.sent_commit = self.sent_commit
-        twin.state = self.state
-        twin.pending_snapshot = self.pending_snapshot
-        twin.flow_paused = self.flow_paused
-        return twin
+        """Return a copy for a new configuration; it shares the window of inflight messages."""
+        return replace(self)
 
     def snapshot_copy(self) -> "FollowerProgress":
-        """Return a copy that shares nothing, for those who only look."""
-        twin = self.copy()
-        twin.inflights = self.inflights.copy()
-        return twin
+        """Return a copy that shares nothing, for status reports."""
+        return replace(self, inflights=self.inflights.copy())
 
     def _reset(self, state: ProgressState) -> None:
         self.flow_paused = False
