@@ -35,19 +35,6 @@ class PeerDescription(Struct, array_like=True, frozen=True):
     members: list[DescribedMember]
 
 
-_encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(PeerDescription).decode
-
-
-def encode_description(description: PeerDescription) -> bytes:
-    """Return the wire form."""
-    return _encode(description)
-
-
-def decode_description(data: bytes) -> PeerDescription:
-    """Return the description in ``data``.
-
-    Raises:
-        msgspec.DecodeError: It is none.
-    """
-    return _decode(data)
+encode_description: Final = msgspec.msgpack.Encoder().encode
+decode_description: Final = msgspec.msgpack.Decoder(PeerDescription).decode
+"""Raises ``msgspec.DecodeError`` for anything but a description."""

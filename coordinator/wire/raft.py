@@ -232,23 +232,12 @@ AnyConfChange = ConfChange | ConfChangeV2
 _LEAVE_JOINT: Final = ConfChangeV2()
 
 _encoder: Final = msgspec.msgpack.Encoder()
-_message_decoder: Final = msgspec.msgpack.Decoder(Message)
 _conf_change_decoder: Final = msgspec.msgpack.Decoder(ConfChange)
 _conf_change_v2_decoder: Final = msgspec.msgpack.Decoder(ConfChangeV2)
 
-
-def encode_message(message: Message) -> bytes:
-    """Return the wire form of one message."""
-    return _encoder.encode(message)
-
-
-def decode_message(data: bytes) -> Message:
-    """Return the message in `data`.
-
-    Raises:
-        msgspec.DecodeError: `data` is not a message, or a field is out of its range.
-    """
-    return _message_decoder.decode(data)
+encode_message: Final = _encoder.encode
+decode_message: Final = msgspec.msgpack.Decoder(Message).decode
+"""Raises ``msgspec.DecodeError`` for anything but a message, or a field that is out of range."""
 
 
 def conf_change_entry(change: AnyConfChange | None) -> Entry:
