@@ -129,7 +129,7 @@ class AuditLog:
 
         For a state that becomes the first one of another group.
         """
-        for begin in self._begins[self._first :]:
+        for begin in self.begins():
             self.changed[begin] = None
         self._begins = array("q")
         self._first = 0

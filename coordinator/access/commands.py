@@ -13,7 +13,12 @@ from coordinator.keyspace.check import check_id
 from coordinator.wire.command import TokenKeyAdd
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol import auth
-from coordinator_sdk.protocol.auth import ApiKeyCreateResult, AuthResult
+from coordinator_sdk.protocol.auth import (
+    ApiKeyCreateResult,
+    AuthResult,
+    DomainPermission,
+    KeyPermission,
+)
 
 if TYPE_CHECKING:
     from coordinator.access.store import AuthStore
@@ -40,6 +45,10 @@ Command = (
     | TokenKeyAdd
 )
 COMMANDS: Final[tuple[type[Any], ...]] = get_args(Command)
+_CREATING: Final = (
+    auth.AuthInit | auth.UserAdd | auth.UserChangePassword | auth.RoleAdd | auth.ApiKeyCreate
+)
+"""Commands that store a new name or secret."""
 
 
 def apply(store: AuthStore, command: Command, clock_ms: int) -> AuthResult | ApiKeyCreateResult:
@@ -53,87 +62,69 @@ def apply(store: AuthStore, command: Command, clock_ms: int) -> AuthResult | Api
     Raises:
         NotApplied: It is refused; nothing has changed.
     """
-    revision = _apply(store, command, clock_ms)
+    _apply(store, command, clock_ms)
     if isinstance(command, auth.ApiKeyCreate):
-        return ApiKeyCreateResult(command.key, "", revision)
-    return AuthResult(revision)
+        return ApiKeyCreateResult(command.key, "", store.revision)
+    return AuthResult(store.revision)
 
 
-def _apply(store: AuthStore, command: Command, clock_ms: int) -> int:
+def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
+    if isinstance(command, _CREATING):
+        check_names(command)
     match command:
         case auth.AuthEnable():
-            return store.enable()
+            store.enable()
         case auth.AuthDisable():
-            return store.disable()
+            store.disable()
         case auth.AuthInit():
-            check_names(command)
-            return store.begin_with_root(command.password_hash)
+            store.begin_with_root(command.password_hash)
         case auth.UserAdd():
-            check_names(command)
-            return store.user_add(
+            store.user_add(
                 command.user,
                 command.password_hash,
                 no_password=command.no_password,
                 certificate_names=command.certificate_names,
             )
         case auth.UserDelete():
-            return store.user_delete(command.user)
+            store.user_delete(command.user)
         case auth.UserChangePassword():
-            check_names(command)
-            return store.user_change_password(command.user, command.password_hash)
+            store.user_change_password(command.user, command.password_hash)
         case auth.UserSetCertificates():
-            return store.user_set_certificates(command.user, command.certificate_names)
+            store.user_set_certificates(command.user, command.certificate_names)
         case auth.UserGrantRole():
-            return store.user_grant_role(command.user, command.role)
+            store.user_grant_role(command.user, command.role)
         case auth.UserRevokeRole():
-            return store.user_revoke_role(command.user, command.role)
+            store.user_revoke_role(command.user, command.role)
         case auth.RoleAdd():
-            check_names(command)
-            return store.role_add(command.role)
+            store.role_add(command.role)
         case auth.RoleDelete():
-            return store.role_delete(command.role)
-        case auth.RoleGrant():
-            return _grant_permission(store, command)
-        case auth.RoleRevoke():
-            return _revoke_permission(store, command)
+            store.role_delete(command.role)
+        case auth.RoleGrant(key=KeyPermission() as keys, domain=None):
+            store.role_grant_key(command.role, keys)
+        case auth.RoleGrant(key=None, domain=DomainPermission() as permission):
+            check_action(permission.action)
+            store.role_grant_domain(command.role, permission)
+        case auth.RoleRevoke(key=KeyPermission() as keys, domain=None):
+            store.role_revoke_key(command.role, keys.key, keys.range_end)
+        case auth.RoleRevoke(key=None, domain=DomainPermission() as permission):
+            store.role_revoke_domain(command.role, permission)
+        case auth.RoleGrant() | auth.RoleRevoke():  # With neither permission, or with both.
+            raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
         case auth.ApiKeyCreate():
-            return _create_key(store, command, clock_ms)
+            _create_key(store, command, clock_ms)
         case auth.ApiKeyRevoke():
-            return store.key_revoke(command.key)
+            store.key_revoke(command.key)
         case TokenKeyAdd():
-            return store.add_token_key(command.name, command.secret)
+            store.add_token_key(command.name, command.secret)
 
 
-def _grant_permission(store: AuthStore, command: auth.RoleGrant) -> int:
-    _check_one_permission(command)
-    if command.key is not None:
-        return store.role_grant_key(command.role, command.key)
-    assert command.domain is not None
-    check_action(command.domain.action)
-    return store.role_grant_domain(command.role, command.domain)
-
-
-def _revoke_permission(store: AuthStore, command: auth.RoleRevoke) -> int:
-    _check_one_permission(command)
-    if command.key is not None:
-        return store.role_revoke_key(command.role, command.key.key, command.key.range_end)
-    assert command.domain is not None
-    return store.role_revoke_domain(command.role, command.domain)
-
-
-def _check_one_permission(command: auth.RoleGrant | auth.RoleRevoke) -> None:
-    if (command.key is None) == (command.domain is None):
-        raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
-
-
-def _create_key(store: AuthStore, command: auth.ApiKeyCreate, clock_ms: int) -> int:
-    check_names(command)
+def _create_key(store: AuthStore, command: auth.ApiKeyCreate, clock_ms: int) -> None:
     check_id(command.key, "key")
     if command.expires_ms < 0:
         raise InvalidRequest("expires_ms: must not be negative", field="expires_ms")
     if len(command.label.encode()) > LABEL_BYTES_MAX:
         raise InvalidRequest(f"label: at most {LABEL_BYTES_MAX} bytes", field="label")
-    return store.key_create(
+    store.key_create(
         ApiKeyRecord(
             command.key,
             command.user,

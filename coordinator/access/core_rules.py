@@ -12,6 +12,7 @@ from typing import Any
 from coordinator.access.records import KEY_SCOPE
 from coordinator.access.rights import roles_of
 from coordinator.access.rules import KNOWN, OPEN, Requester, Rule, allowed, listing, may_use_guard
+from coordinator.keyspace.execute import walk
 from coordinator.keyspace.leases import SESSION
 from coordinator.keyspace.records import SYSTEM, USER
 from coordinator.wire import command as internal
@@ -63,24 +64,22 @@ def may_write(requester: Requester, op: kv.Put | kv.Delete) -> bool:
 
 def may_run(requester: Requester, txn: kv.Txn) -> bool:
     """Tell whether somebody may run a transaction, also as a part of another request."""
-    may_read = requester.rights.may_read
-    pending: list[Any] = [txn]
-    while pending:
-        op = pending.pop()
-        if type(op) is kv.Txn:
-            is_allowed = may_use_guard(requester, op.guard) and all(
-                may_read(compare.key, compare.range_end) for compare in op.compare
-            )
-            pending += op.success
-            pending += op.failure
-        else:
-            is_allowed = _MAY[type(op)](requester, op)
-        if not is_allowed:
-            return False
-    return True
+    return all(_MAY[type(op)](requester, op) for op in walk(txn))
 
 
-_MAY: dict[type[Any], Any] = {kv.Put: _may_put, kv.Range: _may_read, kv.Delete: _may_delete}
+def _may_compare(requester: Requester, op: kv.Txn) -> bool:
+    """Check a transaction's own guard and compares, without the operations of its branches."""
+    return may_use_guard(requester, op.guard) and all(
+        requester.rights.may_read(compare.key, compare.range_end) for compare in op.compare
+    )
+
+
+_MAY: dict[type[Any], Any] = {
+    kv.Put: _may_put,
+    kv.Range: _may_read,
+    kv.Delete: _may_delete,
+    kv.Txn: _may_compare,
+}
 
 
 # ---------------------------------------------------------------- leases and sessions

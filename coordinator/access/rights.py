@@ -7,6 +7,7 @@ them comes from, as in etcd.
 from __future__ import annotations
 
 from bisect import bisect_right
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from coordinator.access.records import KEY_SCOPE, ROLE_SCOPE
@@ -48,7 +49,7 @@ class KeyIntervals:
     def __init__(self, intervals: Iterable[Interval] = ()) -> None:
         self._starts: list[bytes] = []
         self._ends: list[bytes | None] = []
-        for start, end in sorted(intervals, key=_start_of):
+        for start, end in sorted(intervals, key=itemgetter(0)):
             if not self._starts or not _reaches(self._ends[-1], start):
                 self._starts.append(start)
                 self._ends.append(end)
@@ -78,10 +79,6 @@ class KeyIntervals:
             return True
         first, last = min(names), max(names)
         return self.covers(first, last + b"\0") or all(map(self.covers, names))
-
-
-def _start_of(interval: Interval) -> bytes:
-    return interval[0]
 
 
 def _reaches(end: bytes | None, key: bytes) -> bool:

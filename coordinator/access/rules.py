@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from coordinator.keyspace.records import SYSTEM
 from coordinator.sessions import records
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Guard, KeyValue
 
 
-class Requester:
+class Requester(NamedTuple):
     """The caller whose request is checked, with its rights and the state.
 
     Attributes:
@@ -31,20 +32,15 @@ class Requester:
         keyspace: The published state.
     """
 
-    __slots__ = ("actor", "auth", "keyspace", "rights", "scope")
-
-    def __init__(
-        self, actor: str, scope: str, rights: Rights, auth: AuthStore, keyspace: Keyspace
-    ) -> None:
-        self.actor = actor
-        self.scope = scope
-        self.rights = rights
-        self.auth = auth
-        self.keyspace = keyspace
+    actor: str
+    scope: str
+    rights: Rights
+    auth: AuthStore
+    keyspace: Keyspace
 
     def get(self, key: bytes) -> KeyValue | None:
         """Read one system record."""
-        return self.keyspace.get(1, key)
+        return self.keyspace.get(SYSTEM, key)
 
     def owns(self, session: int) -> bool:
         """Tell whether a session is the requester's; one that does not exist is nobody else's."""

@@ -11,6 +11,7 @@ revision of the keyspace, but one of its own, ``revision``. Invariants:
 from __future__ import annotations
 
 from bisect import insort
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -45,6 +46,8 @@ from coordinator_sdk.protocol.auth import ROOT, DomainPermission, KeyPermission
 if TYPE_CHECKING:
     from coordinator.access.rights import Rights
 
+_key_range = attrgetter("key", "range_end")
+
 
 class AuthStore:
     """The users, the roles and the API keys.
@@ -59,18 +62,6 @@ class AuthStore:
         changed: Per table of the state database, the records that changed since somebody asked.
         rights: What was worked out since the last change, by user and scope.
     """
-
-    __slots__ = (
-        "_effects",
-        "api_keys",
-        "changed",
-        "enabled",
-        "revision",
-        "rights",
-        "roles",
-        "token_keys",
-        "users",
-    )
 
     def __init__(self) -> None:
         self.enabled = False
@@ -122,13 +113,12 @@ class AuthStore:
                 names.clear()
         return dumped
 
-    def _commit(self, table: str = "", name: str | int = "") -> int:
-        """Make a revision, of a record that has changed if one is named; gives its number."""
+    def _commit(self, table: str = "", name: str | int = "") -> None:
+        """Make a revision, of a record that has changed if one is named."""
         if table:
             self._touch(table, name)
         self.revision += 1
         self.rights.clear()
-        return self.revision
 
     def _touch(self, table: str, name: str | int) -> None:
         self.changed[table][name] = None
@@ -136,30 +126,29 @@ class AuthStore:
 
     # ------------------------------------------------------------ on and off
 
-    def enable(self) -> int:
+    def enable(self) -> None:
         """Turn authentication on: from now on everything is denied by default.
 
         Raises:
             Conflict: There is no root user, or it lacks the role root.
         """
         if self.enabled:
-            return self.revision
+            return
         root = self.users.get(ROOT)
         if root is None:
             raise Conflict(texts.ROOT_USER_MISSING)
         if ROOT not in root.roles:
             raise Conflict(texts.ROOT_ROLE_MISSING)
         self.enabled = True
-        return self._commit()
+        self._commit()
 
-    def disable(self) -> int:
+    def disable(self) -> None:
         """Turn authentication off: everybody may do everything."""
-        if not self.enabled:
-            return self.revision
-        self.enabled = False
-        return self._commit()
+        if self.enabled:
+            self.enabled = False
+            self._commit()
 
-    def begin_with_root(self, password_hash: str) -> int:
+    def begin_with_root(self, password_hash: str) -> None:
         """Make the user and the role root, and enable, at once.
 
         Raises:
@@ -168,8 +157,7 @@ class AuthStore:
         """
         if self.enabled:
             raise Conflict("authentication is enabled already")
-        if not password_hash:
-            raise InvalidRequest("password: must not be empty", field="password")
+        _check_password(password_hash)
         if ROOT not in self.users:
             self.user_add(ROOT, password_hash)
         else:
@@ -181,16 +169,15 @@ class AuthStore:
         if ROOT not in self.users[ROOT].roles:
             insort(self.users[ROOT].roles, ROOT)
             self._touch("users", ROOT)
-        return self.enable()
+        self.enable()
 
-    def add_token_key(self, name: str, secret: bytes) -> int:
+    def add_token_key(self, name: str, secret: bytes) -> None:
         """Sign tokens with another secret from now on; the former ones still verify."""
         if name not in self.token_keys:
             self.token_keys[name] = secret
             while len(self.token_keys) > TOKEN_KEYS_MAX:
                 del self.token_keys[next(iter(self.token_keys))]
-            return self._commit()
-        return self.revision
+            self._commit()
 
     def end_logins(self, revision: int) -> None:
         """Make everybody log in again: no token that was issued before is valid any more.
@@ -227,7 +214,7 @@ class AuthStore:
         *,
         no_password: bool = False,
         certificate_names: list[str] | None = None,
-    ) -> int:
+    ) -> None:
         """Add a user.
 
         Raises:
@@ -239,19 +226,17 @@ class AuthStore:
             raise InvalidRequest(texts.USER_EMPTY, field="user")
         if name in self.users:
             raise AlreadyExists(texts.USER_EXISTS, user=name)
-        if not password_hash and not no_password:
-            raise InvalidRequest("password: must not be empty", field="password")
+        if not no_password:
+            _check_password(password_hash)
         if len(self.users) >= USERS_MAX:
             raise Exhausted(f"at most {USERS_MAX} users", limit="users")
         names = sorted(certificate_names or [])
-        self.check_certificates(name, names)
-        revision = self._commit()
+        self._check_certificates(name, names)
+        self._commit("users", name)
         hashed = "" if no_password else password_hash
-        self.users[name] = UserRecord(name, hashed, [], no_password, names, revision)
-        self._touch("users", name)
-        return revision
+        self.users[name] = UserRecord(name, hashed, [], no_password, names, self.revision)
 
-    def user_delete(self, name: str) -> int:
+    def user_delete(self, name: str) -> None:
         """Delete a user and its API keys.
 
         Raises:
@@ -266,9 +251,9 @@ class AuthStore:
         for key in [key for key, record in self.api_keys.items() if record.user == name]:
             del self.api_keys[key]
             self._touch("api_keys", key)
-        return self._commit()
+        self._commit()
 
-    def user_change_password(self, name: str, password_hash: str) -> int:
+    def user_change_password(self, name: str, password_hash: str) -> None:
         """Give a user another password; who proved to be it before has to do so again.
 
         Raises:
@@ -276,14 +261,11 @@ class AuthStore:
             InvalidRequest: The password is empty.
         """
         user = self.user(name)
-        if not password_hash:
-            raise InvalidRequest("password: must not be empty", field="password")
-        user.since = self._commit()
-        user.password_hash, user.no_password = password_hash, False
-        self._touch("users", name)
-        return self.revision
+        _check_password(password_hash)
+        self._commit("users", name)
+        user.password_hash, user.no_password, user.since = password_hash, False, self.revision
 
-    def user_set_certificates(self, name: str, certificate_names: list[str]) -> int:
+    def user_set_certificates(self, name: str, certificate_names: list[str]) -> None:
         """Change the names in certificates that stand for a user.
 
         Raises:
@@ -291,28 +273,25 @@ class AuthStore:
             AlreadyExists: One of them stands for another user.
         """
         user = self.user(name)
-        self.check_certificates(name, certificate_names)
+        self._check_certificates(name, certificate_names)
         user.certificate_names = sorted(certificate_names)
-        return self._commit("users", name)
+        self._commit("users", name)
 
-    def check_certificates(self, name: str, certificate_names: list[str]) -> None:
+    def _check_certificates(self, name: str, certificate_names: list[str]) -> None:
         """Refuse a name in a certificate that stands for another user.
 
         Raises:
             AlreadyExists: One does.
         """
         for other in self.users.values():
-            if other.user != name:
-                taken = [
-                    wanted for wanted in certificate_names if wanted in other.certificate_names
-                ]
-                if taken:
+            for wanted in certificate_names:
+                if other.user != name and wanted in other.certificate_names:
                     raise AlreadyExists(
-                        f"certificate_names: {taken[0]!r} stands for user {other.user!r}",
+                        f"certificate_names: {wanted!r} stands for user {other.user!r}",
                         field="certificate_names",
                     )
 
-    def user_grant_role(self, name: str, role: str) -> int:
+    def user_grant_role(self, name: str, role: str) -> None:
         """Give a user a role; it may have it already.
 
         Raises:
@@ -323,13 +302,13 @@ class AuthStore:
         if role != ROOT:
             self.role(role)
         if role in user.roles:
-            return self.revision
+            return
         if len(user.roles) >= PERMISSIONS_MAX:
             raise Exhausted(f"a user has at most {PERMISSIONS_MAX} roles", limit="roles")
         insort(user.roles, role)
-        return self._commit("users", name)
+        self._commit("users", name)
 
-    def user_revoke_role(self, name: str, role: str) -> int:
+    def user_revoke_role(self, name: str, role: str) -> None:
         """Take a role from a user.
 
         Raises:
@@ -343,7 +322,7 @@ class AuthStore:
         if role not in user.roles:
             raise Conflict(texts.ROLE_NOT_GRANTED, user=name, role=role)
         user.roles.remove(role)
-        return self._commit("users", name)
+        self._commit("users", name)
 
     # ------------------------------------------------------------ roles
 
@@ -358,7 +337,7 @@ class AuthStore:
             raise NotFound(texts.ROLE_NOT_FOUND, role=name)
         return role
 
-    def role_add(self, name: str) -> int:
+    def role_add(self, name: str) -> None:
         """Add a role.
 
         Raises:
@@ -373,9 +352,9 @@ class AuthStore:
         if len(self.roles) >= ROLES_MAX:
             raise Exhausted(f"at most {ROLES_MAX} roles", limit="roles")
         self.roles[name] = RoleRecord(name)
-        return self._commit("roles", name)
+        self._commit("roles", name)
 
-    def role_delete(self, name: str) -> int:
+    def role_delete(self, name: str) -> None:
         """Delete a role; whoever has it loses it.
 
         Raises:
@@ -391,9 +370,9 @@ class AuthStore:
             if name in user.roles:
                 user.roles.remove(name)
                 self._touch("users", user.user)
-        return self._commit()
+        self._commit()
 
-    def role_grant_key(self, name: str, wanted: KeyPermission) -> int:
+    def role_grant_key(self, name: str, wanted: KeyPermission) -> None:
         """Let a role allow access to keys; access to the same keys is replaced.
 
         Raises:
@@ -406,13 +385,15 @@ class AuthStore:
             raise InvalidRequest(texts.INVALID_MANAGEMENT, field="key.key")
         if interval_of(wanted.key, wanted.range_end) is None or not 0 <= wanted.access <= 2:
             raise InvalidRequest(texts.INVALID_MANAGEMENT, field="key.range_end")
-        others = [permission for permission in role.keys if _span(permission) != _span(wanted)]
+        others = [
+            permission for permission in role.keys if _key_range(permission) != _key_range(wanted)
+        ]
         if len(others) == len(role.keys):
             self._check_room(role)
-        role.keys = sorted([*others, wanted], key=_span)
-        return self._commit("roles", name)
+        role.keys = sorted([*others, wanted], key=_key_range)
+        self._commit("roles", name)
 
-    def role_revoke_key(self, name: str, key: bytes, range_end: bytes) -> int:
+    def role_revoke_key(self, name: str, key: bytes, range_end: bytes) -> None:
         """Take access to keys from a role.
 
         Raises:
@@ -420,13 +401,15 @@ class AuthStore:
             Conflict: It has no permission on exactly these keys.
         """
         role = self.role(name)
-        kept = [permission for permission in role.keys if _span(permission) != (key, range_end)]
+        kept = [
+            permission for permission in role.keys if _key_range(permission) != (key, range_end)
+        ]
         if len(kept) == len(role.keys):
             raise Conflict(texts.PERMISSION_NOT_GRANTED, role=name)
         role.keys = kept
-        return self._commit("roles", name)
+        self._commit("roles", name)
 
-    def role_grant_domain(self, name: str, wanted: DomainPermission) -> int:
+    def role_grant_domain(self, name: str, wanted: DomainPermission) -> None:
         """Let a role allow an action; it may do so already.
 
         Raises:
@@ -435,12 +418,14 @@ class AuthStore:
         """
         role = self.role(name)
         if wanted in role.domains:
-            return self.revision
+            return
         self._check_room(role)
-        role.domains = sorted([*role.domains, wanted], key=_facts)
-        return self._commit("roles", name)
+        role.domains = sorted(
+            [*role.domains, wanted], key=attrgetter("action", "namespace", "name")
+        )
+        self._commit("roles", name)
 
-    def role_revoke_domain(self, name: str, unwanted: DomainPermission) -> int:
+    def role_revoke_domain(self, name: str, unwanted: DomainPermission) -> None:
         """Take an action from a role.
 
         Raises:
@@ -451,7 +436,7 @@ class AuthStore:
         if unwanted not in role.domains:
             raise Conflict(texts.PERMISSION_NOT_GRANTED, role=name)
         role.domains = [permission for permission in role.domains if permission != unwanted]
-        return self._commit("roles", name)
+        self._commit("roles", name)
 
     def _check_room(self, role: RoleRecord) -> None:
         if len(role.keys) + len(role.domains) >= PERMISSIONS_MAX:
@@ -461,7 +446,7 @@ class AuthStore:
 
     # ------------------------------------------------------------ API keys
 
-    def key_create(self, record: ApiKeyRecord) -> int:
+    def key_create(self, record: ApiKeyRecord) -> None:
         """Add an API key.
 
         Raises:
@@ -481,9 +466,9 @@ class AuthStore:
         if len(self.api_keys) >= API_KEYS_MAX:
             raise Exhausted(f"at most {API_KEYS_MAX} API keys", limit="api_keys")
         self.api_keys[record.key] = record
-        return self._commit("api_keys", record.key)
+        self._commit("api_keys", record.key)
 
-    def key_revoke(self, key: int) -> int:
+    def key_revoke(self, key: int) -> None:
         """Revoke an API key.
 
         Raises:
@@ -492,7 +477,7 @@ class AuthStore:
         if key not in self.api_keys:
             raise NotFound("no such API key", key=f"{key:016x}")
         del self.api_keys[key]
-        return self._commit("api_keys", key)
+        self._commit("api_keys", key)
 
     def correct_key_times(self, clock_ms: int) -> bool:
         """Give API keys made while the clock was ahead the lifetime that they were meant to have.
@@ -516,9 +501,6 @@ class AuthStore:
         return bool(early_keys)
 
 
-def _span(permission: KeyPermission) -> tuple[bytes, bytes]:
-    return permission.key, permission.range_end
-
-
-def _facts(permission: DomainPermission) -> tuple[str, str, str]:
-    return permission.action, permission.namespace, permission.name
+def _check_password(password_hash: str) -> None:
+    if not password_hash:
+        raise InvalidRequest("password: must not be empty", field="password")

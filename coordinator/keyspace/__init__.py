@@ -15,7 +15,7 @@ from __future__ import annotations
 from . import check, refusals
 from .execute import only_reads
 from .history import RevisionLog, TimeIndex
-from .keyspace import Keyspace, PastEvents
+from .keyspace import Keyspace
 from .leases import PLAIN, SESSION, TTL_MS_MAX, LeaseTable, StoredLease
 from .load import Loader
 from .ranges import PendingRange, Steps, drain
@@ -25,18 +25,14 @@ from .records import (
     SYSTEM,
     USER,
     Commit,
-    Events,
     KeyspaceMeta,
-    LeaseChange,
     Row,
     RowDigest,
-    RowPosition,
-    Version,
     row_of,
 )
 from .transaction import Transaction
 from .watch import WatchHub
-from .watcher import EncodedBatch, EventSink, Fetch, Lag, Watcher, WatcherState
+from .watcher import EncodedBatch, Fetch, WatcherState
 
 __all__ = [
     "OVERHEAD_BYTES",
@@ -49,28 +45,20 @@ __all__ = [
     "Commit",
     "EncodedBatch",
     "Fetch",
-    "Lag",
-    "EventSink",
     "WatcherState",
     "WatchHub",
-    "Watcher",
-    "Events",
     "Keyspace",
     "StoredLease",
-    "LeaseChange",
     "LeaseTable",
     "Loader",
     "KeyspaceMeta",
-    "PastEvents",
     "PendingRange",
-    "RowPosition",
     "RevisionLog",
     "Row",
     "RowDigest",
     "Steps",
     "TimeIndex",
     "Transaction",
-    "Version",
     "check",
     "drain",
     "only_reads",

@@ -10,8 +10,11 @@ from collections.abc import Callable
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from coordinator_sdk.protocol.kv import WatchEvents
+
+from .history import EVENT_OVERHEAD_BYTES
 from .matching import Matcher
-from .watcher import Cohort, WatcherState
+from .watcher import EncodedBatch, WatcherState
 
 if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Event
@@ -29,6 +32,33 @@ Source = Callable[[int], "Events | None"]
 """The events of a revision; None only below the compact revision."""
 
 _CohortKey = tuple["Span", "Variant", int, int | None]
+
+
+class Cohort:
+    """Lagging watchers that stand at one place and see the same, while they are being fed."""
+
+    __slots__ = ("_bytes", "_credit", "closed", "events", "last", "next", "watchers")
+
+    def __init__(self, watcher: Watcher) -> None:
+        self.watchers: list[Watcher] = []
+        self.next = watcher.next_revision
+        """The first revision they have not got."""
+        self.last = 0
+        """The last revision of ``events``."""
+        self.events: list[Event] = []
+        self.closed = False
+        """Whether credit or size allow no more."""
+        self._credit = watcher.credit
+        self._bytes = 0
+
+    def add(self, revision: int, events: list[Event]) -> None:
+        """Add what they see of a revision."""
+        self.events += events
+        self.last = revision
+        for event in events:
+            self._bytes += len(event.kv.key) + len(event.kv.value) + EVENT_OVERHEAD_BYTES
+        is_out_of_credit = self._credit is not None and len(self.events) >= self._credit
+        self.closed = is_out_of_credit or self._bytes >= BATCH_BYTES_MAX
 
 
 class Feeder:
@@ -54,10 +84,12 @@ class Feeder:
 
     def add(self, watcher: Watcher) -> None:
         """Take a watcher in."""
+        watcher.state = WatcherState.READY
         self._ready[watcher] = None
 
     def stall(self, watcher: Watcher) -> None:
         """Take a watcher in whose sink is full."""
+        watcher.state = WatcherState.STALLED
         self._stalled.setdefault(watcher.sink, {})[watcher] = None
 
     def remove(self, watcher: Watcher) -> None:
@@ -76,8 +108,7 @@ class Feeder:
             if not sink.is_full:
                 del self._stalled[sink]
                 for watcher in watchers:
-                    watcher.state = WatcherState.READY
-                    self._ready[watcher] = None
+                    self.add(watcher)
 
     def take(self, first: int) -> list[Watcher]:
         """Take out some watchers that can be fed from revision ``first`` on."""
@@ -121,7 +152,7 @@ class Feeder:
             place = (watcher.span, watcher.variant, watcher.next_revision, watcher.credit)
             cohort = cohorts.get(place)
             if cohort is None:
-                cohort = cohorts[place] = Cohort(watcher, BATCH_BYTES_MAX)
+                cohort = cohorts[place] = Cohort(watcher)
                 if watcher.span not in by_span:
                     by_span[watcher.span] = []
                     matcher.add(watcher.span, by_span[watcher.span])
@@ -169,7 +200,7 @@ def _hand_out(cohort: Cohort, revision: int) -> None:
     by_sink: dict[EventSink, list[Watcher]] = {}
     for watcher in cohort.watchers:
         by_sink.setdefault(watcher.sink, []).append(watcher)
-    batch = cohort.batch() if count else None
+    batch = EncodedBatch(WatchEvents(cohort.last, cohort.events)) if count else None
     for sink, watchers in by_sink.items():
         if batch is not None and sink.is_full:
             continue

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coordinator.grpc import texts
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.kv import (
     FROM_KEY,
@@ -75,7 +76,7 @@ def check_watch(op: Watch) -> None:
         InvalidRequest: ``details["field"]`` names the field.
     """
     if op.range_end and op.range_end != FROM_KEY and (op.key or b"\0") >= op.range_end:
-        raise refusals.empty_watch_range()
+        raise InvalidRequest("mvcc: watcher range is empty", field="range_end")
     if not 0 <= op.space < SPACES:
         raise _unknown("space", op.space)
     if op.credit < 0:
@@ -94,11 +95,11 @@ def check_id(number: int, field: str) -> None:
 
 def _check_put(op: Put, at: str, strict: bool) -> None:
     if not op.key:
-        raise refusals.empty_key(at + "key")
+        raise InvalidRequest(texts.KEY_EMPTY, field=at + "key")
     if op.ignore_value and op.value:
-        raise refusals.value_provided(at + "value")
+        raise InvalidRequest(texts.VALUE_PROVIDED, field=at + "value")
     if op.ignore_lease and op.lease:
-        raise refusals.lease_provided(at + "lease")
+        raise InvalidRequest(texts.LEASE_PROVIDED, field=at + "lease")
     if strict and op.lease < 0:
         raise _negative(at + "lease")
     if op.guard is not None:
@@ -107,7 +108,7 @@ def _check_put(op: Put, at: str, strict: bool) -> None:
 
 def _check_delete(op: Delete, at: str) -> None:
     if not op.key:
-        raise refusals.empty_key(at + "key")
+        raise InvalidRequest(texts.KEY_EMPTY, field=at + "key")
     if op.guard is not None:
         _check_guard_fields(op.guard, at)
 
@@ -122,11 +123,11 @@ def _check_guard_fields(guard: Guard, at: str) -> None:
 
 def _check_range(op: Range, at: str, strict: bool) -> None:
     if not op.key:
-        raise refusals.empty_key(at + "key")
+        raise InvalidRequest(texts.KEY_EMPTY, field=at + "key")
     if op.sort_order not in _ORDERS:
-        raise refusals.invalid_sort(at + "sort_order")
+        raise InvalidRequest(texts.INVALID_SORT, field=at + "sort_order")
     if op.sort_target not in _TARGETS:
-        raise refusals.invalid_sort(at + "sort_target")
+        raise InvalidRequest(texts.INVALID_SORT, field=at + "sort_target")
     if not 0 <= op.space < SPACES:
         raise _unknown(at + "space", op.space)
     if not strict:
@@ -171,7 +172,7 @@ def _enter(op: Txn, at: str, ops_max: int) -> tuple[list[tuple[_Op, str]], int]:
     count = 0
     for name, part in sizes:
         if len(part) > ops_max:
-            raise refusals.too_many_operations(at + name, ops_max)
+            raise InvalidRequest(texts.TOO_MANY_OPERATIONS, field=at + name, limit=ops_max)
         count = max(count, len(part))
     if op.guard is not None:
         _check_guard_fields(op.guard, at)
@@ -186,7 +187,7 @@ def _enter(op: Txn, at: str, ops_max: int) -> tuple[list[tuple[_Op, str]], int]:
 
 def _check_compare(compare: Compare, at: str) -> None:
     if not compare.key:
-        raise refusals.empty_key(at + "key")
+        raise InvalidRequest(texts.KEY_EMPTY, field=at + "key")
     if compare.target not in _COMPARED:
         raise _unknown(at + "target", compare.target)
     if compare.result not in _RESULTS:
@@ -209,12 +210,9 @@ def _writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_Interv
         here = f"{at}[{number}]"
         then_puts, then_deletes = _writes(op.success, f"{here}.success")
         else_puts, else_deletes = _writes(op.failure, f"{here}.failure")
-        for key in then_puts:
+        for key in (*then_puts, *else_puts):
             if key in puts or _meets(key, deletes):
-                raise refusals.duplicate_key(here)
-        for key in else_puts:
-            if key in puts or _meets(key, deletes):
-                raise refusals.duplicate_key(here)
+                raise InvalidRequest(texts.DUPLICATE_KEY, field=here)
         puts |= then_puts
         puts |= else_puts
         deletes += then_deletes
@@ -222,7 +220,7 @@ def _writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_Interv
     for number, op in enumerate(branch):
         if type(op) is Put:
             if op.key in puts or _meets(op.key, deletes):
-                raise refusals.duplicate_key(f"{at}[{number}].key")
+                raise InvalidRequest(texts.DUPLICATE_KEY, field=f"{at}[{number}].key")
             puts[op.key] = None
     return puts, deletes
 

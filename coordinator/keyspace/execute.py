@@ -25,11 +25,13 @@ from coordinator_sdk.protocol.kv import (
 )
 
 from . import refusals
+from .ranges import PendingRange, drain
 from .records import USER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from .keyspace import Keyspace
     from .ranges import Steps
     from .transaction import Transaction
 
@@ -49,21 +51,11 @@ _NOTHING = KeyValue(b"")
 class ReadableState(Protocol):
     """What an operation reads from: an open transaction, or the published state."""
 
-    @property
-    def header_revision(self) -> int:
-        """The revision that an answer given now states."""
-
     def get(self, space: int, key: bytes) -> KeyValue | None:
         """The live record of a key."""
 
     def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
         """The live records of a range in portions."""
-
-    def range_steps(self, op: Range) -> Steps[RangeResult]:
-        """Answer a range."""
-
-    def check_revision(self, revision: int) -> None:
-        """Refuse a revision that cannot be read."""
 
 
 def put(txn: Transaction, op: Put) -> PutResult:
@@ -93,28 +85,36 @@ def steps(txn: Transaction, op: Op) -> Steps[OpResult]:
     return (yield from _leaf_steps(txn, op))
 
 
-def read_steps(view: ReadableState, op: Txn) -> Steps[TxnResult]:
-    """Execute a transaction that only reads, on any view."""
-    result, leaves = yield from _decide_steps(view, op)
-    _refuse_ranges(view, leaves)
+def read(keyspace: Keyspace, op: Txn) -> tuple[TxnResult, list[PendingRange]]:
+    """Execute a read-only transaction on the published state; see `Keyspace.read_txn`."""
+    result, leaves = drain(_decide_steps(keyspace, op))
+    _refuse_ranges(keyspace, leaves)
+    pending = []
     for leaf, answers, position in leaves:
         assert isinstance(leaf, Range), "the transaction only reads"
-        answers[position] = yield from view.range_steps(leaf)
-    result.revision = view.header_revision
-    return result
+        answer = keyspace.range(leaf)
+        if isinstance(answer, PendingRange):
+            pending.append(answer)
+            answer = answer.result
+        answers[position] = answer
+    result.revision = keyspace.revision
+    return result, pending
 
 
-def only_reads(op: Op) -> bool:
-    """Whether an operation changes nothing, whichever branch it takes."""
-    pending: list[Op] = [op]
+def walk(root: Op) -> Iterator[Op]:
+    """Yield an operation and all that are nested in it, of both branches."""
+    pending = [root]
     while pending:
-        last = pending.pop()
-        if isinstance(last, Txn):
-            pending += last.success
-            pending += last.failure
-        elif not isinstance(last, Range):
-            return False
-    return True
+        op = pending.pop()
+        yield op
+        if type(op) is Txn:
+            pending += op.success
+            pending += op.failure
+
+
+def only_reads(root: Op) -> bool:
+    """Whether an operation changes nothing, whichever branch it takes."""
+    return all(isinstance(op, (Range, Txn)) for op in walk(root))
 
 
 def compare_steps(view: ReadableState, compare: Compare) -> Steps[bool]:
@@ -154,7 +154,7 @@ def _leaf_steps(txn: Transaction, op: Put | Range | Delete) -> Steps[OpResult]:
 def _txn_steps(txn: Transaction, op: Txn) -> Steps[TxnResult]:
     result, leaves = yield from _decide_steps(txn, op)
     _refuse_puts(txn, leaves)
-    _refuse_ranges(txn, leaves)
+    _refuse_ranges(txn.keyspace, leaves)
     for number, (leaf, answers, position) in enumerate(leaves, 1):
         answers[position] = yield from _leaf_steps(txn, leaf)
         if number % _PAUSE_OPS == 0:
@@ -205,10 +205,10 @@ def _refuse_puts(txn: Transaction, leaves: list[_Leaf]) -> None:
             raise refusals.lease_not_found(op.lease)
 
 
-def _refuse_ranges(view: ReadableState, leaves: list[_Leaf]) -> None:
+def _refuse_ranges(keyspace: Keyspace, leaves: list[_Leaf]) -> None:
     for op, _, _ in leaves:
         if type(op) is Range and op.revision:
-            view.check_revision(op.revision)
+            keyspace.check_revision(op.revision)
 
 
 def _holds_for_none(compare: Compare) -> bool:

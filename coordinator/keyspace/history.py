@@ -37,17 +37,6 @@ class RevisionLog:
     what bounds it then. So it is with what a long read has yet to take in.
     """
 
-    __slots__ = (
-        "_held",
-        "_leaving",
-        "_persisted",
-        "_readers",
-        "bytes_held",
-        "bytes_max",
-        "first",
-        "last",
-    )
-
     def __init__(self, last: int, bytes_max: int = TAIL_BYTES_MAX) -> None:
         """An empty tail behind revision ``last``, all of which is persisted."""
         self._held: dict[int, tuple[Events, int]] = {}

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import deque
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from coordinator_sdk.protocol.kv import (
@@ -28,9 +29,10 @@ from coordinator_sdk.protocol.kv import (
 from . import execute, refusals
 from .history import TAIL_BYTES_MAX, RevisionLog, TimeIndex
 from .leases import LeaseTable
-from .ranges import CHUNK_KEYS, PendingRange, Steps, current_steps, drain, past_steps
+from .ranges import CHUNK_KEYS, PendingRange, current_steps, drain, past_steps
 from .records import (
     FIRST_REVISION,
+    OVERHEAD_BYTES,
     SPACES,
     USER,
     Events,
@@ -67,22 +69,6 @@ class Keyspace:
         open: The transaction that is being applied.
     """
 
-    __slots__ = (
-        "bytes_used",
-        "compact_revision",
-        "digest",
-        "history_bytes",
-        "late",
-        "leases",
-        "log",
-        "open",
-        "revision",
-        "stores",
-        "superseded",
-        "times",
-        "written_bytes",
-    )
-
     def __init__(self, tail_bytes_max: int = TAIL_BYTES_MAX) -> None:
         self.stores = tuple(Space(number) for number in range(SPACES))
         self.revision = FIRST_REVISION
@@ -111,11 +97,8 @@ class Keyspace:
     def is_sweepable(self) -> bool:
         """Whether `sweep` would drop anything."""
         compact = self.compact_revision
-        return any(queue and queue[0].droppable_at <= compact for queue in self._queues)
-
-    @property
-    def _queues(self) -> tuple[deque[Version], deque[Version]]:
-        return self.superseded, self.late
+        queues = self.superseded, self.late
+        return any(queue and queue[0].droppable_at <= compact for queue in queues)
 
     def key_count(self, space: int) -> int:
         """How many live keys a space has, the open transaction's changes included."""
@@ -135,6 +118,32 @@ class Keyspace:
         assert self.open is None, "one entry at a time"
         txn = self.open = Transaction(self, clock_ms)
         return txn
+
+    def supersede(self, store: Space, old: KeyValue, revision: int) -> int:
+        """Add a live record that ``revision`` replaces to the history; return its size."""
+        key = old.key
+        sub = store.subs.pop(key, 0) if store.subs else 0
+        size = len(key) + len(old.value) + OVERHEAD_BYTES
+        # What a revision wrote must stay readable for a watch from that very revision.
+        late = old.mod_revision == revision
+        version = Version(
+            key,
+            store.number,
+            old.mod_revision,
+            sub,
+            old.create_revision,
+            old.version,
+            old.lease,
+            size,
+            revision + 1 if late else revision,
+        )
+        (self.late if late else self.superseded).append(version)
+        versions = store.history.get(key)
+        if versions is None:
+            store.history[key] = [version]
+        else:
+            versions.append(version)
+        return size
 
     def compact(self, revision: int) -> None:
         """Forget the history below a revision. What may be dropped then is dropped by `sweep`.
@@ -211,11 +220,6 @@ class Keyspace:
 
     # -- reading ---------------------------------------------------------------------------
 
-    @property
-    def header_revision(self) -> int:
-        """The revision that an answer given now states."""
-        return self.revision
-
     def get(self, space: int, key: bytes) -> KeyValue | None:
         """The published record of a key."""
         store = self.stores[space]
@@ -269,8 +273,20 @@ class Keyspace:
             FutureRevision: A range asks for a revision above the published one.
             Compacted: A range asks for a revision below the compact revision.
         """
-        view = _Published(self)
-        return drain(execute.read_steps(view, op)), view.pending
+        return execute.read(self, op)
+
+    def check_revision(self, revision: int) -> None:
+        """Reject a revision that a range inside a transaction cannot read.
+
+        Raises:
+            FutureRevision: It is above the published revision.
+            Compacted: It is below the compact revision.
+        """
+        if revision > self.revision:
+            raise refusals.future_revision(revision, self.revision)
+        # etcd starts from compact revision -1, and compares negative revisions as they are.
+        if revision < (self.compact_revision or -1):
+            raise refusals.compacted(self.compact_revision)
 
     def lease_keys(self, lease_id: int, space: int = USER) -> list[bytes]:
         """The published keys attached to a lease, in order; none if it does not exist."""
@@ -323,7 +339,7 @@ class Keyspace:
 
     def _before(self, space: int, key: bytes, place: RowPosition) -> Version | None:
         versions = self.stores[space].history.get(key, [])
-        position = bisect_left(versions, place, key=_place)
+        position = bisect_left(versions, place, key=attrgetter("mod_revision", "sub"))
         if position == 0 or not versions[position - 1].version:
             return None
         return versions[position - 1]
@@ -427,42 +443,3 @@ class PastEvents:
                 event.prev_kv = record_of(version, value)
         self.missing = []
         self._hollow = []
-
-
-class _Published:
-    """The published state as a view for operations that only read."""
-
-    __slots__ = ("_keyspace", "pending")
-
-    def __init__(self, keyspace: Keyspace) -> None:
-        self._keyspace = keyspace
-        self.pending: list[PendingRange] = []
-
-    @property
-    def header_revision(self) -> int:
-        return self._keyspace.revision
-
-    def get(self, space: int, key: bytes) -> KeyValue | None:
-        return self._keyspace.get(space, key)
-
-    def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
-        return self._keyspace.record_chunks(space, key, range_end)
-
-    def range_steps(self, op: Range) -> Steps[RangeResult]:
-        result = self._keyspace.range(op)
-        if isinstance(result, PendingRange):
-            self.pending.append(result)
-            return result.result
-        yield
-        return result
-
-    def check_revision(self, revision: int) -> None:
-        keyspace = self._keyspace
-        if revision > keyspace.revision:
-            raise refusals.future_revision(revision, keyspace.revision)
-        if revision < (keyspace.compact_revision or -1):
-            raise refusals.compacted(keyspace.compact_revision)
-
-
-def _place(version: Version) -> RowPosition:
-    return version.mod_revision, version.sub

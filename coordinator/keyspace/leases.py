@@ -7,10 +7,14 @@ its alone.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from heapq import merge
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+
+from coordinator.grpc import texts
+from coordinator_sdk.errors import AlreadyExists, InvalidRequest
 
 from . import refusals
 from .records import SPACES, SYSTEM, LeaseRecord
@@ -31,6 +35,7 @@ TTL_MS_MAX: Final = 9_000_000_000_000
 _SORT_CHUNK: Final = 2000
 
 
+@dataclass(slots=True, eq=False)
 class Owner:
     """What one user has of leases and sessions.
 
@@ -40,12 +45,9 @@ class Owner:
         records: How many system records hang on them: what its sessions hold, await and register.
     """
 
-    __slots__ = ("leases", "name", "records")
-
-    def __init__(self, name: str) -> None:
-        self.name = name
-        self.leases = 0
-        self.records = 0
+    name: str
+    leases: int = 0
+    records: int = 0
 
 
 class StoredLease:
@@ -106,13 +108,13 @@ class LeaseTable:
             return None
         return lease
 
-    def require(self, lease_id: int, kind: str | None = None) -> StoredLease:
-        """As `get`.
+    def require(self, lease_id: int) -> StoredLease:
+        """Return a lease that must exist.
 
         Raises:
-            LeaseNotFound: There is no such lease of that kind.
+            LeaseNotFound: There is no such lease.
         """
-        lease = self.get(lease_id, kind)
+        lease = self.by_id.get(lease_id)
         if lease is None:
             raise refusals.lease_not_found(lease_id)
         return lease
@@ -124,11 +126,6 @@ class LeaseTable:
     def list(self, kind: str = PLAIN) -> list[StoredLease]:
         """The leases of a kind, by id."""
         return [lease for _, lease in sorted(self.by_id.items()) if lease.kind == kind]
-
-    def dump(self) -> Iterator[tuple[int, bytes]]:
-        """Every lease's record, by id."""
-        for lease_id, lease in sorted(self.by_id.items()):
-            yield lease_id, lease.dump()
 
     def load(self, record: bytes) -> StoredLease:
         """Add a lease from its record.
@@ -152,9 +149,9 @@ class LeaseTable:
         """Create a lease; see `Transaction.grant_lease`."""
         assert lease_id > 0, "the id of a lease is chosen before its command is proposed"
         if ttl_ms > TTL_MS_MAX:
-            raise refusals.lease_ttl_too_large(TTL_MS_MAX)
+            raise InvalidRequest(texts.TTL_TOO_LARGE, field="ttl_ms", limit=TTL_MS_MAX)
         if lease_id in self.by_id:
-            raise refusals.lease_exists(lease_id)
+            raise AlreadyExists(texts.LEASE_EXISTS, field="lease", lease=f"{lease_id:016x}")
         lease = StoredLease(lease_id, max(ttl_ms, ttl_ms_min), kind, data, self._owner(owner))
         self.put(lease)
         return lease

@@ -16,7 +16,6 @@ from . import refusals
 from .history import TAIL_BYTES_MAX, RevisionLog
 from .keyspace import Keyspace
 from .ordered import OrderedKeys
-from .ranges import Steps, drain
 from .records import (
     DIGEST_MASK,
     DIGEST_WEIGHTS,
@@ -30,6 +29,8 @@ from .records import (
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
+
+    from .ranges import Steps
 
 _PAUSE_RECORDS: Final = 2000
 _PAUSE_KEYS: Final = 500
@@ -46,7 +47,7 @@ def _set_steps(keys: Iterator[bytes]) -> Steps[OrderedKeys]:
 
 
 class Loader:
-    """Takes a stored keyspace in portions; `finish` hands it out."""
+    """Takes a stored keyspace in portions; `finish_steps` hands it out."""
 
     __slots__ = ("_keyspace", "_last")
 
@@ -83,7 +84,8 @@ class Loader:
             last_revision, last_sub = mod_revision, sub
             live = lives[space]
             if key in live:
-                self._supersede(space, live[key], mod_revision)
+                store = keyspace.stores[space]
+                keyspace.history_bytes += keyspace.supersede(store, live[key], mod_revision)
             used += len(key) + len(value) + OVERHEAD_BYTES
             if version:
                 live[key] = KeyValue(key, create_revision, mod_revision, version, lease, value)
@@ -94,26 +96,6 @@ class Loader:
         keyspace.bytes_used += used
         self._last = last_revision, last_sub
 
-    def _supersede(self, space: int, old: KeyValue, revision: int) -> None:
-        keyspace = self._keyspace
-        store = keyspace.stores[space]
-        late = old.mod_revision == revision
-        size = len(old.key) + len(old.value) + OVERHEAD_BYTES
-        keyspace.history_bytes += size
-        version = Version(
-            old.key,
-            space,
-            old.mod_revision,
-            store.subs.pop(old.key, 0),
-            old.create_revision,
-            old.version,
-            old.lease,
-            size,
-            revision + 1 if late else revision,
-        )
-        (keyspace.late if late else keyspace.superseded).append(version)
-        store.history.setdefault(old.key, []).append(version)
-
     def _bury(self, space: int, key: bytes, revision: int, sub: int) -> None:
         keyspace = self._keyspace
         store = keyspace.stores[space]
@@ -123,10 +105,6 @@ class Loader:
         keyspace.late.append(tombstone)
         store.history.setdefault(key, []).append(tombstone)
         store.live.pop(key, None)
-
-    def finish(self, meta: KeyspaceMeta, verify: bool = True) -> Keyspace:
-        """See `finish_steps`."""
-        return drain(self.finish_steps(meta, verify))
 
     def finish_steps(
         self, meta: KeyspaceMeta, verify: bool = True, in_slices: bool = False

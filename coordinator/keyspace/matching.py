@@ -8,6 +8,7 @@ are passed over.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
+from operator import itemgetter
 from typing import Generic, NamedTuple, TypeVar
 
 from coordinator_sdk.protocol.kv import FROM_KEY, prefix_end
@@ -71,7 +72,7 @@ class Matcher(Generic[Item]):
         if not span.range_end:
             index.exact[span.key] = item
         elif prefix is None and span.range_end == FROM_KEY:
-            insort(index.open_ranges, (span.key, item), key=_lower)
+            insort(index.open_ranges, (span.key, item), key=itemgetter(0))
         elif prefix is None:
             index.ranges.add(span.key, span.range_end, item)
         else:
@@ -88,7 +89,7 @@ class Matcher(Generic[Item]):
         if not span.range_end:
             del index.exact[span.key]
         elif prefix is None and span.range_end == FROM_KEY:
-            del index.open_ranges[bisect_left(index.open_ranges, span.key, key=_lower)]
+            del index.open_ranges[bisect_left(index.open_ranges, span.key, key=itemgetter(0))]
         elif prefix is None:
             index.ranges.remove(span.key, span.range_end)
         else:
@@ -127,7 +128,3 @@ class Matcher(Generic[Item]):
                 break
             items.append(item)
         return items
-
-
-def _lower(entry: tuple[bytes, Item]) -> bytes:
-    return entry[0]

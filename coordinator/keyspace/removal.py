@@ -6,17 +6,15 @@ Pure. `remove_keys` leaves the keyspace exactly as deleting one key after the ot
 from __future__ import annotations
 
 from collections import deque
-from hashlib import blake2b
 from itertools import repeat
 from operator import attrgetter
-from struct import Struct as Layout
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from coordinator_sdk.protocol.kv import Event, EventType, KeyValue
 
-from .records import OVERHEAD_BYTES, Events, Version
+from .records import OVERHEAD_BYTES, Events, Version, row_digest
 
 if TYPE_CHECKING:
     from .keyspace import Keyspace
@@ -26,8 +24,6 @@ WORTHWHILE: Final = 8
 """Fewer keys are deleted one by one: that is quicker then."""
 
 _DELETE: Final = int(EventType.DELETE)
-_encode = msgspec.msgpack.Encoder().encode
-_number = Layout("<Q").unpack
 _mod_revision = attrgetter("mod_revision")
 _lease = attrgetter("lease")
 
@@ -79,7 +75,7 @@ def remove_keys(
     return Removal(
         records,
         list(zip(repeat(store.number), events)),
-        _take_digests(store, keys, records),
+        [store.digests.pop(record.key, 0) or row_digest(record) for record in records],
         tombstone_bytes,
         freed_bytes,
     )
@@ -124,15 +120,6 @@ def _age(
             history.setdefault(key, []).extend(pair)
     tombstone_bytes = sum(map(len, keys)) + OVERHEAD_BYTES * len(keys)
     return tombstone_bytes, tombstone_bytes + sum([len(record.value) for record in records])
-
-
-def _take_digests(store: Space, keys: list[bytes], records: list[KeyValue]) -> list[int]:
-    """Give the digests of records that are gone, and remember them no more."""
-    take = store.digests.pop
-    return [
-        take(key, 0) or _number(blake2b(_encode(record), digest_size=8).digest())[0]
-        for key, record in zip(keys, records, strict=True)
-    ]
 
 
 _exhaust: Final = deque[object]((), 0).extend

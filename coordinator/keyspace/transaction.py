@@ -17,17 +17,12 @@ from struct import pack
 from typing import TYPE_CHECKING, Final
 
 from coordinator_sdk.protocol.kv import (
-    Delete,
-    DeleteResult,
     Event,
     EventType,
     KeyValue,
     Put,
-    PutResult,
     Range,
     RangeResult,
-    Txn,
-    TxnResult,
 )
 
 from . import execute, refusals
@@ -37,7 +32,6 @@ from .records import (
     DIGEST_MASK,
     DIGEST_WEIGHTS,
     OVERHEAD_BYTES,
-    SPACES,
     Commit,
     Events,
     Row,
@@ -53,6 +47,7 @@ from .undo import LeaseUndo, Replaced, roll_back
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from .execute import Op, OpResult
     from .keyspace import Keyspace
     from .space import Space
 
@@ -64,6 +59,7 @@ class Transaction:
     """One entry's changes, from `Keyspace.begin` to `commit` or `rollback`.
 
     Attributes:
+        events: The changes so far, in order; the commit keeps this very list.
         published: The revision that everybody else sees.
         revision: The revision this entry will have if it changes a key.
         pending: Ranges of the past that were executed and need values from the database.
@@ -75,15 +71,15 @@ class Transaction:
         "_booked",
         "_digest",
         "_digests",
-        "_events",
         "_grown",
-        "_keyspace",
         "_lease_changes",
         "_leases",
         "_replaced",
         "_stores",
         "_undo_leases",
         "clock_ms",
+        "events",
+        "keyspace",
         "pending",
         "published",
         "reads_history",
@@ -91,10 +87,10 @@ class Transaction:
     )
 
     def __init__(self, keyspace: Keyspace, clock_ms: int) -> None:
-        self._keyspace = keyspace
+        self.keyspace = keyspace
         self._stores = keyspace.stores
         self._leases = keyspace.leases
-        self._events: Events = []
+        self.events: Events = []
         self._undo_leases: list[LeaseUndo] = []
         self._grown = 0
         self._aged = 0
@@ -114,17 +110,12 @@ class Transaction:
     @property
     def changed(self) -> bool:
         """Whether a key has been changed so far."""
-        return bool(self._events)
-
-    @property
-    def events(self) -> Events:
-        """The changes so far, in order; the list grows with them, and is the one that is kept."""
-        return self._events
+        return bool(self.events)
 
     @property
     def header_revision(self) -> int:
         """The revision that an answer given now states."""
-        return self.revision if self._events else self.published
+        return self.revision if self.events else self.published
 
     def get(self, space: int, key: bytes) -> KeyValue | None:
         """The live record of a key, own writes included."""
@@ -133,11 +124,6 @@ class Transaction:
     def get_lease(self, lease_id: int) -> StoredLease | None:
         """A lease, own changes included."""
         return self._leases.by_id.get(lease_id)
-
-    def scan(self, space: int, key: bytes, range_end: bytes) -> Iterator[KeyValue]:
-        """The live records of a range in the order of keys; changes on the way are allowed."""
-        for records in self.record_chunks(space, key, range_end):
-            yield from records
 
     def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
         """The live records of a range in portions."""
@@ -149,10 +135,6 @@ class Transaction:
             return
         for names in store.live_chunks(key, upper_bound(range_end), CHUNK_KEYS):
             yield list(map(store.live.__getitem__, names))
-
-    def range(self, op: Range) -> RangeResult:
-        """Answer a range; see `range_steps`."""
-        return drain(self.range_steps(op))
 
     def range_steps(self, op: Range) -> Steps[RangeResult]:
         """Answer a range: own writes included, unless it asks for a revision.
@@ -167,30 +149,17 @@ class Transaction:
         store = self._stores[op.space]
         if op.revision == 0:
             return (yield from current_steps(store, op, self.header_revision))
-        self.check_revision(op.revision)
+        self.keyspace.check_revision(op.revision)
         self.reads_history = True
-        if op.revision < 0 or (op.revision == self.published and not self._events):
+        if op.revision < 0 or (op.revision == self.published and not self.events):
             return (yield from current_steps(store, op, self.header_revision))
         result = yield from past_steps(
-            store, op, op.revision, self.header_revision, self._keyspace.resolve
+            store, op, op.revision, self.header_revision, self.keyspace.resolve
         )
         if isinstance(result, PendingRange):
             self.pending.append(result)
             return result.result
         return result
-
-    def check_revision(self, revision: int) -> None:
-        """Refuse a revision that a range of this entry cannot read.
-
-        Raises:
-            FutureRevision: It is above the published one.
-            Compacted: It is below the compact revision.
-        """
-        if revision > self.published:
-            raise refusals.future_revision(revision, self.published)
-        # etcd starts from compact revision -1, and compares negative revisions as they are.
-        if revision < (self._keyspace.compact_revision or -1):
-            raise refusals.compacted(self._keyspace.compact_revision)
 
     # -- keys ------------------------------------------------------------------------------
 
@@ -204,7 +173,7 @@ class Transaction:
             raise refusals.lease_not_found(lease)
         store = self._stores[space]
         revision = self.revision
-        events = self._events
+        events = self.events
         sub = len(events)
         digests = store.digests
         if len(digests) >= DIGESTS_MAX:
@@ -222,7 +191,7 @@ class Transaction:
         else:
             new = KeyValue(key, old.create_revision, revision, old.version + 1, lease, value)
             digest = row_digest(new)
-            self._supersede(store, old)
+            self._aged += self.keyspace.supersede(store, old, revision)
             before = digests.get(key)
             if before is None:
                 before = row_digest(old)
@@ -276,42 +245,15 @@ class Transaction:
             yield
         return count
 
-    def _supersede(self, store: Space, old: KeyValue) -> None:
-        """Move a live record's version into history."""
-        key = old.key
-        sub = store.subs.pop(key, 0) if store.subs else 0
-        size = len(key) + len(old.value) + OVERHEAD_BYTES
-        self._aged += size
-        revision = self.revision
-        # What a revision wrote must stay readable for a watch from that very revision.
-        late = old.mod_revision == revision
-        version = Version(
-            key,
-            store.number,
-            old.mod_revision,
-            sub,
-            old.create_revision,
-            old.version,
-            old.lease,
-            size,
-            revision + 1 if late else revision,
-        )
-        (self._keyspace.late if late else self._keyspace.superseded).append(version)
-        versions = store.history.get(key)
-        if versions is None:
-            store.history[key] = [version]
-        else:
-            versions.append(version)
-
     def _remove_all(self, store: Space, keys: list[bytes]) -> list[KeyValue]:
         """Delete keys that are there, in order; the records they had."""
-        removal = remove_keys(self._keyspace, store, keys, self.revision, len(self._events))
+        removal = remove_keys(self.keyspace, store, keys, self.revision, len(self.events))
         if removal is None:
             records = list(map(store.live.__getitem__, keys))
             for record in records:
                 self._remove(store, record)
             return records
-        self._events += removal.events
+        self.events += removal.events
         self._digests += removal.digests
         self._digest -= sum(removal.digests) * DIGEST_WEIGHTS[store.number]
         self._grown += removal.tombstone_bytes
@@ -321,12 +263,12 @@ class Transaction:
     def _remove(self, store: Space, old: KeyValue) -> None:
         key = old.key
         space = store.number
-        sub = len(self._events)
-        self._supersede(store, old)
-        size = len(key) + OVERHEAD_BYTES
+        sub = len(self.events)
         revision = self.revision
+        self._aged += self.keyspace.supersede(store, old, revision)
+        size = len(key) + OVERHEAD_BYTES
         tombstone = Version(key, space, revision, sub, 0, 0, 0, size, revision + 1)
-        self._keyspace.late.append(tombstone)
+        self.keyspace.late.append(tombstone)
         store.history[key].append(tombstone)
         del store.live[key]
         store.keys.remove(key)
@@ -339,13 +281,11 @@ class Transaction:
         self._grown += size
         self._aged += size
         gone = KeyValue(key, 0, revision)
-        self._events.append((space, Event(_DELETE, gone, old)))
+        self.events.append((space, Event(_DELETE, gone, old)))
 
     # -- operations ------------------------------------------------------------------------
 
-    def execute(
-        self, op: Put | Range | Delete | Txn
-    ) -> PutResult | RangeResult | DeleteResult | TxnResult:
+    def execute(self, op: Op) -> OpResult:
         """Execute an operation on the user keys, with etcd's semantics.
 
         The operation must have passed `check.check`; its guard is not looked at.
@@ -359,12 +299,6 @@ class Transaction:
         if type(op) is Put:
             return execute.put(self, op)
         return drain(execute.steps(self, op))
-
-    def execute_steps(
-        self, op: Put | Range | Delete | Txn
-    ) -> Steps[PutResult | RangeResult | DeleteResult | TxnResult]:
-        """As `execute`, in slices of about 500 keys."""
-        return execute.steps(self, op)
 
     # -- leases ----------------------------------------------------------------------------
 
@@ -395,63 +329,35 @@ class Transaction:
             AlreadyExists: The id is taken.
         """
         lease = self._leases.add(lease_id, ttl_ms, kind, data, ttl_ms_min, owner)
-        self._undo_leases.append((len(self._events), partial(self._leases.remove, lease_id)))
+        self._undo_leases.append((len(self.events), partial(self._leases.remove, lease_id)))
         self._note_lease(lease_id, lease)
         return lease
 
-    def revoke_lease(self, lease_id: int, kind: str | None = None) -> int:
-        """Delete a lease and its keys; see `revoke_lease_steps`."""
-        return drain(self.revoke_lease_steps(lease_id, kind))
+    def revoke_lease(self, lease_id: int) -> int:
+        """Like `revoke_lease_steps`, without pauses."""
+        return drain(self.revoke_lease_steps(lease_id))
 
-    def revoke_lease_steps(self, lease_id: int, kind: str | None = None) -> Steps[int]:
-        """Delete a lease's keys in order, the user's before the system's, then the lease.
+    def revoke_lease_steps(self, lease_id: int) -> Steps[int]:
+        """Delete a lease with its keys, in slices; return how many keys there were.
 
-        Args:
-            lease_id: The lease.
-            kind: The kind it must be of, if given.
-
-        Yields:
-            Nothing, between portions of keys.
-
-        Returns:
-            How many keys were deleted.
-
-        Raises:
-            LeaseNotFound: There is no such lease of that kind.
-        """
-        self._leases.require(lease_id, kind)
-        count = 0
-        for space in range(SPACES):
-            count += yield from self.delete_attached_steps(lease_id, space)
-        self.remove_empty_lease(lease_id)
-        return count
-
-    def delete_attached_steps(self, lease_id: int, space: int) -> Steps[int]:
-        """Delete the keys of one space that are attached to a lease, in order.
-
-        Raises:
-            LeaseNotFound: There is no such lease.
-        """
-        store = self._stores[space]
-        keys = yield from self._leases.require(lease_id).sorted_keys_steps(space)
-        count = 0
-        while portion := list(islice(keys, CHUNK_KEYS)):
-            self._remove_all(store, portion)
-            count += len(portion)
-            yield
-        return count
-
-    def remove_empty_lease(self, lease_id: int) -> None:
-        """Delete a lease to which no key is attached any more.
+        Keys are deleted in order, user keys before system keys.
 
         Raises:
             LeaseNotFound: There is no such lease.
         """
         lease = self._leases.require(lease_id)
+        count = 0
+        for store in self._stores:
+            keys = yield from lease.sorted_keys_steps(store.number)
+            while chunk := list(islice(keys, CHUNK_KEYS)):
+                self._remove_all(store, chunk)
+                count += len(chunk)
+                yield
         assert lease.key_count == 0, "a lease ends after its keys"
         self._leases.remove(lease_id)
-        self._undo_leases.append((len(self._events), partial(self._leases.put, lease)))
+        self._undo_leases.append((len(self.events), partial(self._leases.put, lease)))
         self._note_lease(lease_id, None)
+        return count
 
     def _note_lease(self, lease_id: int, lease: StoredLease | None) -> None:
         if self._lease_changes is None:
@@ -469,7 +375,7 @@ class Transaction:
         if self._booked is None:
             self._booked = [], bytearray()
         rows, digests = self._booked
-        events = self._events
+        events = self.events
         while (start := len(rows)) < len(events):
             end = start + CHUNK_KEYS
             rows += rows_of(events[start:end], start)
@@ -489,11 +395,11 @@ class Transaction:
 
     def commit(self) -> Commit:
         """Publish the entry's changes. The transaction must not be used after it."""
-        keyspace = self._keyspace
+        keyspace = self.keyspace
         assert keyspace.open is self, "a transaction ends once"
         keyspace.open = None
         leases = () if self._lease_changes is None else tuple(self._lease_changes.items())
-        revision, events, grown, aged = self.revision, self._events, self._grown, self._aged
+        revision, events, grown, aged = self.revision, self.events, self._grown, self._aged
         if not events:
             return Commit(self.published, events, leases)
         keyspace.revision = revision
@@ -507,12 +413,12 @@ class Transaction:
 
     def rollback(self) -> None:
         """Take everything back. The transaction must not be used after it."""
-        assert self._keyspace.open is self, "a transaction ends once"
-        roll_back(self._keyspace, self._events, self._undo_leases, self.revision)
-        self._keyspace.open = None
+        assert self.keyspace.open is self, "a transaction ends once"
+        roll_back(self.keyspace, self.events, self._undo_leases, self.revision)
+        self.keyspace.open = None
 
     def replaced(self, space: int) -> dict[bytes, KeyValue | None]:
         """The published records of the keys changed so far; None where there was none."""
         if self._replaced is None:
-            self._replaced = Replaced(self._events)
+            self._replaced = Replaced(self.events)
         return self._replaced.records(space)

@@ -22,7 +22,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from coordinator_sdk.errors import InvalidRequest
-from coordinator_sdk.protocol.kv import FROM_KEY, Event, Watch, WatchCancelled, WatchEvents
+from coordinator_sdk.protocol.kv import (
+    FROM_KEY,
+    Event,
+    Watch,
+    WatchCancelled,
+    WatchEvents,
+    WatchProgress,
+)
 
 from . import refusals
 from .catchup import Feeder
@@ -39,7 +46,6 @@ from .watcher import (
     Variant,
     Watcher,
     WatcherState,
-    progress_batch,
 )
 
 if TYPE_CHECKING:
@@ -268,12 +274,11 @@ class WatchHub:
             raise InvalidRequest(f"stream {stream} is in use", field="stream")
         span = Span(op.space, op.key or FROM_KEY, op.range_end)
         variant = Variant(op.no_put, op.no_delete, op.prev_kv, accept)
-        watcher = Watcher(sink, stream, span, variant, op.credit, op.progress)
+        start = op.start_revision if op.start_revision > 0 else self.latest + 1
+        credit = op.credit or None
+        watcher = Watcher(sink, stream, span, variant, credit, op.progress, start, self.latest)
         streams[stream] = watcher
         self._deriving += op.space == DERIVED
-        start = op.start_revision if op.start_revision > 0 else self.latest + 1
-        watcher.next_revision = start
-        watcher.noticed = self.latest
         if start < self.compact_revision:
             self._lose(watcher)
         else:
@@ -335,7 +340,6 @@ class WatchHub:
             watcher.state = WatcherState.BLOCKED
         elif watcher.next_revision <= self.revision or self._is_publishing:
             # While a revision is published nobody joins: its group may have been passed.
-            watcher.state = WatcherState.READY
             self._feeder.add(watcher)
         else:
             self._join(watcher)
@@ -371,10 +375,8 @@ class WatchHub:
         if not watcher.has_credit:
             watcher.state = WatcherState.BLOCKED
         elif watcher.sink.is_full:
-            watcher.state = WatcherState.STALLED
             self._feeder.stall(watcher)
         else:
-            watcher.state = WatcherState.READY
             self._feeder.add(watcher)
 
     def _forget(self, watcher: Watcher) -> None:
@@ -486,7 +488,6 @@ class WatchHub:
                 continue
             lags = watcher.next_revision <= self.revision and watcher.has_credit
             if lags and watcher.sink.is_full:
-                watcher.state = WatcherState.STALLED
                 self._feeder.stall(watcher)
             else:
                 self._settle(watcher)
@@ -535,7 +536,7 @@ class WatchHub:
         revision = self.revision
         if watcher.state is not WatcherState.SYNCED:
             revision = min(watcher.next_revision - 1, revision)
-        sink.deliver([stream], revision, progress_batch(revision))
+        sink.deliver([stream], revision, _progress(revision))
         return revision
 
     def progress_steps(self) -> Steps[None]:
@@ -544,10 +545,10 @@ class WatchHub:
         Yields:
             Nothing, between portions of the watchers; they may come and go meanwhile.
         """
-        revision, batch, looked_at = self.revision, progress_batch(self.revision), 0
+        revision, batch, looked_at = self.revision, _progress(self.revision), 0
         for sink in tuple(self._sinks):
             if revision != self.revision:
-                revision, batch = self.revision, progress_batch(self.revision)
+                revision, batch = self.revision, _progress(self.revision)
             due = []
             for watcher in self._sinks.get(sink, {}).values():
                 looked_at += 1
@@ -581,3 +582,7 @@ class WatchHub:
 
     def _all(self) -> list[Watcher]:
         return [watcher for streams in self._sinks.values() for watcher in streams.values()]
+
+
+def _progress(revision: int) -> EncodedBatch:
+    return EncodedBatch(WatchProgress(revision))

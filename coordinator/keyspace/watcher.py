@@ -8,8 +8,9 @@ group counts what it has spent, and each watcher knows the count at which its cr
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from coordinator_sdk.protocol.kv import (
     Event,
@@ -17,14 +18,10 @@ from coordinator_sdk.protocol.kv import (
     WatchCancelled,
     WatchEvents,
     WatchItem,
-    WatchProgress,
 )
 
-from .history import EVENT_OVERHEAD_BYTES
+from .matching import Span
 from .records import DERIVED
-
-if TYPE_CHECKING:
-    from .matching import Span
 
 Accept = Callable[[bytes], bool]
 """Whether a watcher may see a key."""
@@ -118,55 +115,28 @@ class Variant(NamedTuple):
         return [Event(event.type, event.kv) if event.prev_kv else event for event in events]
 
 
+@dataclass(slots=True, eq=False)
 class Watcher:
-    """One watch. Read its attributes, and leave changing them to the hub.
+    """One watch. Only the hub changes its attributes."""
 
-    Attributes:
-        sink: Where it delivers to.
-        stream: Its id among the streams of the sink.
-        span: What it watches.
-        variant: What of that it wants to see.
-        state: Where it stands.
-        next_revision: The first revision it has not got; kept only while it is not synced.
-        credit: How many events it may still get, or None for any number; kept only while it is
-            not synced. A revision is never split, so it can fall below zero.
-        wants_progress: Whether it asked for progress notices.
-    """
-
-    __slots__ = (
-        "credit",
-        "limit_at",
-        "next_revision",
-        "noticed",
-        "sink",
-        "sink_group",
-        "span",
-        "state",
-        "stream",
-        "variant",
-        "wants_progress",
-    )
-
-    def __init__(
-        self,
-        sink: EventSink,
-        stream: int,
-        span: Span,
-        variant: Variant,
-        credit: int,
-        progress: bool,
-    ) -> None:
-        self.sink = sink
-        self.stream = stream
-        self.span = span
-        self.variant = variant
-        self.state = WatcherState.WAITING
-        self.next_revision = 0
-        self.credit: int | None = credit or None
-        self.wants_progress = progress
-        self.sink_group: SinkGroup | None = None
-        self.limit_at = NEVER
-        self.noticed = 0
+    sink: EventSink
+    stream: int
+    """Its id among the streams of the sink."""
+    span: Span
+    variant: Variant
+    credit: int | None
+    """How many more events it may get; None for no limit. Maintained only while it is not synced.
+    A revision is never split, so this can fall below zero."""
+    wants_progress: bool
+    next_revision: int
+    """The first revision that it has not received. Maintained only while it is not synced."""
+    noticed: int
+    """The revision at which it was opened, or last considered for a progress notice."""
+    state: WatcherState = WatcherState.WAITING
+    sink_group: SinkGroup | None = None
+    """Its group while it is synced."""
+    limit_at: int = NEVER
+    """While it is synced: the group's ``spent`` at which its credit is used up."""
 
     @property
     def has_credit(self) -> bool:
@@ -179,32 +149,21 @@ class Watcher:
         return self.variant.prev_kv or self.span.space == DERIVED
 
 
+@dataclass(slots=True, eq=False)
 class SinkGroup:
     """The synced watchers of one sink that see the same events."""
 
-    __slots__ = (
-        "_ids",
-        "delivered",
-        "ends_at",
-        "sink",
-        "span_group",
-        "spent",
-        "variant",
-        "watchers",
-    )
-
-    def __init__(self, span_group: SpanGroup, sink: EventSink, variant: Variant) -> None:
-        self.span_group = span_group
-        self.sink = sink
-        self.variant = variant
-        self.watchers: dict[int, Watcher] = {}
-        self.spent = 0
-        """How many events were delivered to it."""
-        self.ends_at = NEVER
-        """At most the smallest ``limit_at`` of its watchers."""
-        self.delivered = 0
-        """The last revision delivered to it."""
-        self._ids: list[int] | None = None
+    span_group: SpanGroup
+    sink: EventSink
+    variant: Variant
+    watchers: dict[int, Watcher] = field(default_factory=dict)
+    spent: int = 0
+    """How many events were delivered to it."""
+    ends_at: int = NEVER
+    """At most the smallest ``limit_at`` of its watchers."""
+    delivered: int = 0
+    """The last revision delivered to it."""
+    _ids: list[int] | None = None
 
     def ids(self) -> list[int]:
         """The streams of its watchers; the list is never changed once it was handed out."""
@@ -294,42 +253,3 @@ class LocalSink:
             self._on_events(item.revision, item.events)
         elif isinstance(item, WatchCancelled) and self._on_lost is not None:
             self._on_lost(item.compact_revision)
-
-
-class Cohort:
-    """Lagging watchers that stand at one place and see the same, while they are being fed."""
-
-    __slots__ = ("_bytes", "_bytes_max", "_credit", "closed", "events", "last", "next", "watchers")
-
-    def __init__(self, watcher: Watcher, bytes_max: int) -> None:
-        self.watchers: list[Watcher] = []
-        self.next = watcher.next_revision
-        """The first revision they have not got."""
-        self.last = 0
-        """The last revision of ``events``."""
-        self.events: list[Event] = []
-        self.closed = False
-        """Whether credit or size allow no more."""
-        self._credit = watcher.credit
-        self._bytes = 0
-        self._bytes_max = bytes_max
-
-    def add(self, revision: int, events: list[Event]) -> None:
-        """Add what they see of a revision."""
-        self.events += events
-        self.last = revision
-        for event in events:
-            self._bytes += len(event.kv.key) + len(event.kv.value) + EVENT_OVERHEAD_BYTES
-        if self._credit is not None and len(self.events) >= self._credit:
-            self.closed = True
-        if self._bytes >= self._bytes_max:
-            self.closed = True
-
-    def batch(self) -> EncodedBatch:
-        """What they get."""
-        return EncodedBatch(WatchEvents(self.last, self.events))
-
-
-def progress_batch(revision: int) -> EncodedBatch:
-    """A progress notice."""
-    return EncodedBatch(WatchProgress(revision))

@@ -8,6 +8,7 @@ cluster has been at work the time cannot be again, so one that begins in 1970 ch
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
 STEP_MS: Final = 10_000
@@ -22,6 +23,7 @@ EARLIEST_MS: Final = 1_577_836_800_000
 """The beginning of 2020: whoever says less does not know what time it is."""
 
 
+@dataclass(slots=True)
 class ClockJump:
     """The latest big jump of the clock, which may still be corrected.
 
@@ -31,12 +33,9 @@ class ClockJump:
         worked_ms: How long the cluster has been at work since.
     """
 
-    __slots__ = ("begin_ms", "end_ms", "worked_ms")
-
-    def __init__(self, begin_ms: int = 0, end_ms: int = 0, worked_ms: int = 0) -> None:
-        self.begin_ms = begin_ms
-        self.end_ms = end_ms
-        self.worked_ms = worked_ms
+    begin_ms: int = 0
+    end_ms: int = 0
+    worked_ms: int = 0
 
     def facts(self) -> list[int]:
         """Give what has to be kept of it."""

@@ -74,34 +74,12 @@ def apply_txn(txn: EntryTxn, command: Txn) -> TxnResult:
 
 
 def _check_txn(txn: EntryTxn, command: Txn) -> None:
-    """What the keyspace itself does not look at: guards and the quota."""
-    _check_guards(txn, command)
-    if txn.machine.refuses_growth and _writes(command):
+    """Check what the keyspace does not: the guards and the quota, whichever branch runs."""
+    for op in execute.walk(command):
+        if not isinstance(op, Range) and op.guard is not None:
+            check_guard(txn, op.guard)
+    if txn.machine.refuses_growth and Put in map(type, execute.walk(command)):
         raise NoSpace(NO_SPACE, limit="quota")
-
-
-def _check_guards(txn: EntryTxn, command: Txn) -> None:
-    """Every guard in the transaction must hold, whichever branch runs."""
-    pending: list[Put | Range | Delete | Txn] = [command]
-    while pending:
-        op = pending.pop()
-        if type(op) is Txn:
-            pending += op.success
-            pending += op.failure
-        if type(op) is not Range and op.guard is not None:  # type: ignore[union-attr]
-            check_guard(txn, op.guard)  # type: ignore[union-attr]
-
-
-def _writes(command: Txn) -> bool:
-    pending: list[Any] = [command]
-    while pending:
-        op = pending.pop()
-        if type(op) is Put:
-            return True
-        if type(op) is Txn:
-            pending += op.success
-            pending += op.failure
-    return False
 
 
 def apply_compact(txn: EntryTxn, command: Compact) -> CompactResult:
@@ -292,17 +270,10 @@ def is_large(machine: Machine, body: Any) -> bool:
 def _txn_is_large(machine: Machine, txn: Txn) -> bool:
     """Count the keys of all its ranges, compared, read or deleted, up to the limit."""
     left = LARGE
-    pending: list[Any] = [txn]
-    while pending:
-        op = pending.pop()
-        ranges: list[Any] = [op]
-        if type(op) is Txn:
-            pending += op.success
-            pending += op.failure
-            ranges = op.compare
-        elif type(op) is Put:
+    for op in execute.walk(txn):
+        if isinstance(op, Put):
             continue
-        for part in ranges:
+        for part in op.compare if isinstance(op, Txn) else (op,):
             if not part.range_end:
                 continue
             is_system = type(part) is Range and part.space == SYSTEM
@@ -331,7 +302,7 @@ def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
             check_guard(txn, body.guard)
         if kind is Txn:
             _check_txn(txn, body)
-        result = yield from txn.keys.execute_steps(body)
+        result = yield from execute.steps(txn.keys, body)
         yield from txn.keys.booking_steps()
         return result
     if kind is LeaseExpire and not _is_due(txn, body):
@@ -339,7 +310,7 @@ def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
     lease = body.session if kind is SessionClose else body.lease
     if (kind is LeaseRevoke) == txn.session_exists(lease) and kind is not LeaseExpire:
         return CORE[kind](txn, body)  # raises: not a lease of this kind
-    first = len(txn.keys._events)
+    first = len(txn.keys.events)
     yield from txn.keys.revoke_lease_steps(lease)
     yield from txn.keys.booking_steps()
     ended = txn.lease_ended(lease, first)

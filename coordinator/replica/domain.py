@@ -11,7 +11,6 @@ from msgspec import Struct
 from coordinator.access.rules import Rule
 from coordinator.replica.formats import OLDEST
 from coordinator.sessions import records
-from coordinator_sdk.errors import SessionNotFound
 from coordinator_sdk.protocol.kv import KeyValue
 
 if TYPE_CHECKING:
@@ -217,7 +216,5 @@ def session_record(txn: DomainTxn, session: int) -> SessionRecord:
     """
     record = txn.get(records.key(session))
     if record is None:
-        raise SessionNotFound(
-            f"session {session:016x} does not exist or has ended", session=f"{session:016x}"
-        )
+        raise records.not_found(session)
     return records.decode(record.value)

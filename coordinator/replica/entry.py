@@ -95,7 +95,10 @@ class EntryTxn:
         self.keys.rollback()
         self.machine.effects.clear()
         for key, record in reversed(self._timers_undo):
-            self.machine.timers.restore(key, record)
+            if record is None:
+                self.machine.timers.cancel(key)
+            else:
+                self.machine.timers.start(key, record)
 
     def get(self, key: bytes) -> KeyValue | None:
         """Read one system record."""
@@ -167,7 +170,7 @@ class EntryTxn:
         """End a lease: delete its keys in this revision, tell the domains."""
         if self.machine.keyspace.leases.get(lease) is None:
             raise LeaseNotFound(LEASE_NOT_FOUND, lease=f"{lease:016x}")
-        first = len(self.keys._events)
+        first = len(self.keys.events)
         self.keys.revoke_lease(lease)
         return self.lease_ended(lease, first)
 

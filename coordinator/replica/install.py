@@ -17,8 +17,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.replica.effects import envelope_of
-from coordinator_sdk.errors import OutcomeUnknown, Unavailable
+from coordinator.replica.effects import envelope_of, superseded
+from coordinator_sdk.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
     from coordinator.replica.effects import Proposal
@@ -109,9 +109,7 @@ def _go_over(replica: Replica, machine: Machine) -> None:
     for proposal in replica.order.claim_until(machine.index):
         if proposal.done is not None:
             replica.answer(proposal.done, _outcome(machine, proposal))
-    waiting = replica._awaiting_apply
-    while waiting and waiting[0][0] <= machine.index:
-        replica.answer(waiting.popleft()[1], None)
+    replica._answer_reads(machine.index)
 
 
 def _outcome(machine: Machine, proposal: Proposal) -> Outcome:
@@ -127,4 +125,4 @@ def _outcome(machine: Machine, proposal: Proposal) -> Outcome:
     if outcome is not None:
         return outcome
     # The table keeps every outcome that its client may still ask for: there was none.
-    return machine.refusal(Unavailable("leadership changed before the commit; try again"))
+    return machine.refusal(superseded())

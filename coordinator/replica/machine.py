@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import struct
 from collections import deque
+from dataclasses import dataclass, field
 
 # The C constructor itself: hashlib.blake2b is this very object, re-exported.
 from hashlib import blake2b
@@ -69,26 +70,23 @@ _counts = struct.Struct(">QIII").pack
 _NOTHING: Final = Commit(0, [])
 
 
+@dataclass(slots=True)
 class Changes:
     """Changes to write to the state database, collected over several entries.
 
-    Args:
-        written_bytes: That of the keyspace before them.
-
     Attributes:
-        versions: Rows of new versions: (mod_revision, sub, space, key, create_revision,
-            version, lease, value).
+        written_bytes: `Keyspace.written_bytes` before these changes.
+        versions: Rows of new versions.
         dropped: (mod_revision, sub) of versions that compaction dropped.
         leases: Records of leases that changed; None for one that is gone.
         members: Members that changed or are gone.
     """
 
-    def __init__(self, written_bytes: int = 0) -> None:
-        self.written_bytes = written_bytes
-        self.versions: list[Row] = []
-        self.dropped: list[tuple[int, int]] = []
-        self.leases: dict[int, bytes | None] = {}
-        self.members: dict[int, None] = {}
+    written_bytes: int = 0
+    versions: list[Row] = field(default_factory=list)
+    dropped: list[tuple[int, int]] = field(default_factory=list)
+    leases: dict[int, bytes | None] = field(default_factory=dict)
+    members: dict[int, None] = field(default_factory=dict)
 
 
 class Machine:

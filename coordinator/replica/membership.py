@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-import msgspec
+from msgspec.structs import replace
 
 from coordinator.grpc.texts import (
     MEMBER_EXISTS,
@@ -20,6 +20,7 @@ from coordinator.grpc.texts import (
     NOT_LEARNER,
     URL_EXISTS,
 )
+from coordinator.keyspace.check import check_id
 from coordinator.replica.members import Member
 from coordinator.wire.raft import ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState
 from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, NotApplied, NotFound
@@ -110,8 +111,7 @@ def check(machine: Machine, body: Any) -> None:
     """
     member = body.member
     if type(body) is MemberAdd:
-        if not 0 < member < 1 << 63:
-            raise InvalidRequest("member: an id is a number from 1 to 2**63 - 1", field="member")
+        check_id(member, "member")
         if member in machine.members or member in configured(machine.conf_state):
             raise AlreadyExists(MEMBER_EXISTS, member=f"{member:016x}")
         if member in machine.removed:
@@ -144,31 +144,19 @@ def check_urls(machine: Machine, urls: Sequence[str], member: int = 0) -> None:
 
 def take_up(machine: Machine, body: Any, former: ConfState) -> MemberChangeResult:
     """Change the table of the members, after the configuration has changed from ``former``."""
-    members, member = machine.members, body.member
+    member = body.member
     if type(body) is MemberRemove:
-        gone = member_info(machine, members.get(member) or _unknown(member))
+        gone = member_info(machine, _record_of(machine, member))
         gone.is_learner = member in former.learners
-        members.pop(member, None)
+        machine.members.pop(member, None)
         machine.removed[member] = None
-        for alarm in [alarm for alarm in machine.alarms if alarm[0] == member]:
-            del machine.alarms[alarm]
+        _clear_alarms(machine, member)
         machine.note_member(member)
         return MemberChangeResult(gone, member_infos(machine))
     if type(body) is MemberAdd:
-        members[member] = Member(
-            member,
-            body.name,
-            [],
-            0,
-            0,
-            sorted(body.peer_urls),
-            body.is_learner and body.promote_when_ready,
-        )
-    else:
-        record = members.get(member) or _unknown(member)
-        members[member] = msgspec.structs.replace(record, promote_when_ready=False)
-    machine.note_member(member)
-    return MemberChangeResult(member_info(machine, members[member]), member_infos(machine))
+        promote = body.is_learner and body.promote_when_ready
+        return _store(machine, Member(member, body.name, [], 0, 0, sorted(body.peer_urls), promote))
+    return _store(machine, replace(_record_of(machine, member), promote_when_ready=False))
 
 
 def take_attendance(machine: Machine, here: Sequence[int], gone: Sequence[int]) -> None:
@@ -181,14 +169,13 @@ def take_attendance(machine: Machine, here: Sequence[int], gone: Sequence[int]) 
     """
     if not machine.has_shared_log:
         raise InvalidRequest("here members are added and removed by a vote")
-    if not all(0 < member < 1 << 63 for member in here):
-        raise InvalidRequest("here: an id is a number from 1 to 2**63 - 1", field="here")
+    for member in here:
+        check_id(member, "here")
     former = machine.conf_state
     voters = {*former.voters, *here}.difference(gone)
     machine.conf_state = ConfState(voters=tuple(sorted(voters)))
     for member in gone:
-        for alarm in [alarm for alarm in machine.alarms if alarm[0] == member]:
-            del machine.alarms[alarm]
+        _clear_alarms(machine, member)
         if machine.members.pop(member, None) is not None:
             machine.note_member(member)
     if machine.conf_state != former:
@@ -207,10 +194,7 @@ def update(machine: Machine, body: MemberUpdate) -> MemberChangeResult:
     member = body.member
     check(machine, body)
     check_urls(machine, body.peer_urls, member)
-    record = machine.members.get(member) or _unknown(member)
-    machine.members[member] = msgspec.structs.replace(record, peer_urls=sorted(body.peer_urls))
-    machine.note_member(member)
-    return MemberChangeResult(member_info(machine, machine.members[member]), member_infos(machine))
+    return _store(machine, replace(_record_of(machine, member), peer_urls=sorted(body.peer_urls)))
 
 
 def member_info(machine: Machine, member: Member) -> MemberInfo:
@@ -245,6 +229,17 @@ def configured(state: ConfState) -> tuple[int, ...]:
     return state.voters + state.learners + state.voters_outgoing
 
 
-def _unknown(member: int) -> Member:
-    """Stand for a member of the configuration that has never made itself known."""
-    return Member(member, "", [], 0, 0)
+def _record_of(machine: Machine, member: int) -> Member:
+    """Return a member's record; an empty one if it has never published itself."""
+    return machine.members.get(member) or Member(member, "", [], 0, 0)
+
+
+def _store(machine: Machine, record: Member) -> MemberChangeResult:
+    machine.members[record.member] = record
+    machine.note_member(record.member)
+    return MemberChangeResult(member_info(machine, record), member_infos(machine))
+
+
+def _clear_alarms(machine: Machine, member: int) -> None:
+    for alarm in [alarm for alarm in machine.alarms if alarm[0] == member]:
+        del machine.alarms[alarm]

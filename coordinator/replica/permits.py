@@ -256,9 +256,9 @@ class PermitQueue(GrantQueue):
         limit: Limit,
     ) -> int:
         """Give a waiter its permits; returns the token."""
-        holder = PermitHolder(*astuple(holder_of(waiter, txn.meta.clock_ms)), waiter.permits)
+        fields = *astuple(holder_of(waiter, txn.meta.clock_ms)), waiter.permits
         limit.taken += waiter.permits
-        return self._add_co_holder(txn, namespace, name, holder, session)
+        return self._add_co_holder(txn, namespace, name, PermitHolder(*fields), session)
 
     def _is_nobody_waiting(self, txn: DomainTxn, namespace: str, name: str) -> bool:
         return self.first_waiter(txn, namespace, name) is None

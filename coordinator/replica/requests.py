@@ -11,6 +11,7 @@ So nobody is forgotten who lives, and short programs leave nothing behind.
 from __future__ import annotations
 
 import zlib
+from dataclasses import dataclass, field
 from itertools import takewhile
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
@@ -97,18 +98,16 @@ class ClientRow(Struct, array_like=True):
     seen: int = 0
 
 
+@dataclass(slots=True, eq=False)
 class ClientOutcomes:
-    """What is known of one client; ``records`` has its outcomes by the number of the request."""
+    """A `ClientRow` in memory, with its outcomes by sequence number and their size in bytes."""
 
-    __slots__ = ("actor", "bytes", "floor", "last_index", "records", "seen")
-
-    def __init__(self, floor: int, last_index: int, actor: str = "") -> None:
-        self.actor = actor
-        self.floor = floor
-        self.last_index = last_index
-        self.seen = 0
-        self.bytes = 0
-        self.records: dict[int, StoredOutcome] = {}
+    floor: int
+    last_index: int
+    actor: str = ""
+    seen: int = 0
+    bytes: int = 0
+    records: dict[int, StoredOutcome] = field(default_factory=dict)
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -378,15 +377,10 @@ class RequestTable:
             rows[client] = None if client_state is None else _encode(_row_of(client_state))
         return rows
 
-    def load(self, rows: list[tuple[int, bytes]]) -> None:
-        """Take in the rows of the state database, in any order."""
-        for _ in self.load_steps(rows, len(rows) + 1):
-            """Nothing else is to be done between slices."""
-
     def load_steps(
         self, rows: list[tuple[int, bytes]], slice_rows: int
     ) -> Generator[None, None, None]:
-        """Do what `load` does, pausing after every ``slice_rows`` rows."""
+        """Load the state database's rows, in any order; pause after every ``slice_rows``."""
         decoded: list[tuple[int, int, ClientRow]] = []
         for number, (client, data) in enumerate(rows, 1):
             row = _decode_row(data)
@@ -400,8 +394,8 @@ class RequestTable:
                 yield
 
     def _take_in(self, client: int, row: ClientRow) -> None:
-        client_state = self._clients[client] = ClientOutcomes(row.floor, row.last_index, row.actor)
-        client_state.seen = row.seen
+        client_state = ClientOutcomes(row.floor, row.last_index, row.actor, row.seen)
+        self._clients[client] = client_state
         self._newest = client
         for sequence, digest, tag, revision, error, truncated, encoded in row.records:
             raw, result = bytes(encoded), None

@@ -27,7 +27,6 @@ from coordinator.wire.raft import ConfState, Entry
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.keyspace.records import Events
     from coordinator.replica.machine import Machine
     from coordinator.replica.members import Member
 
@@ -102,8 +101,7 @@ def _tell_domains(machine: Machine, txn: EntryTxn) -> None:
 
     Only now that all is gone: nobody is left whom a lock could be granted to.
     """
-    ended: Events = list(txn.keys._events)
-    records = [event.prev_kv for space, event in ended if space == SYSTEM]
+    records = [event.prev_kv for space, event in txn.keys.events if space == SYSTEM]
     for record in (*machine.hooks, *(record for record in records if record is not None)):
         domain = machine.domains.get(str(systemkey.unpack(record.key)[1]))
         if domain is not None and domain.on_lease_end is not None:

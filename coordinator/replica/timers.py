@@ -58,14 +58,6 @@ class TimerTable:
         if self.records.pop(key, None) is not None:
             self.changed[key] = None
 
-    def restore(self, key: bytes, record: TimerRecord | None) -> None:
-        """Undo a start or a cancellation."""
-        self.changed[key] = None
-        if record is None:
-            self.records.pop(key, None)
-        else:
-            self.records[key] = record
-
     def dump_changes(self) -> dict[bytes, bytes | None]:
         """Give what changed since the last call: the encoded record, or None if it is gone."""
         changed, self.changed = self.changed, {}

@@ -6,7 +6,6 @@ from typing import Protocol
 
 from coordinator.sessions import records
 from coordinator.sessions.records import SessionRecord
-from coordinator_sdk.errors import SessionNotFound
 from coordinator_sdk.protocol.kv import KeyValue, LeaseRevokeResult
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen, SessionOpenResult
 
@@ -56,8 +55,5 @@ def apply_close(txn: SessionTxn, command: SessionClose) -> LeaseRevokeResult:
         SessionNotFound: It does not exist, or has ended already.
     """
     if not txn.session_exists(command.session):
-        raise SessionNotFound(
-            f"session {command.session:016x} does not exist or has ended",
-            session=f"{command.session:016x}",
-        )
+        raise records.not_found(command.session)
     return txn.end_lease(command.session)

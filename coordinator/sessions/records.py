@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.wire import systemkey
+from coordinator_sdk.errors import SessionNotFound
 
 DOMAIN = "sessions"
 _NAMESPACE = ""
@@ -42,3 +43,10 @@ def key(session: int) -> bytes:
 def every() -> tuple[bytes, bytes]:
     """Give the range of all session records."""
     return systemkey.children(_NAMESPACE, DOMAIN, "session")
+
+
+def not_found(session: int) -> SessionNotFound:
+    """Return the error for a session that is not live."""
+    return SessionNotFound(
+        f"session {session:016x} does not exist or has ended", session=f"{session:016x}"
+    )

@@ -312,9 +312,11 @@ def test_what_hangs_on_something_deleted_goes_with_it():
             key = number << 8 | ord(user)
             store.key_create(ApiKeyRecord(key, user, "", b"s" * 32, 0, "", 0))
     before = store.revision
-    assert store.user_delete("a") == before + 1
+    store.user_delete("a")
+    assert store.revision == before + 1
     assert {record.user for record in store.api_keys.values()} == {"b", "c"}
-    assert store.role_delete("r") == before + 2
+    store.role_delete("r")
+    assert store.revision == before + 2
     assert [user.roles for user in store.users.values()] == [[], []]
 
 

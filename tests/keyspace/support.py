@@ -1,5 +1,8 @@
 """A keyspace beside the rows that a state database would keep of it."""
 
+from collections.abc import Iterator
+from itertools import chain
+
 from coordinator.keyspace import (
     SPACES,
     Commit,
@@ -8,9 +11,15 @@ from coordinator.keyspace import (
     PendingRange,
     Row,
     Transaction,
+    drain,
     row_of,
 )
 from coordinator_sdk.protocol.kv import KeyValue, Put, Range, RangeResult
+
+
+def scan(txn: Transaction, space: int, key: bytes, range_end: bytes) -> Iterator[KeyValue]:
+    """The live records of a range, read chunk by chunk."""
+    return chain.from_iterable(txn.record_chunks(space, key, range_end))
 
 
 class Stored:
@@ -96,7 +105,7 @@ class Stored:
         rows = [self.rows[place] for place in sorted(self.rows)]
         loader.rows(rows[: len(rows) // 2])
         loader.rows(rows[len(rows) // 2 :])
-        return loader.finish(self.keyspace.meta)
+        return drain(loader.finish_steps(self.keyspace.meta))
 
 
 def contents(keyspace: Keyspace) -> dict[str, object]:
@@ -115,7 +124,7 @@ def contents(keyspace: Keyspace) -> dict[str, object]:
         "spaces": spaces,
         "superseded": list(keyspace.superseded),
         "late": list(keyspace.late),
-        "leases": list(keyspace.leases.dump()),
+        "leases": [(id, lease.dump()) for id, lease in sorted(keyspace.leases.by_id.items())],
         "attached": {
             lease.id: [sorted(keys) for keys in lease.keys]
             for lease in keyspace.leases.by_id.values()

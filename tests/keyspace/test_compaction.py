@@ -13,6 +13,7 @@ from coordinator.keyspace import (
     KeyspaceMeta,
     Loader,
     RowDigest,
+    drain,
     row_of,
 )
 from coordinator.keyspace.records import row_digest
@@ -240,7 +241,7 @@ def feed(stored: Stored, rows, meta: KeyspaceMeta, verify: bool = True) -> Keysp
     for record in stored.leases.values():
         loader.lease(record)
     loader.rows(rows)
-    return loader.finish(meta, verify)
+    return drain(loader.finish_steps(meta, verify))
 
 
 def test_damage_is_found_when_loading() -> None:

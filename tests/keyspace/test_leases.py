@@ -115,7 +115,7 @@ def test_a_key_hangs_on_the_lease_of_its_last_put(stored) -> None:
 
 
 def test_sessions_are_hidden_from_the_lease_calls(stored) -> None:
-    """A session's lease is not among the plain ones, and cannot be revoked as one."""
+    """A session's lease is not among the plain ones, and ends with its keys as they do."""
     stored.grant(3, kind=SESSION)
     stored.grant(2)
     table = stored.keyspace.leases
@@ -125,10 +125,8 @@ def test_sessions_are_hidden_from_the_lease_calls(stored) -> None:
     assert 3 in table
     assert len(table) == 3
     txn = stored.keyspace.begin()
-    with pytest.raises(LeaseNotFound, match="etcdserver: requested lease not found"):
-        txn.revoke_lease(3, PLAIN)
     txn.put(USER, b"k", b"", 3)
-    assert txn.revoke_lease(3, SESSION) == 1
+    assert txn.revoke_lease(3) == 1
     assert txn.get_lease(3) is None
 
 
@@ -136,10 +134,8 @@ def test_sessions_are_hidden_from_the_lease_calls(stored) -> None:
     "call",
     [
         lambda txn: txn.revoke_lease(99),
-        lambda txn: txn.remove_empty_lease(99),
         lambda txn: txn.put(USER, b"k", b"", 99),
         lambda txn: txn.execute(Put(b"k", lease=99)),
-        lambda txn: list(txn.delete_attached_steps(99, USER)),
     ],
 )
 def test_unknown_leases_are_not_found(stored, call) -> None:
@@ -147,17 +143,6 @@ def test_unknown_leases_are_not_found(stored, call) -> None:
     with pytest.raises(LeaseNotFound) as caught:
         call(stored.keyspace.begin())
     assert caught.value.details == {"field": "lease", "lease": f"{99:016x}"}
-
-
-def test_a_lease_ends_after_its_keys(stored) -> None:
-    """Keys can be deleted space by space before the lease itself ends."""
-    txn = stored.keyspace.begin()
-    txn.put(SYSTEM, b"k", b"", 7)
-    with pytest.raises(AssertionError):
-        txn.remove_empty_lease(7)
-    assert list(txn.delete_attached_steps(7, SYSTEM)) == [None]
-    txn.remove_empty_lease(7)
-    assert stored.commit(txn).leases == ((7, None),)
 
 
 def test_only_the_last_change_of_a_lease_is_stored(stored) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from coordinator.keyspace import SYSTEM, USER, PendingRange, drain, only_reads
+from coordinator.keyspace import SYSTEM, USER, PendingRange, drain, execute, only_reads
 from coordinator_sdk.errors import (
     Compacted,
     FutureRevision,
@@ -23,7 +23,7 @@ from coordinator_sdk.protocol.kv import (
     Txn,
     TxnResult,
 )
-from tests.keyspace.support import Stored, contents
+from tests.keyspace.support import Stored, contents, scan
 
 EVERYTHING = Range(b"\0", b"\0")
 
@@ -451,7 +451,7 @@ def test_large_entries_can_be_sliced(op) -> None:
     stored, other = many(2600), many(2600)
     before = stored.range(EVERYTHING)
     txn = stored.keyspace.begin()
-    steps = txn.execute_steps(op)
+    steps = execute.steps(txn, op)
     pauses = 0
     while True:
         try:
@@ -514,15 +514,15 @@ def test_scans_allow_changes_on_the_way(stored) -> None:
     for number in range(1200):
         txn.put(SYSTEM, b"%04d" % number, b"")
     seen = []
-    for record in txn.scan(SYSTEM, b"0", b"\0"):
+    for record in scan(txn, SYSTEM, b"0", b"\0"):
         seen.append(record.key)
         txn.delete(SYSTEM, record.key)
     assert seen == [b"%04d" % number for number in range(1200)]
-    assert list(txn.scan(SYSTEM, b"0000", b"")) == []
+    assert list(scan(txn, SYSTEM, b"0000", b"")) == []
     txn.put(SYSTEM, b"0000", b"")
-    assert [record.key for record in txn.scan(SYSTEM, b"0000", b"")] == [b"0000"]
+    assert [record.key for record in scan(txn, SYSTEM, b"0000", b"")] == [b"0000"]
     assert drain(txn.delete_range_steps(SYSTEM, b"\0", b"\0")) == 1
-    assert txn.range(Range(b"\0", b"\0", space=SYSTEM)).count == 0
+    assert txn.execute(Range(b"\0", b"\0", space=SYSTEM)).count == 0
     txn.rollback()
 
 
@@ -530,5 +530,5 @@ def test_refusals_are_certain(stored) -> None:
     """Whatever execution refuses has certainly not happened."""
     with pytest.raises(NotApplied):
         stored.apply(Range(b"k", revision=9))
-    steps = stored.keyspace.begin().execute_steps(Put(b"k"))
+    steps = execute.steps(stored.keyspace.begin(), Put(b"k"))
     assert drain(steps) == PutResult(2)

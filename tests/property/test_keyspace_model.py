@@ -6,7 +6,16 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from coordinator.keyspace import SYSTEM, USER, Keyspace, RowDigest, check, keyspace, transaction
+from coordinator.keyspace import (
+    SYSTEM,
+    USER,
+    Keyspace,
+    RowDigest,
+    check,
+    execute,
+    keyspace,
+    transaction,
+)
 from coordinator_sdk.errors import Compacted, InvalidRequest, NotApplied
 from coordinator_sdk.protocol.kv import (
     Compare,
@@ -20,7 +29,7 @@ from coordinator_sdk.protocol.kv import (
     Txn,
     TxnResult,
 )
-from tests.keyspace.support import Stored, contents
+from tests.keyspace.support import Stored, contents, scan
 from tests.keyspace.walk import step, walk, walks
 
 KEYS = [b"a", b"b", b"b\x00", b"ba", b"bb", b"c", b"\xff", b"\xff\xff"]
@@ -334,7 +343,7 @@ class KeyspaceWalk:
         before = self.model.state(self.model.revision)
         try:
             if sliced:
-                steps = txn.execute_steps(op)
+                steps = execute.steps(txn, op)
                 try:
                     while True:
                         next(steps)
@@ -383,7 +392,7 @@ class KeyspaceWalk:
                 draft.put(space, key, value, lease)
             assert txn.get(space, key) == draft.live.get((space, key))
         for space in (USER, SYSTEM):
-            assert list(txn.scan(space, b"\0", b"\0")) == span(draft.live, space, b"\0", b"\0")
+            assert list(scan(txn, space, b"\0", b"\0")) == span(draft.live, space, b"\0", b"\0")
         self.published_is(self.model.state(self.model.revision))
         self.finish(txn, draft, keep)
 
