@@ -51,6 +51,17 @@ class _Frame(Struct, Generic[BodyT], array_like=True, gc=False):
     sent_ms: int = 0
 
 
+class _RawRequest(Struct, array_like=True, gc=False):
+    id: int
+    body: Raw
+
+
+class _RawFrame(Struct, array_like=True, gc=False):
+    floor: int
+    requests: list[_RawRequest]
+    sent_ms: int = 0
+
+
 DecodedFrame = tuple[int, list[Request[Any]], list[tuple[int, CoordinatorError]], int]
 
 
@@ -243,11 +254,11 @@ class RequestDecoder:
         if codec.binary:
             kind: Any = _Frame[self._bodies]  # type: ignore[name-defined]
             self._whole = msgspec.msgpack.Decoder(kind).decode
-            self._outer: Any = msgspec.msgpack.Decoder(_Frame[Raw]).decode
+            self._outer: Any = msgspec.msgpack.Decoder(_RawFrame).decode
             self._typed: Any = msgspec.msgpack.Decoder(self._bodies).decode
             self._plain: Any = msgspec.msgpack.Decoder().decode
         else:
-            self._outer = msgspec.json.Decoder(_Frame[Raw]).decode
+            self._outer = msgspec.json.Decoder(_RawFrame).decode
             self._typed = self._from_json
             self._plain = msgspec.json.Decoder().decode
 
@@ -310,7 +321,7 @@ class RequestDecoder:
         data: Buffer | str,
         error: Exception,
         failures: list[tuple[int, CoordinatorError]],
-    ) -> tuple[int, list[Request[Raw]]]:
+    ) -> tuple[int, list[_RawRequest]]:
         """Find the good requests of a JSON frame that holds text or numbers that are none."""
         broken = InvalidRequest(
             f"a frame is [floor, [[id, [operation, ...]], ...]]: {error}", field="frame"
@@ -324,10 +335,10 @@ class RequestDecoder:
             raise broken from None
         if any(type(number) is not int for number in (floor, *(id for id, _ in pairs))):
             raise broken
-        raws: list[Request[Raw]] = []
+        raws: list[_RawRequest] = []
         for id, body in pairs:
             try:
-                raws.append(Request(id, Raw(msgspec.json.encode(body))))
+                raws.append(_RawRequest(id, Raw(msgspec.json.encode(body))))
             except _BAD_INPUT as reason:
                 malformed = f"the request is malformed: {reason}"
                 failures.append((id, InvalidRequest(malformed, field="request")))
