@@ -18,18 +18,19 @@ The tree is ordered by the question a caller asks first: *did it happen?*
     │  ├─ Conflict              409
     │  │  ├─ AlreadyExists
     │  │  ├─ WouldDeadlock           the same owner already holds or awaits it
+    │  │  ├─ LimitDiffers            it exists with a different limit
     │  │  ├─ NotHeld                 the caller does not hold it
     │  │  ├─ GuardFailed        412  the fencing token is stale
-    │  │  ├─ SequenceDiffers    412  the topic has another last message
-    │  │  ├─ GenerationChanged       the members of the group are not the same any more
-    │  │  ├─ UpgradeNeeded           a member's release does not know this yet
+    │  │  ├─ SequenceDiffers    412  the topic's last sequence is not the expected one
+    │  │  ├─ GenerationChanged       the members of the group have changed
+    │  │  ├─ UpgradeNeeded           a member's release does not support this yet
     │  │  └─ RequestReused           request id seen before with another command
     │  ├─ Gone                  410
     │  │  ├─ Compacted               history below `details["compact_revision"]` is gone
     │  │  └─ TopicTruncated          messages below `details["first_sequence"]` are gone
     │  ├─ Exhausted             429
     │  │  ├─ NoSpace            507
-    │  │  └─ TopicFull          507  a consumer group holds what would have to go
+    │  │  └─ TopicFull          507  a consumer group still needs the oldest messages
     │  ├─ AcquireTimeout        408  the wait ended before the grant
     │  ├─ UnknownOperation      501
     │  └─ Unavailable           503  retry on this or another member
@@ -37,25 +38,26 @@ The tree is ordered by the question a caller asks first: *did it happen?*
     │     └─ Stopping
     ├─ OutcomeUnknown           504  it may have happened
     │  └─ AnswerTimeout              nobody answered the request in time
-    ├─ AnswerFailed             502  whoever served the request raised an error
+    ├─ AnswerFailed             502  the handler of the request raised an error
     ├─ ClusterMismatch          421  the endpoint belongs to another cluster
     ├─ Internal                 500
     └─ ClientError                   raised by the client itself
        ├─ ConnectFailed              no endpoint answered
        ├─ ConnectionLost
-       ├─ SessionLost                the session ended under its user
+       ├─ SessionLost                the session ended while in use
        │  ├─ LockLost
        │  ├─ LeadershipLost
        │  ├─ JobLost
+       │  ├─ MessageLost
        │  └─ MembershipLost
        ├─ JobFailed                  the job has run, and failed
-       ├─ Stale                      the local copy is older than accepted
+       ├─ Stale                      the local copy is older than `max_age`
        ├─ UnreadableConfig           the document does not fit the program's type
-       ├─ NoInstance                 no instance of the service takes calls
+       ├─ NoInstance                 no instance of the service can take calls
        └─ ClientClosed
 
-Every class has a stable ``code``, which crosses the wire; `error_from_wire` rebuilds the
-same class on the other side.
+Every class has a stable ``code``, which is sent over the wire; `error_from_wire` rebuilds the same
+class on the other side.
 """
 
 from __future__ import annotations
@@ -121,11 +123,11 @@ _BY_CODE: dict[str, type[CoordinatorError]] = {}
 
 
 class CoordinatorError(Exception):
-    """Root of the tree.
+    """Base class of all errors of the server and the client.
 
     Attributes:
-        message: One sentence that says what is wrong and, where possible, what mends it.
-        details: JSON-compatible facts, such as the name of the offending field.
+        message: One sentence that says what is wrong and, where possible, how to fix it.
+        details: JSON-compatible data, such as the name of the offending field.
     """
 
     code: ClassVar[str] = "error"
@@ -141,7 +143,7 @@ class CoordinatorError(Exception):
         cls, code: str, http: int | None = None, retryable: bool | None = None
     ) -> None:
         super().__init_subclass__()
-        if not code:  # It is its parent under another name.
+        if not code:  # An alias that keeps its parent's code.
             return
         if code in _BY_CODE:  # pragma: no cover - a programming error, seen at import
             raise RuntimeError(f"error code {code!r} is taken by {_BY_CODE[code].__name__}")
@@ -157,11 +159,11 @@ class CoordinatorError(Exception):
 
 
 class NotApplied(CoordinatorError, code="not_applied"):
-    """It certainly did not happen."""
+    """The request certainly had no effect."""
 
 
 class InvalidRequest(NotApplied, code="invalid_request", http=400):
-    """The request is wrong; ``details["field"]`` names the field, where there is one."""
+    """The request is invalid; ``details["field"]`` names the field at fault, if any."""
 
 
 class RequestTooLarge(InvalidRequest, code="request_too_large", http=413):
@@ -169,19 +171,19 @@ class RequestTooLarge(InvalidRequest, code="request_too_large", http=413):
 
 
 class FutureRevision(InvalidRequest, code="future_revision", http=400):
-    """The revision asked for does not exist yet."""
+    """The requested revision does not exist yet."""
 
 
 class Unauthenticated(NotApplied, code="unauthenticated", http=401):
-    """The caller did not prove who it is."""
+    """The caller's credential is missing, wrong or expired."""
 
 
 class PermissionDenied(NotApplied, code="permission_denied", http=403):
-    """The caller may not do this."""
+    """The caller lacks the permission for this request."""
 
 
 class NotFound(NotApplied, code="not_found", http=404):
-    """No such thing."""
+    """The requested object does not exist."""
 
 
 class LeaseNotFound(NotFound, code="lease_not_found"):
@@ -197,39 +199,39 @@ class NotServed(NotFound, code="not_served"):
 
 
 class Conflict(NotApplied, code="conflict", http=409):
-    """The state does not allow it."""
+    """The current state does not allow the request."""
 
 
 class AlreadyExists(Conflict, code="already_exists"):
-    """It exists already."""
+    """The object exists already."""
 
 
 class WouldDeadlock(Conflict, code="would_deadlock"):
-    """The same owner already holds or awaits it, or waiting for it would never end."""
+    """The owner already holds or awaits this grant, or waiting for it would never end."""
 
 
 class LimitDiffers(Conflict, code="limit_differs"):
-    """The semaphore, group or rate limit is another one; ``details["limit"]`` says how large."""
+    """The semaphore, group or rate limit exists with a different size: ``details["limit"]``."""
 
 
 class NotHeld(Conflict, code="not_held"):
-    """The caller does not hold it."""
+    """The caller does not hold the lock or other grant."""
 
 
 class GuardFailed(Conflict, code="guard_failed", http=412):
-    """The fencing token is no longer the live one: nothing was written."""
+    """The fencing token is stale, so nothing was written."""
 
 
 class SequenceDiffers(Conflict, code="sequence_differs", http=412):
-    """The last message of the topic is another one; ``details["last_sequence"]`` says which."""
+    """The topic's last sequence, ``details["last_sequence"]``, is not the expected one."""
 
 
 class GenerationChanged(Conflict, code="generation_changed"):
-    """The members of the group have changed; `GroupMember.regroup` goes on with the new ones."""
+    """The members of the group have changed; call `GroupMember.regroup` to continue."""
 
 
 class UpgradeNeeded(Conflict, code="upgrade_needed"):
-    """A member runs a release that does not know this yet; ``details["members"]`` names them."""
+    """The members in ``details["members"]`` run a release that does not support this yet."""
 
 
 class RequestReused(Conflict, code="request_reused"):
@@ -237,31 +239,31 @@ class RequestReused(Conflict, code="request_reused"):
 
 
 class Gone(NotApplied, code="gone", http=410):
-    """It existed, and is gone."""
+    """The requested data existed, but has been removed."""
 
 
 class Compacted(Gone, code="compacted"):
-    """The revision asked for has been compacted."""
+    """The requested revision has been compacted."""
 
 
 class TopicTruncated(Gone, code="topic_truncated"):
-    """Messages that the subscription would have got next are gone by retention."""
+    """Retention has removed the messages that the subscription would have received next."""
 
 
 class Exhausted(NotApplied, code="exhausted", http=429):
-    """A limit is reached; ``details["limit"]`` names it."""
+    """A limit has been reached; ``details["limit"]`` names it."""
 
 
 class NoSpace(Exhausted, code="no_space", http=507):
-    """The quota is used up."""
+    """The storage quota is used up."""
 
 
 class TopicFull(Exhausted, code="topic_full", http=507):
-    """The consumer group ``details["group"]`` holds the messages that would have to go."""
+    """The topic is full: consumer group ``details["group"]`` still needs its oldest messages."""
 
 
 class AcquireTimeout(NotApplied, code="acquire_timeout", http=408):
-    """The wait for a grant ended before the grant; the ticket has left the queue."""
+    """The wait for a grant timed out; the ticket has left the queue."""
 
 
 class UnknownOperation(NotApplied, code="unknown_operation", http=501):
@@ -269,7 +271,7 @@ class UnknownOperation(NotApplied, code="unknown_operation", http=501):
 
 
 class Unavailable(NotApplied, code="unavailable", http=503, retryable=True):
-    """The member cannot serve now; another one, or a later try, may."""
+    """The member cannot serve the request now; retry later, or on another member."""
 
 
 class NoLeader(Unavailable, code="no_leader"):
@@ -281,27 +283,27 @@ class Stopping(Unavailable, code="stopping"):
 
 
 class OutcomeUnknown(CoordinatorError, code="outcome_unknown", http=504):
-    """It may have happened; only the same request id tells."""
+    """The request may have been applied; only a retry with the same request id can tell."""
 
 
 class AnswerTimeout(OutcomeUnknown, code="answer_timeout"):
-    """Nobody answered the request in time; somebody may still be at it."""
+    """Nobody answered the request in time; a handler may still be working on it."""
 
 
 class AnswerFailed(CoordinatorError, code="answer_failed", http=502):
-    """Whoever served the request raised an error; ``details["error"]`` says which."""
+    """The handler of the request raised an error, described in ``details["error"]``."""
 
 
 class ClusterMismatch(CoordinatorError, code="cluster_mismatch", http=421):
-    """The endpoint belongs to another cluster than the one the client talked to before."""
+    """The endpoint belongs to a different cluster than the one the client used before."""
 
 
 class Internal(CoordinatorError, code="internal", http=500):
-    """A fault of the server."""
+    """The server hit an unexpected error."""
 
 
 class ClientError(CoordinatorError, code="client_error"):
-    """Raised by the client itself."""
+    """Base class of the errors that the client raises itself."""
 
 
 class ConnectFailed(ClientError, code="connect_failed", retryable=True):
@@ -309,11 +311,11 @@ class ConnectFailed(ClientError, code="connect_failed", retryable=True):
 
 
 class ConnectionLost(ClientError, code="connection_lost", retryable=True):
-    """The connection broke before the answer came."""
+    """The connection broke before the answer arrived."""
 
 
 class SessionLost(ClientError, code="session_lost"):
-    """The session ended under its user."""
+    """The session ended while it was in use."""
 
 
 class LockLost(SessionLost, code="lock_lost"):
@@ -325,31 +327,31 @@ class LeadershipLost(SessionLost, code="leadership_lost"):
 
 
 class JobLost(SessionLost, code="job_lost"):
-    """The run of a job was lost while its work went on; somebody else may run it now."""
+    """The run of a job was lost while it was working; another process may run the job now."""
 
 
 class MessageLost(SessionLost, code="message_lost"):
-    """The message went back to its group while its body ran; somebody else may handle it now."""
+    """The message went back to its group while its body ran; another worker may handle it now."""
 
 
 class MembershipLost(SessionLost, code="membership_lost"):
-    """The member was taken out of its group while its body ran."""
+    """The member was removed from its group while its body ran."""
 
 
 class JobFailed(ClientError, code="job_failed"):
-    """The job has run, and failed; ``details["error"]`` says how. The next call runs it again."""
+    """The job ran and failed with ``details["error"]``. The next call runs it again."""
 
 
 class Stale(ClientError, code="stale"):
-    """The local copy is older than accepted; ``details["age"]`` says how old, in seconds."""
+    """The local copy is too old; ``details["age"]`` is its age in seconds."""
 
 
 class UnreadableConfig(ClientError, code="unreadable_config"):
-    """A document of the configuration does not fit the type that the program has for it."""
+    """A configuration document does not match the type that the program reads it as."""
 
 
 class NoInstance(ClientError, code="no_instance"):
-    """No instance of the service takes calls; the message tells which there are, and why not."""
+    """No instance of the service can take calls; the message lists each with its reason."""
 
 
 class ClientClosed(ClientError, code="client_closed"):
@@ -359,12 +361,12 @@ class ClientClosed(ClientError, code="client_closed"):
 def error_from_wire(
     code: str, message: str, details: dict[str, Any] | None = None
 ) -> CoordinatorError:
-    """Rebuild an error from what crossed the wire.
+    """Rebuild an error received over the wire.
 
     Args:
-        code: The stable code; an unknown one gives a plain `CoordinatorError`.
-        message: The sentence for people.
-        details: JSON-compatible facts.
+        code: The stable code; an unknown one yields a plain `CoordinatorError`.
+        message: The human-readable message.
+        details: JSON-compatible data.
 
     Returns:
         An instance of the class that carries ``code``.

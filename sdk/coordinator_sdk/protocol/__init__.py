@@ -1,6 +1,6 @@
 """The contract between servers and clients: frames, operations, results.
 
-Pure: no I/O, no clock. Servers and SDK both import it, so that it exists once.
+Pure: no I/O, no clock. The server and the SDK both import it, so that it is defined only once.
 """
 
 from __future__ import annotations

@@ -9,16 +9,16 @@ from .requests import RepeatableRequest
 
 
 class Blame(RepeatableRequest["BlameResult"], tag="cluster.blame"):
-    """Ask who changed a key, or what belongs to a lock, a service, a topic, an election or a job.
+    """Ask who changed a key, or the records of a lock, service, topic, election or job.
 
     Attributes:
         key: The user key, unless ``domain`` is given.
-        domain: ``locks``, ``services``, ``topics``, ``elections``, ``jobs``, ``discovery``; or
-            ``auth`` for users, roles and API keys, by revisions of their own.
-        namespace: Where in the domain.
-        name: What in the domain.
-        limit: The newest so many changes; 0 for as many as one answer may hold.
-        before: Only changes of revisions below this one; 0 for all.
+        domain: ``locks``, ``services``, ``topics``, ``elections``, ``jobs`` or ``discovery``; or
+            ``auth`` for users, roles and API keys, which have their own revisions.
+        namespace: The namespace of the object.
+        name: The name of the object.
+        limit: Return at most this many changes, the newest; 0 for as many as fit into one answer.
+        before: Only changes with a revision below this one; 0 for all.
     """
 
     key: bytes = b""
@@ -34,15 +34,15 @@ class BlameLine(Struct, array_like=True):
 
     Attributes:
         revision: Its revision.
-        kind: ``put`` or ``delete``; ``change`` of users, roles and API keys.
-        what: Of a domain's object: the rest of the record's name, such as ``holder``; of users
-            and roles: whom and what the change was about.
-        actor: The user; empty if authentication was off, or if a member did it by itself.
-        origin: The address that the request came from; empty for a member's own doing.
-        cause: Why a member did it by itself, such as the end of a lease.
+        kind: ``put`` or ``delete``; ``change`` for users, roles and API keys.
+        what: For a domain's object, the rest of the record's name, such as ``holder``; for users
+            and roles, the subject of the change.
+        actor: The user; empty if authentication was off, or if a member made the change itself.
+        origin: The address that the request came from; empty if a member made the change itself.
+        cause: Why a member made the change itself, such as the end of a lease.
         operation: The operation, such as ``kv.put``.
         trace: W3C trace parent, or empty.
-        clock_ms: Unix time by the cluster's clock, exact to a second.
+        clock_ms: Unix time by the cluster's clock, accurate to a second.
     """
 
     revision: int
@@ -57,9 +57,9 @@ class BlameLine(Struct, array_like=True):
 
 
 class BlameResult(Struct, array_like=True):
-    """Answer to `Blame`: the changes in the history, the newest first.
+    """Answer to `Blame`: the changes in the history, newest first.
 
-    ``compact_revision`` is where the history begins; ``more``: there are older ones.
+    The history starts at ``compact_revision``. ``more`` is true if there are older changes.
     """
 
     lines: list[BlameLine]
@@ -68,29 +68,29 @@ class BlameResult(Struct, array_like=True):
 
 
 HELD = "held"
-"""It is held to this day."""
+"""The grant is still held."""
 RELEASED = "released"
-"""Its holder gave it back."""
+"""Its holder released it."""
 FORCED = "forced"
-"""An operator took it away, or withdrew the ticket."""
+"""An operator released it by force, or cancelled the ticket."""
 REPLACED = "replaced"
-"""Its holder was asked to leave and had not done so in time."""
+"""Its holder was asked to leave, and did not do so in time."""
 CLOSED = "closed"
-"""The session of its holder was ended."""
+"""Its holder's session was closed."""
 EXPIRED = "expired"
-"""The session of its holder was not renewed in time."""
+"""Its holder's session was not renewed in time."""
 ENDINGS = (HELD, RELEASED, FORCED, REPLACED, CLOSED, EXPIRED)
-"""How a grant can stand or have ended."""
+"""The values of `PastGrant.ending`."""
 
 
 class GrantHistory(RepeatableRequest["GrantHistoryResult"], tag="cluster.grants"):
-    """Ask who held something, for how long, and how that ended.
+    """Ask who held a lock or other grant, for how long, and how each grant ended.
 
     Attributes:
         domain: ``locks``, ``semaphores``, ``elections``, ``groups``, ``jobs`` or ``schedules``.
-        namespace: Where in the domain.
-        name: What in the domain.
-        limit: The newest so many grants; 0 for as many as one answer may hold.
+        namespace: The namespace of the object.
+        name: The name of the object.
+        limit: Return at most this many grants, the newest; 0 for as many as fit into one answer.
         before: Only grants with a fencing token below this one; 0 for all.
     """
 
@@ -102,20 +102,20 @@ class GrantHistory(RepeatableRequest["GrantHistoryResult"], tag="cluster.grants"
 
 
 class PastGrant(Struct, array_like=True):
-    """What somebody held, from when until when.
+    """One grant in the history: who held it, and from when until when.
 
     Attributes:
         token: Its fencing token: the revision that granted it.
         owner: Who held it.
-        session: The session that it hung on.
-        application: The program of that session.
-        host: Its machine.
-        pid: Its process.
+        session: The session that it was attached to.
+        application: The application name of that session.
+        host: Its host name.
+        pid: Its process id.
         since_ms: Unix time of the grant, by the cluster's clock.
-        until_ms: Unix time of the end, exact to a second; 0 while it is held.
+        until_ms: Unix time of its end, accurate to a second; 0 while it is held.
         ended_revision: The revision that ended it; 0 while it is held.
         ending: One of `ENDINGS`.
-        by: Who ended it, if that was not the holder: a user, or an address.
+        by: The user or address that ended it, if that was not the holder.
         reason: Why it was taken away, or why the holder was asked to leave.
         account: How it ended, in words, such as ``taken away by ada: it hangs``; empty while it is
             held.
@@ -137,9 +137,9 @@ class PastGrant(Struct, array_like=True):
 
 
 class GrantHistoryResult(Struct, array_like=True):
-    """Answer to `GrantHistory`: the grants in the history, the newest first.
+    """Answer to `GrantHistory`: the grants in the history, newest first.
 
-    ``compact_revision`` is where the history begins; ``more``: there are older ones.
+    The history starts at ``compact_revision``. ``more`` is true if there are older grants.
     """
 
     grants: list[PastGrant]

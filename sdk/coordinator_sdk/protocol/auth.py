@@ -1,9 +1,9 @@
 """Authentication and permissions: users, roles, API keys, tokens.
 
-Passwords and secrets travel to a member and no further: the member replaces them by their
-hash before the change reaches the log. The fields that carry them show nothing in a repr.
+Passwords and secrets travel only as far as one member, which replaces them by their hash before the
+change reaches the log. A repr hides the fields that carry them.
 
-The texts of refusals are those of etcd, whose clients compare them.
+The error texts are etcd's, because etcd's clients compare them.
 """
 
 from __future__ import annotations
@@ -69,13 +69,13 @@ ACTIONS = (
     "cluster:admin",
     "auth:admin",
 )
-"""What a role may be allowed besides keys. ``lock:*`` stands for all that begin so."""
+"""The permissions other than those on keys. ``lock:*`` stands for all that start with ``lock:``."""
 
 _SECRETS = frozenset(("password", "password_hash", "secret", "secret_hash", "token"))
 
 
-class _Discreet:
-    """Shows that a secret is there, and not what it is."""
+class _RedactedRepr:
+    """A repr that shows whether a secret is set, but not its value."""
 
     __slots__ = ()
 
@@ -97,7 +97,7 @@ class Access(IntEnum):
 
 
 class KeyPermission(Struct, array_like=True):
-    r"""A right on one key, or on the keys from ``key`` up to but not including ``range_end``.
+    r"""A permission on one key, or on the keys from ``key`` up to but excluding ``range_end``.
 
     ``range_end`` as in `kv.Range`: empty means one key, ``b"\0"`` every key from ``key`` on.
     ``access`` is an `Access`.
@@ -109,10 +109,10 @@ class KeyPermission(Struct, array_like=True):
 
 
 class DomainPermission(Struct, array_like=True):
-    """A right to an action on what is named so, in the namespaces that are named so.
+    """A permission for an action on the objects that match a namespace and a name.
 
-    ``action`` is one of `ACTIONS`, or ``lock:*`` for all that begin so. ``namespace`` and
-    ``name`` stand for themselves, or with ``*`` at the end for everything that begins so.
+    ``action`` is one of `ACTIONS`, or a wildcard such as ``lock:*``. ``namespace`` and ``name``
+    match exactly, or as a prefix if they end with ``*``.
     """
 
     action: str
@@ -124,21 +124,21 @@ class DomainPermission(Struct, array_like=True):
 
 
 class AuthEnable(ChangeRequest["AuthResult"], tag="auth.enable"):
-    """Deny by default from now on. The user `root` must exist and have the role `root`."""
+    """Turn authentication on. The user `root` must exist and have the role `root`."""
 
 
 class AuthDisable(ChangeRequest["AuthResult"], tag="auth.disable"):
-    """Allow everything to everybody again."""
+    """Turn authentication off, so that everybody may do everything."""
 
 
 class AuthStatus(RepeatableRequest["AuthStatusResult"], tag="auth.status"):
     """Ask whether authentication is on, and for the revision of users and roles."""
 
 
-class AuthInit(_Discreet, ChangeRequest["AuthResult"], tag="auth.init"):
+class AuthInit(_RedactedRepr, ChangeRequest["AuthResult"], tag="auth.init"):
     """Create the user and the role `root` and turn authentication on, in one step.
 
-    ``password_hash`` is filled by the member.
+    ``password_hash`` is filled in by the member.
     """
 
     password: str = ""
@@ -153,16 +153,16 @@ class AuthStatusResult(Struct, array_like=True):
 
 
 class AuthResult(Struct, array_like=True):
-    """Answer to a change of users, roles or keys: the revision of users and roles."""
+    """Answer to a change of users, roles or API keys: their new revision."""
 
     auth_revision: int
 
 
-# ---------------------------------------------------------------- who is it
+# ---------------------------------------------------------------- identity
 
 
-class Login(_Discreet, RepeatableRequest["LoginResult"], tag="auth.login"):
-    """Prove to be a user; answers with a token, and a WebSocket goes on as that user.
+class Login(_RedactedRepr, RepeatableRequest["LoginResult"], tag="auth.login"):
+    """Log in as a user; answers with a token, and a WebSocket continues as that user.
 
     ``cookie``, over HTTP only, puts the token into a cookie instead of the answer.
     """
@@ -172,21 +172,21 @@ class Login(_Discreet, RepeatableRequest["LoginResult"], tag="auth.login"):
     cookie: bool = False
 
 
-class Reauthenticate(_Discreet, RepeatableRequest["Identity"], tag="auth.reauthenticate"):
-    """Go on with another token or an API key on this connection; its streams go on too."""
+class Reauthenticate(_RedactedRepr, RepeatableRequest["Identity"], tag="auth.reauthenticate"):
+    """Switch this connection to another token or an API key; its streams stay open."""
 
     token: str
 
 
 class WhoAmI(RepeatableRequest["Identity"], tag="auth.whoami"):
-    """Ask whom the member takes the caller for."""
+    """Ask for the caller's identity and permissions."""
 
 
-class LoginResult(_Discreet, Struct, array_like=True):
+class LoginResult(_RedactedRepr, Struct, array_like=True):
     """Answer to `Login`.
 
-    ``expires_ms`` is Unix time, 0 for never; ``clock_ms`` is the Unix time of the member, so that
-    a client whose clock is wrong still knows how long the token lives.
+    ``expires_ms`` is Unix time, 0 for never. ``clock_ms`` is the member's Unix time, so that a
+    client with a wrong clock still knows how long the token is valid.
     """
 
     token: str
@@ -200,15 +200,16 @@ class Identity(Struct, array_like=True):
     """Answer to `WhoAmI` and `Reauthenticate`.
 
     Attributes:
-        user: The user; empty for nobody.
-        roles: The roles that it acts with.
-        scope: What limits it: ``key:`` and the id of an API key, ``role:`` and a role, or nothing.
+        user: The user; empty for an anonymous caller.
+        roles: The roles in effect.
+        scope: What restricts the caller: ``key:`` and the id of an API key, ``role:`` and a role,
+            or empty.
         expires_ms: As in `LoginResult`.
         clock_ms: As in `LoginResult`.
-        enabled: Whether authentication is on; everybody may do everything otherwise.
-        keys: What it may do with keys; with the role `root` everything, whatever stands here.
-        domains: What it may do besides.
-        insecure_open: Whether the member was told to serve openly whoever reaches it.
+        enabled: Whether authentication is on; if not, everybody may do everything.
+        keys: Its permissions on keys; the role `root` has all, whatever is listed here.
+        domains: Its other permissions.
+        insecure_open: Whether the member is configured to serve anybody who can reach it.
     """
 
     user: str
@@ -225,15 +226,15 @@ class Identity(Struct, array_like=True):
 # ---------------------------------------------------------------- users
 
 
-class UserAdd(_Discreet, ChangeRequest[AuthResult], tag="users.add"):
+class UserAdd(_RedactedRepr, ChangeRequest[AuthResult], tag="users.add"):
     """Add a user.
 
     Attributes:
         user: Its name.
         password: Its password; empty only with ``no_password``.
-        no_password: Whether it can't log in by password: only by certificate or API key.
-        certificate_names: Names in client certificates that stand for it, beside its own.
-        password_hash: Filled by the member.
+        no_password: Whether it can log in only by certificate or API key.
+        certificate_names: Names in client certificates that identify it, besides its own name.
+        password_hash: Filled in by the member.
     """
 
     user: str
@@ -244,13 +245,13 @@ class UserAdd(_Discreet, ChangeRequest[AuthResult], tag="users.add"):
 
 
 class UserDelete(ChangeRequest[AuthResult], tag="users.delete"):
-    """Delete a user, with its API keys."""
+    """Delete a user and its API keys."""
 
     user: str
 
 
-class UserChangePassword(_Discreet, ChangeRequest[AuthResult], tag="users.change_password"):
-    """Change a password. Tokens given before are void. ``password_hash``: see `UserAdd`."""
+class UserChangePassword(_RedactedRepr, ChangeRequest[AuthResult], tag="users.change_password"):
+    """Change a password, which invalidates earlier tokens. ``password_hash``: see `UserAdd`."""
 
     user: str
     password: str = ""
@@ -258,21 +259,21 @@ class UserChangePassword(_Discreet, ChangeRequest[AuthResult], tag="users.change
 
 
 class UserSetCertificates(ChangeRequest[AuthResult], tag="users.set_certificates"):
-    """Change the names in client certificates that stand for a user, beside its own."""
+    """Set the names in client certificates that identify a user, besides its own name."""
 
     user: str
     certificate_names: list[str]
 
 
 class UserGrantRole(ChangeRequest[AuthResult], tag="users.grant_role"):
-    """Give a user a role."""
+    """Grant a role to a user."""
 
     user: str
     role: str
 
 
 class UserRevokeRole(ChangeRequest[AuthResult], tag="users.revoke_role"):
-    """Take a role from a user."""
+    """Revoke a role from a user."""
 
     user: str
     role: str
@@ -307,19 +308,19 @@ class UserListResult(Struct, array_like=True):
 
 
 class RoleAdd(ChangeRequest[AuthResult], tag="roles.add"):
-    """Add a role, which allows nothing yet."""
+    """Add a role without permissions."""
 
     role: str
 
 
 class RoleDelete(ChangeRequest[AuthResult], tag="roles.delete"):
-    """Delete a role; whoever has it loses it."""
+    """Delete a role, and revoke it from all users."""
 
     role: str
 
 
 class RoleGrant(ChangeRequest[AuthResult], tag="roles.grant"):
-    """Give a role one right: ``key`` or ``domain``. One on the same keys is replaced."""
+    """Grant a role one permission, ``key`` or ``domain``, replacing any on the same keys."""
 
     role: str
     key: KeyPermission | None = None
@@ -327,7 +328,7 @@ class RoleGrant(ChangeRequest[AuthResult], tag="roles.grant"):
 
 
 class RoleRevoke(ChangeRequest[AuthResult], tag="roles.revoke"):
-    """Take one right from a role; the access of ``key`` does not matter."""
+    """Revoke one permission from a role; the access level in ``key`` is ignored."""
 
     role: str
     key: KeyPermission | None = None
@@ -345,7 +346,7 @@ class RoleList(RepeatableRequest["RoleListResult"], tag="roles.list"):
 
 
 class RoleInfo(Struct, array_like=True):
-    """A role and what it allows, sorted."""
+    """A role and its permissions, sorted."""
 
     role: str
     keys: list[KeyPermission] = []
@@ -361,18 +362,18 @@ class RoleListResult(Struct, array_like=True):
 # ---------------------------------------------------------------- API keys
 
 
-class ApiKeyCreate(_Discreet, ChangeRequest["ApiKeyCreateResult"], tag="api_keys.create"):
-    """Make a key that stands for a user.
+class ApiKeyCreate(_RedactedRepr, ChangeRequest["ApiKeyCreateResult"], tag="api_keys.create"):
+    """Create an API key that authenticates as a user.
 
     Attributes:
-        user: Whom it stands for.
-        role: The one role of the user that it is limited to; empty for all.
-        expires_ms: Unix time from which on it is void; 0 for never.
-        label: For people.
-        secret: The secret, chosen by the client, so that a retry makes the same key; empty lets
+        user: The user.
+        role: Restrict the key to this one of the user's roles; empty for all.
+        expires_ms: Unix time at which it expires; 0 for never.
+        label: A human-readable label.
+        secret: The secret, chosen by the client so that a retry creates the same key; empty lets
             the member choose.
         key: Its id; 0 lets the member choose.
-        secret_hash: SHA-256 of the secret, filled by the member.
+        secret_hash: SHA-256 of the secret, filled in by the member.
     """
 
     user: str
@@ -385,7 +386,7 @@ class ApiKeyCreate(_Discreet, ChangeRequest["ApiKeyCreateResult"], tag="api_keys
 
 
 class ApiKeyRevoke(ChangeRequest[AuthResult], tag="api_keys.revoke"):
-    """Make a key void at once."""
+    """Revoke an API key at once."""
 
     key: Id
 
@@ -407,11 +408,11 @@ class ApiKeyInfo(Struct, array_like=True):
     created_ms: int = 0
 
 
-class ApiKeyCreateResult(_Discreet, Struct, array_like=True):
+class ApiKeyCreateResult(_RedactedRepr, Struct, array_like=True):
     """Answer to `ApiKeyCreate`.
 
-    ``secret`` is the whole key as it is presented, ``ck_ID_SECRET``. It is shown this once; nobody
-    can read it again.
+    ``secret`` is the complete key as clients present it, ``ck_ID_SECRET``. It is shown only this
+    once.
     """
 
     key: Id
@@ -420,6 +421,6 @@ class ApiKeyCreateResult(_Discreet, Struct, array_like=True):
 
 
 class ApiKeyListResult(Struct, array_like=True):
-    """Answer to `ApiKeyList`, by id."""
+    """Answer to `ApiKeyList`, sorted by id."""
 
     keys: list[ApiKeyInfo]

@@ -1,4 +1,4 @@
-"""The cluster: greeting, status, events of the connection itself."""
+"""The cluster: the greeting, membership, status and diagnostics."""
 
 from __future__ import annotations
 
@@ -12,21 +12,22 @@ PROTOCOL_VERSION = 1
 
 
 ALONE = "alone"
-"""The client can be greeted by a member without a leader, and stays with one that loses it."""
+"""The client accepts a greeting from a member without a leader, and stays with one that loses
+it."""
 PARTS = "parts"
-"""The client joins the parts of what is too large for one message."""
+"""The client reassembles items that are too large for one message."""
 GRANTS = "grants"
-"""The client hears on the stream of an acquire or campaign also how the grant has ended."""
+"""The stream of an acquire or campaign also tells the client how the grant ended."""
 CLIENT_FEATURES = [ALONE, PARTS, GRANTS]
-"""What a client can know, beyond what every client does."""
+"""The optional features that a client can announce."""
 
 
 class Hello(RepeatableRequest["HelloResult"], tag="hello"):
     """First request on every connection.
 
-    ``client`` is the id that the cluster gave this client before, or 0 to be given one.
-    ``cluster`` is the id of the cluster that the client belongs to, or 0 if it has never met
-    one; a mismatch is refused. ``features`` are those of `CLIENT_FEATURES` that the client knows.
+    ``client`` is the id that the cluster gave this client earlier, or 0 to get one. ``cluster`` is
+    the id of the client's cluster, or 0 if it has never connected; a mismatch is refused.
+    ``features`` are the `CLIENT_FEATURES` that the client supports.
     """
 
     version: int = PROTOCOL_VERSION
@@ -39,12 +40,12 @@ class Hello(RepeatableRequest["HelloResult"], tag="hello"):
 class HelloResult(Struct, array_like=True):
     """Answer to `Hello`. ``resumed`` is False if the client's id was new or unknown.
 
-    ``endpoints`` are the client URLs of all members, those of the one that answers first.
+    ``endpoints`` are the client URLs of all members, starting with the one that answers.
 
-    ``leaderless_ms`` is 0 if there is a leader. Else it tells for how long the member has had none,
-    and ``reached`` which other members it is linked to. The client is not registered then, whatever
-    ``client`` says: this connection may only read, and changes go out on one that is greeted by a
-    leader's member.
+    ``leaderless_ms`` is 0 if the member has a leader. Otherwise it is how long the member has had
+    none, and ``reached`` lists the other members that it is connected to. The client is then not
+    registered, whatever ``client`` says: this connection may only read, and changes need a new
+    greeting by a member that has a leader.
     """
 
     version: int
@@ -74,7 +75,7 @@ class ClientRegister(Struct, array_like=True, tag="clients.register"):
 
 
 class ClusterStatus(RepeatableRequest["ClusterStatusResult"], tag="cluster.status"):
-    """Ask a member how it stands."""
+    """Ask a member for its status."""
 
 
 class ClusterMembers(RepeatableRequest["ClusterMembersResult"], tag="cluster.members"):
@@ -84,8 +85,8 @@ class ClusterMembers(RepeatableRequest["ClusterMembersResult"], tag="cluster.mem
 class MemberInfo(Struct, array_like=True):
     """A member of the cluster.
 
-    ``is_started``: it has taken part and made itself known. ``promote_when_ready``: a learner
-    that becomes a voter by itself once it has caught up.
+    ``is_started`` is true once it has joined and published its details. ``promote_when_ready``
+    marks a learner that becomes a voter automatically once it has caught up.
     """
 
     member: Id
@@ -106,8 +107,8 @@ class ClusterMembersResult(Struct, array_like=True):
 class MemberAdd(ChangeRequest["MemberChangeResult"], tag="members.add"):
     """Add a member. ``member`` is its id; with 0 the server chooses one.
 
-    A learner gets everything and does not count for quorums until it is promoted: by
-    `MemberPromote`, or by itself as soon as it has caught up.
+    A learner receives the whole log, but does not count for quorums until it is promoted: by
+    `MemberPromote`, or with ``promote_when_ready`` as soon as it has caught up.
     """
 
     peer_urls: list[str]
@@ -124,7 +125,7 @@ class MemberRemove(ChangeRequest["MemberChangeResult"], tag="members.remove"):
 
 
 class MemberPromote(ChangeRequest["MemberChangeResult"], tag="members.promote"):
-    """Make a voter of a learner that has caught up."""
+    """Promote a learner that has caught up to a voter."""
 
     member: Id
 
@@ -137,38 +138,38 @@ class MemberUpdate(ChangeRequest["MemberChangeResult"], tag="members.update"):
 
 
 class MemberChangeResult(Struct, array_like=True):
-    """Answer to a change of the members: the member at hand, and all members after it."""
+    """Answer to a membership change: the affected member, and all members afterwards."""
 
     member: MemberInfo
     members: list[MemberInfo]
 
 
 class LeaderMove(RepeatableRequest["LeaderMoveResult"], tag="cluster.move_leader"):
-    """Hand leadership over to ``member``; 0 for the voter that is the most up to date."""
+    """Transfer leadership to ``member``; 0 for the most up-to-date voter."""
 
     member: Id = 0
 
 
 class LeaderMoveResult(Struct, array_like=True):
-    """Answer to `LeaderMove`: who led before, and who leads now."""
+    """Answer to `LeaderMove`: the previous leader and the new one."""
 
     former: Id
     leader: Id
 
 
 class BackupReport(Struct, array_like=True):
-    """What a member knows of the backups that the cluster makes by itself.
+    """What a member knows of the cluster's automatic backups.
 
-    The leader makes them, so what it knows counts.
+    The leader makes them, so its report is the authoritative one.
 
     Attributes:
-        interval_ms: Pause between two of them.
-        saved_ms: When the newest one was made, in Unix time; 0 if there is none.
-        file: Its name in the member's folder.
-        revision: It holds at least what had happened up to this revision.
+        interval_ms: Time between backups.
+        saved_ms: Unix time of the newest backup; 0 if there is none.
+        file: Its file name in the member's backup folder.
+        revision: It includes at least everything up to this revision.
         size_bytes: Its size.
-        kept: How many there are.
-        failed_ms: When the last attempt failed; 0 if it did not.
+        kept: How many backups there are.
+        failed_ms: When the last attempt failed; 0 if it succeeded.
         error: Why it failed.
     """
 
@@ -183,14 +184,14 @@ class BackupReport(Struct, array_like=True):
 
 
 class ClusterStatusResult(Struct, array_like=True):
-    """How a member stands. Sizes are bytes, times milliseconds.
+    """The status of a member. Sizes are in bytes, times in milliseconds.
 
-    ``reads`` and ``writes`` count the requests that it has served since it was started. ``format``
-    is what all members of the cluster understand, ``reads_format`` what this one does.
+    ``reads`` and ``writes`` count the requests served since its start. ``format`` is the newest
+    format that all members understand, ``reads_format`` the newest that this one does.
     ``differs_from`` is the first entry after which its state differs from the others'; 0 for none.
-    ``backup`` is there if the member is to make backups by itself. ``engine`` is what keeps the
-    log: ``raft`` for the members, else the system whose log they share; ``behind`` tells how much
-    of it, entries or batches, is known to be there and not applied yet.
+    ``backup`` is set if the member is configured for automatic backups. ``engine`` is what keeps
+    the log: ``raft``, or the system that holds the shared log. ``behind`` is the number of entries
+    or batches known to be in the log and not yet applied.
     """
 
     cluster: Id
@@ -224,20 +225,20 @@ class ClusterStatusResult(Struct, array_like=True):
 
 
 class ClusterWatch(StreamRequest["ClusterSample"], tag="cluster.watch"):
-    """Stream how all members stand, as `ClusterSample` items.
+    """Stream the status of all members, as `ClusterSample` items.
 
-    One comes at once, then one every half second and whenever another member leads.
+    One is sent at once, then one every half second and whenever the leader changes.
     """
 
 
 class MemberStanding(Struct, array_like=True):
-    """A member as another one sees it.
+    """The status of a member, as seen by another.
 
     Attributes:
-        member: Who it is.
-        heard_ms: How long ago it told how it stands; -1 if it has not yet.
-        round_trip_us: How long asking took; 0 for the member that tells.
-        status: How it stood then.
+        member: The member.
+        heard_ms: How long ago it reported its status; -1 if it has not yet.
+        round_trip_us: Round-trip time of that report; 0 for the member that answers.
+        status: The status that it reported.
     """
 
     member: MemberInfo
@@ -247,16 +248,16 @@ class MemberStanding(Struct, array_like=True):
 
 
 class ClusterSample(Struct, array_like=True):
-    """How all members stand, as the one that tells knows it.
+    """The status of all members, as seen by the one that answers.
 
     Attributes:
-        member: The one that tells.
+        member: The member that answers.
         time_ms: Unix time by its clock.
-        leader: Who leads; 0 for nobody.
+        leader: The leader; 0 if there is none.
         term: Its term.
-        leaderless_ms: For how long nobody has led.
-        read_us: How long it took of late until a quorum had confirmed a read; 0 if unknown.
-        members: All members, by id.
+        leaderless_ms: How long there has been no leader.
+        read_us: Recent time for a quorum to confirm a read; 0 if unknown.
+        members: All members, sorted by id.
     """
 
     member: Id
@@ -271,7 +272,7 @@ class ClusterSample(Struct, array_like=True):
 class StreamList(RepeatableRequest["StreamListResult"], tag="cluster.streams"):
     """List the streams that this member serves over WebSockets: watches, subscriptions, followers.
 
-    At most ``limit`` of them, those that are the furthest behind first.
+    Returns at most ``limit`` streams, starting with those that lag most.
     """
 
     limit: int = 1000
@@ -282,17 +283,17 @@ class StreamInfo(Struct, array_like=True):
 
     Attributes:
         peer: The address of the client.
-        user: Who it is; empty while authentication is off.
-        client: Its id.
-        operation: What opened it, such as ``watch.create``.
-        space: Of a watch: 0 for user keys, 1 for system keys.
-        key: Of a watch: where its range begins.
-        range_end: Of a watch: where it ends.
-        namespace: Of a domain's stream.
-        name: Of a domain's stream: the lock, the service, the pattern of topics, the election.
-        state: Of a watch: ``synced``, ``waiting`` for a revision to come, ``ready`` to be fed,
-            ``blocked`` without credit, ``stalled`` by a client that does not read.
-        lag: Of a watch: published revisions that it has not got.
+        user: The client's user; empty while authentication is off.
+        client: The client's id.
+        operation: The operation that opened it, such as ``watch.create``.
+        space: For a watch: 0 for user keys, 1 for system keys.
+        key: For a watch: the start of its range.
+        range_end: For a watch: the end of its range.
+        namespace: For a domain's stream: its namespace.
+        name: For a domain's stream: the lock, service, topic pattern or election.
+        state: For a watch: ``synced``, ``waiting`` for a future revision, ``ready`` to catch up,
+            ``blocked`` without credit, or ``stalled`` by a client that does not read.
+        lag: For a watch: how many published revisions it has not been sent.
     """
 
     peer: str
@@ -311,7 +312,8 @@ class StreamInfo(Struct, array_like=True):
 class StreamListResult(Struct, array_like=True):
     """Answer to `StreamList`.
 
-    ``total``: how many there are; ``others``: watches of gRPC clients and of the member itself.
+    ``total`` counts all such streams; ``others`` counts the watches of gRPC clients and of the
+    member itself.
     """
 
     streams: list[StreamInfo]
@@ -322,22 +324,22 @@ class StreamListResult(Struct, array_like=True):
 class SlowList(RepeatableRequest["SlowListResult"], tag="cluster.slow"):
     """List the slowest requests of the last hour at this member, over WebSocket and HTTP.
 
-    They are measured from the first time on that somebody asks for them, or for ``/metrics``.
+    Measuring starts with the first request for this list, or for ``/metrics``.
     """
 
     limit: int = 20
 
 
 class SlowRequest(Struct, array_like=True):
-    """A request that took long.
+    """A slow request.
 
     Attributes:
-        operation: What was asked, such as ``kv.range``.
-        about: Its name or key.
+        operation: The operation, such as ``kv.range``.
+        about: The name or key that it was about.
         took_us: Microseconds until its answer was ready.
         at_ms: Unix time of the answer.
-        user: Who asked; empty while authentication is off.
-        peer: From where.
+        user: The caller; empty while authentication is off.
+        peer: The caller's address.
     """
 
     operation: str
@@ -349,9 +351,9 @@ class SlowRequest(Struct, array_like=True):
 
 
 class SlowListResult(Struct, array_like=True):
-    """Answer to `SlowList`: the slowest first.
+    """Answer to `SlowList`, slowest first.
 
-    ``since_ms`` is the Unix time from which on requests are measured.
+    ``since_ms`` is the Unix time at which measuring started.
     """
 
     requests: list[SlowRequest]

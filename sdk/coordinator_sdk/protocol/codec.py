@@ -1,8 +1,8 @@
-"""Frames to bytes and back, in MessagePack and in JSON.
+"""Encode and decode frames, in MessagePack and in JSON.
 
-Pure. A server encodes every item once and joins the finished items into a frame; a frame is
-decoded in one typed pass, and request by request only if that fails, so that one bad request
-costs its sender one error and the other requests nothing.
+Pure. A server encodes every item once, and joins the encoded items into a frame. A frame is decoded
+in one typed pass, and request by request only if that fails, so that a bad request gets one error
+and does not affect the others.
 
 In JSON the arrays are the same; bytes are base64 strings and ids are 16 hexadecimal digits.
 """
@@ -30,12 +30,12 @@ BodyT = TypeVar("BodyT")
 Buffer = bytes | bytearray | memoryview | Raw
 
 _BAD_INPUT = (ValueError, RecursionError)
-"""All that msgspec raises on bytes that it cannot decode."""
+"""Everything that msgspec raises for input that it cannot decode."""
 
 _encode_bodies = msgspec.msgpack.Encoder().encode
 
 _BIG_UINT = re.compile(rb"\xcf[\x80-\xff]").search
-"""Where a number of 2^63 or more may stand in a MessagePack frame."""
+"""Finds bytes in a MessagePack frame that may be a number of 2^63 or more."""
 
 
 class Request(Struct, Generic[BodyT], array_like=True, gc=False):
@@ -77,13 +77,13 @@ class Codec(Protocol):
         """Encode the answer to request ``id`` as an item."""
 
     def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        """Encode a struct whose ``field`` is a list of items that `encode_value` has encoded."""
+        """Encode a struct whose ``field`` is a list of items already encoded by `encode_value`."""
 
     def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
         """Encode the failure of request ``id``, or the end of stream ``id``, as an item."""
 
     def encode_value(self, value: Struct) -> bytes:
-        """Encode what a stream carries, for any number of `encode_stream` calls."""
+        """Encode a stream's value once, for any number of `encode_stream` calls."""
 
     def encode_stream(self, ids: Sequence[int], value: bytes) -> bytes:
         """Encode an item of the streams ``ids`` around an encoded value."""
@@ -97,20 +97,20 @@ class Codec(Protocol):
     def encode_requests(
         self, floor: int, requests: Iterable[tuple[int, Struct]], sent_ms: int = 0
     ) -> bytes:
-        """Encode a client's frame; without ``sent_ms`` it does not tell when it was sent."""
+        """Encode a client's frame; ``sent_ms`` is left out if it is 0."""
 
     def decode_frame(self, data: Buffer | str) -> tuple[Header, list[Item]]:
         """Decode a server's frame.
 
         Raises:
-            ValueError: It is none. RecursionError: It is nested too deeply.
+            ValueError: It is not a frame. RecursionError: It is nested too deeply.
         """
 
     def decode_value(self, data: Buffer, kind: type[T]) -> T:
         """Decode the result or stream value that an item carries.
 
         Raises:
-            ValueError: It does not fit. RecursionError: It is nested too deeply.
+            ValueError: It does not match ``kind``. RecursionError: It is nested too deeply.
         """
 
 
@@ -120,7 +120,7 @@ class _Msgpack:
 
     def __init__(self) -> None:
         self._encode = msgspec.msgpack.Encoder().encode
-        self._hooked = msgspec.msgpack.Encoder(enc_hook=str).encode
+        self._encode_leniently = msgspec.msgpack.Encoder(enc_hook=str).encode
         self._frames = msgspec.msgpack.Decoder(tuple[Header, list[Item]])
         self._decoders: dict[Any, Any] = {}
 
@@ -128,11 +128,11 @@ class _Msgpack:
         return self._encode((0, id, revision, result))
 
     def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        whole = Raw(b"".join((_array(len(items)), *items)))
+        whole = Raw(b"".join((_array_header(len(items)), *items)))
         return Raw(self._encode(msgspec.structs.replace(value, **{field: whole})))
 
     def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
-        return self._hooked((1, id, error.code, error.message, error.details))
+        return self._encode_leniently((1, id, error.code, error.message, error.details))
 
     def encode_value(self, value: Struct) -> bytes:
         return self._encode(value)
@@ -144,7 +144,7 @@ class _Msgpack:
         return self._encode((3, error.code, error.message, endpoints))
 
     def join_frame(self, header: Header, items: Sequence[bytes]) -> bytes:
-        return b"".join((b"\x92", self._encode(header), _array(len(items)), *items))
+        return b"".join((b"\x92", self._encode(header), _array_header(len(items)), *items))
 
     def encode_requests(
         self, floor: int, requests: Iterable[tuple[int, Struct]], sent_ms: int = 0
@@ -162,8 +162,8 @@ class _Msgpack:
         return value
 
 
-def _array(count: int) -> bytes:
-    """Encode the beginning of an array in MessagePack."""
+def _array_header(count: int) -> bytes:
+    """Encode the header of a MessagePack array."""
     if count < 16:
         return bytes((0x90 | count,))
     if count < 65536:
@@ -187,7 +187,7 @@ class _Json:
         return b"[0,%d,%d,%b]" % (id, revision, value)
 
     def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        # No such struct has ids of its own beside the list.
+        # No such struct has ids outside of its list.
         whole = Raw(b"[%b]" % b",".join(items))
         return Raw(self._encode(msgspec.structs.replace(value, **{field: whole})))
 
@@ -246,21 +246,21 @@ class RequestDecoder:
 
         Args:
             requests: The types of the operations; each has its own tag.
-            codec: What the frames are written in.
+            codec: The encoding of the frames.
         """
         self._bodies: Any = Union[tuple(requests)]  # noqa: UP007 - built at run time
         self._kinds = {str(kind.__struct_config__.tag): kind for kind in requests}
-        self._whole: Any = None
+        self._decode_whole: Any = None
         if codec.binary:
             kind: Any = _Frame[self._bodies]  # type: ignore[name-defined]
-            self._whole = msgspec.msgpack.Decoder(kind).decode
-            self._outer: Any = msgspec.msgpack.Decoder(_RawFrame).decode
-            self._typed: Any = msgspec.msgpack.Decoder(self._bodies).decode
-            self._plain: Any = msgspec.msgpack.Decoder().decode
+            self._decode_whole = msgspec.msgpack.Decoder(kind).decode
+            self._decode_envelope: Any = msgspec.msgpack.Decoder(_RawFrame).decode
+            self._decode_typed: Any = msgspec.msgpack.Decoder(self._bodies).decode
+            self._decode_untyped: Any = msgspec.msgpack.Decoder().decode
         else:
-            self._outer = msgspec.json.Decoder(_RawFrame).decode
-            self._typed = self._from_json
-            self._plain = msgspec.json.Decoder().decode
+            self._decode_envelope = msgspec.json.Decoder(_RawFrame).decode
+            self._decode_typed = self._from_json
+            self._decode_untyped = msgspec.json.Decoder().decode
 
     def decode_timed(self, data: Buffer | str) -> DecodedFrame:
         """Decode one frame.
@@ -275,9 +275,9 @@ class RequestDecoder:
         Raises:
             InvalidRequest: The frame itself is malformed, so none of its requests can be answered.
         """
-        if self._whole is not None and not isinstance(data, str):
+        if self._decode_whole is not None and not isinstance(data, str):
             try:
-                frame = self._whole(data)
+                frame = self._decode_whole(data)
             except _BAD_INPUT:
                 pass
             else:
@@ -286,11 +286,11 @@ class RequestDecoder:
         return self._decode_each(data)
 
     def _all_fit(self, floor: int, requests: list[Request[Any]]) -> bool:
-        """Whether what looked like too large a number somewhere in the frame is none."""
+        """Whether all numbers in a frame fit 64 bits, although `_BIG_UINT` has matched."""
         if max([floor, *[request.id for request in requests]]) > INT64_MAX:
             return False
         bodies = [request.body for request in requests]
-        # Mostly it is an id with the array behind it: then no body looks like one.
+        # Usually the match is an id followed by an array header; then no body matches.
         return not _BIG_UINT(_encode_bodies(bodies)) or not any(
             shape_of(type(body)).oversized(body) is not None for body in bodies
         )
@@ -300,7 +300,7 @@ class RequestDecoder:
         failures: list[tuple[int, CoordinatorError]] = []
         sent_ms = 0
         try:
-            frame = self._outer(data)
+            frame = self._decode_envelope(data)
         except (*_BAD_INPUT, TypeError) as error:
             floor, raws = self._salvage(data, error, failures)
         else:
@@ -322,11 +322,11 @@ class RequestDecoder:
         error: Exception,
         failures: list[tuple[int, CoordinatorError]],
     ) -> tuple[int, list[_RawRequest]]:
-        """Find the good requests of a JSON frame that holds text or numbers that are none."""
+        """Recover the good requests of a JSON frame that contains invalid strings or numbers."""
         broken = InvalidRequest(
             f"a frame is [floor, [[id, [operation, ...]], ...]]: {error}", field="frame"
         )
-        if self._whole is not None:
+        if self._decode_whole is not None:
             raise broken
         try:
             floor, plain, *_ = json.loads(data if isinstance(data, str | bytes) else bytes(data))
@@ -346,7 +346,7 @@ class RequestDecoder:
 
     def _decode_body(self, raw: Raw) -> Any:
         try:
-            body = self._typed(raw)
+            body = self._decode_typed(raw)
             name = shape_of(type(body)).oversized(body)
         except msgspec.ValidationError as error:
             return self._explain(raw, str(error))
@@ -368,7 +368,7 @@ class RequestDecoder:
 
     def _explain(self, raw: Raw, message: str) -> CoordinatorError:
         try:
-            plain = self._plain(raw)
+            plain = self._decode_untyped(raw)
         except _BAD_INPUT:
             return InvalidRequest(f"the request is malformed: {message}", field="request")
         tag = plain[0] if isinstance(plain, list) and plain else None

@@ -1,7 +1,7 @@
 """Consumer groups: workers that share the messages of topics.
 
-A message is with one member of a group at a time. What a member takes together is a *batch*: it
-hangs on the member's session, and its token proves that it is still the member's.
+A message is with one member of a group at a time. The messages that a member takes together are a
+*batch*: it is attached to the member's session, and its token proves that the member still has it.
 """
 
 from __future__ import annotations
@@ -14,25 +14,26 @@ from .tickets import ChangeResult, ListGrants, Named, ReadGrant
 from .topics import EARLIEST, TopicGap, TopicMessage, TopicPublish
 
 TAKE_MAX = 100
-"""Messages of one batch."""
+"""The most messages in one batch."""
 EFFECTS_MAX = 100
-"""Writes that one message can bring with it."""
+"""The most writes that can be committed together with one acknowledgement."""
 
 
 class ConsumerGroupSet(Named, ChangeRequest["ConsumerGroupSetResult"], tag="consumers.set"):
-    """Make a consumer group, or change how it works.
+    """Create a consumer group, or change its settings.
 
     ``start`` is ``earliest``, ``latest`` or ``time`` (messages published from ``since_ms`` on, in
-    Unix milliseconds), and counts for a new group. A message that is given
-    back or not acknowledged in time comes again, until it has been begun ``tries`` times; then it
-    is a dead letter. Messages with the same value of the header ``ordered_by`` are handled one
-    after the other, in the order in which they were published.
+    Unix milliseconds), and applies only to a new group. A message that is given back or not
+    acknowledged in time is redelivered until it has been started ``tries`` times; then it becomes a
+    dead letter. Messages with the same value of the header ``ordered_by`` are handled one at a
+    time, in the order in which they were published.
 
-    With ``headers``, the group has only messages that have all of these. With ``hold``, retention
-    leaves what the group has still to handle: what would push that out is not published.
+    With ``headers``, the group gets only messages that have all of them. With ``hold``, retention
+    keeps the messages that the group has not handled yet, and a publish that would push them out is
+    refused.
 
-    What is None stays as the group has it, and so does an empty pattern. A new group needs a
-    pattern; unless told otherwise it has 30 seconds, 5 tries and nothing else.
+    A field that is None, or an empty pattern, leaves the group's setting unchanged. A new group
+    needs a pattern, and defaults to 30 seconds, 5 tries and no other option.
     """
 
     pattern: str = ""
@@ -50,9 +51,10 @@ class ConsumerGroupRemove(Named, ChangeRequest["ConsumerGroupResult"], tag="cons
 
 
 class ConsumerGroupRewind(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.rewind"):
-    """Have a consumer group begin anew, at an earlier or later place of its topics.
+    """Restart a consumer group at an earlier or later position of its topics.
 
-    ``start`` and ``since_ms`` are those of `ConsumerGroupSet`. What members have counts no more.
+    ``start`` and ``since_ms`` are as in `ConsumerGroupSet`. Batches that members hold become
+    invalid.
     """
 
     start: str = EARLIEST
@@ -60,10 +62,10 @@ class ConsumerGroupRewind(Named, ChangeRequest["ConsumerGroupResult"], tag="cons
 
 
 class MessageTake(Named, ChangeRequest["MessagesTaken"], tag="consumers.take"):
-    """Take the next messages of a group: those that come again, then new ones.
+    """Take the next messages of a group: redeliveries first, then new ones.
 
-    ``topics`` tells where there are new ones, as `ConsumerGroupFollow` does. The member begins with
-    the first ``begin`` of them at once.
+    ``topics`` names the topics with new messages, as reported by `ConsumerGroupFollow`. The first
+    ``begin`` messages count as started at once.
     """
 
     session: Id
@@ -77,10 +79,10 @@ class GivenBack(Struct, array_like=True):
 
     Attributes:
         number: Its number in the batch.
-        reason: Why; people read it beside a dead letter.
-        delay_ms: When it may come again, at the earliest.
-        is_dead: Whether it is a dead letter, however often it was tried.
-        is_unused: Whether the member has not tried, so that this is no try.
+        reason: Why; it is shown with the dead letter.
+        delay_ms: The minimum delay before it is redelivered.
+        is_dead: Whether it becomes a dead letter at once, however many tries are left.
+        is_unused: Whether the member has not tried it, so that this does not count as a try.
     """
 
     number: int
@@ -91,9 +93,9 @@ class GivenBack(Struct, array_like=True):
 
 
 class MessageSettle(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.settle"):
-    """Tell what has become of messages of a batch, by their numbers in it.
+    """Report messages of a batch as started, done or given back, by their numbers in it.
 
-    Each such request gives the rest of the batch its full time again.
+    Each such request restarts the acknowledgement timeout for the rest of the batch.
     """
 
     session: Id
@@ -104,7 +106,7 @@ class MessageSettle(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.
 
 
 class MessageComplete(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.complete"):
-    """Acknowledge a message together with writes, in one revision; all of it counts, or nothing."""
+    """Acknowledge a message and apply writes atomically, in one revision."""
 
     session: Id
     token: int
@@ -127,7 +129,7 @@ class ConsumerGroupList(
 class ConsumerPositionList(
     Named, RepeatableRequest["ConsumerPositionListResult"], tag="consumers.positions"
 ):
-    """List how far a group has come with each topic that it has messages of."""
+    """List a group's position in each of its topics."""
 
     serializable: bool = False
     max_staleness_ms: int = 0
@@ -136,13 +138,13 @@ class ConsumerPositionList(
 
 
 class ConsumerGroupFollow(Named, StreamRequest["MessagesReady"], tag="consumers.follow"):
-    """Tell when a group has messages to take, once for each ``credit``."""
+    """Stream a notice when a group has messages to take, one for each ``credit``."""
 
     credit: int = 1
 
 
 class DeadLetterList(Named, RepeatableRequest["DeadLetterListResult"], tag="consumers.dead"):
-    """List the dead letters of a group, the oldest first."""
+    """List the dead letters of a group, oldest first."""
 
     serializable: bool = False
     max_staleness_ms: int = 0
@@ -151,21 +153,21 @@ class DeadLetterList(Named, RepeatableRequest["DeadLetterListResult"], tag="cons
 
 
 class DeadLetterReplay(Named, ChangeRequest["DeadLetterResult"], tag="consumers.replay"):
-    """Have dead letters handled again; without ``ids`` the oldest hundred."""
+    """Redeliver dead letters; without ``ids``, the oldest hundred."""
 
     ids: list[str] = []
 
 
 class DeadLetterDrop(Named, ChangeRequest["DeadLetterResult"], tag="consumers.drop"):
-    """Forget dead letters; without ``ids`` the oldest hundred."""
+    """Delete dead letters; without ``ids``, the oldest hundred."""
 
     ids: list[str] = []
 
 
 class ConsumerGroupResult(ChangeResult):
-    """Answer to what changes a group: the revision, and whether it changed anything.
+    """Answer to a change of a group: the revision, and whether anything changed.
 
-    ``ack_within_ms`` is what the group has by now, whoever has set it; 0 if that does not matter.
+    ``ack_within_ms`` is the group's current acknowledgement timeout; 0 where it is not relevant.
     """
 
     ack_within_ms: int = 0
@@ -175,8 +177,8 @@ class ConsumerGroupSetResult(ConsumerGroupResult):
     """Answer to `ConsumerGroupSet`.
 
     Attributes:
-        differences: What the request has changed of a group that there was, in words.
-        tries: How often the group has a message begun before it is a dead letter.
+        differences: The settings of an existing group that the request changed, in words.
+        tries: How often the group starts a message before it becomes a dead letter.
     """
 
     differences: list[str] = []
@@ -184,7 +186,7 @@ class ConsumerGroupSetResult(ConsumerGroupResult):
 
 
 class DeadLetterResult(Struct, array_like=True):
-    """Answer to replaying or dropping: how many there were, and how many are left."""
+    """Answer to replay and drop: how many dead letters were affected, and how many are left."""
 
     revision: int
     count: int
@@ -192,11 +194,11 @@ class DeadLetterResult(Struct, array_like=True):
 
 
 class Delivery(Struct, array_like=True):
-    """A message as a member of a group gets it.
+    """A message as delivered to a member of a group.
 
     Attributes:
         number: Its number in the batch.
-        tries: How often it was begun before.
+        tries: How often it was started before.
         message: The message; its revision is 0 if retention has just removed it.
     """
 
@@ -209,11 +211,11 @@ class MessagesTaken(Struct, array_like=True):
     """Answer to `MessageTake`.
 
     Attributes:
-        token: Proves that the batch is the taker's; 0 if there was nothing to take.
+        token: Proves that the caller has the batch; 0 if there was nothing to take.
         deliveries: The messages.
         gaps: Messages that retention removed before the group had handled them.
-        has_more: Whether there was more than the limit.
-        ack_within_ms: After how long without a sign they go back.
+        has_more: Whether there were more messages than the limit.
+        ack_within_ms: How long the member may stay silent before the messages go back to the group.
     """
 
     token: int
@@ -224,7 +226,7 @@ class MessagesTaken(Struct, array_like=True):
 
 
 class MessagesReady(Struct, array_like=True):
-    """There are messages to take: new ones of ``topics``, or such that come again."""
+    """A notice that there are messages to take: new ones in ``topics``, or redeliveries."""
 
     topics: list[str]
 
@@ -234,8 +236,8 @@ class ConsumerGroupInfo(Struct, array_like=True):
 
     Attributes:
         under_way: Messages that members have taken and not settled.
-        members: Sessions that have them.
-        waiting: Messages that come again, at once or later.
+        members: Sessions that hold such messages.
+        waiting: Messages awaiting redelivery, now or later.
         dead: Dead letters.
     """
 
@@ -264,11 +266,11 @@ class ConsumerGroupListResult(Struct, array_like=True):
 
 
 class ConsumerPosition(Struct, array_like=True):
-    """How far a group has come with a topic.
+    """A group's position in a topic.
 
     Attributes:
-        next_sequence: The first message that nobody of the group has taken.
-        behind: How many there are from there on, also of those that the group does not want.
+        next_sequence: The first message that no member has taken.
+        behind: The number of messages from there on, including those that the group filters out.
     """
 
     topic: str
@@ -284,7 +286,7 @@ class ConsumerPositionListResult(Struct, array_like=True):
 
 
 class DeadLetter(Struct, array_like=True):
-    """A message that nobody of a group could handle."""
+    """A message that no member of a group could handle."""
 
     id: str
     topic: str

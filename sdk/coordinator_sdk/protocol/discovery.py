@@ -1,4 +1,4 @@
-"""Discovery: tokens under which the members of a cluster to be find each other."""
+"""Discovery: tokens by which the members of a new cluster find each other."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from .kv import Id
 from .requests import ChangeRequest, RepeatableRequest
 
 PATH = "/v1/discovery/"
-"""What stands before the token in its URL."""
+"""The path before the token in its URL."""
 
 
 class DiscoveryNew(ChangeRequest["DiscoveryNewResult"], tag="discovery.new"):
-    """Make a token for a cluster of ``size`` members; it lives for a day.
+    """Create a token for a cluster of ``size`` members; it is valid for a day.
 
-    ``token`` is 32 hexadecimal digits that nobody can guess; empty lets the server choose.
+    ``token`` is 32 unguessable hexadecimal digits; empty lets the server choose.
     """
 
     namespace: str
@@ -23,10 +23,10 @@ class DiscoveryNew(ChangeRequest["DiscoveryNewResult"], tag="discovery.new"):
 
 
 class DiscoveryRegister(ChangeRequest["DiscoveryInfo"], tag="discovery.register"):
-    """Come as a member of the cluster to be; answers with a `DiscoveryInfo`.
+    """Register as a member of the new cluster; answers with a `DiscoveryInfo`.
 
-    The first ``size`` that come are the cluster; whoever comes later is refused. Coming again
-    with the same ``member`` keeps the place, and changes name and URLs until the cluster is
+    The first ``size`` members to register form the cluster; later ones are refused. Registering
+    again with the same ``member`` keeps the place, and updates name and URLs until the cluster is
     complete.
     """
 
@@ -38,7 +38,7 @@ class DiscoveryRegister(ChangeRequest["DiscoveryInfo"], tag="discovery.register"
 
 
 class DiscoveryGet(RepeatableRequest["DiscoveryInfo"], tag="discovery.get"):
-    """Read a token: who has come."""
+    """Read a token, with the members that have registered."""
 
     namespace: str
     token: str
@@ -54,7 +54,7 @@ class DiscoveryNewResult(Struct, array_like=True):
 
 
 class DiscoveryMember(Struct, array_like=True):
-    """A member that has come. ``revision`` is that of its registration: they are in its order."""
+    """A registered member. Members are ordered by ``revision``, that of their registration."""
 
     member: Id
     name: str
@@ -66,7 +66,8 @@ class DiscoveryMember(Struct, array_like=True):
 class DiscoveryInfo(Struct, array_like=True):
     """A token. Times are Unix milliseconds by the cluster's clock.
 
-    ``complete`` says that all have come; ``expires_ms`` is when the token ends at the earliest.
+    ``complete`` is true once all members have registered. ``expires_ms`` is the earliest time at
+    which the token expires.
     """
 
     namespace: str

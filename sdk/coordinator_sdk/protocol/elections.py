@@ -1,4 +1,4 @@
-"""Elections: one leader of many candidates, with a term token that fences."""
+"""Elections: one leader among many candidates, with a fencing token for each term."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class ElectionProclaim(OwnGrant, ChangeRequest["ElectionResult"], tag="elections
 
 
 class ElectionResign(OwnGrant, ChangeRequest["ElectionResult"], tag="elections.resign"):
-    """Give leadership up. The next candidate leads in the same revision."""
+    """Give up leadership. The next candidate is elected in the same revision."""
 
 
 class ElectionCancel(NamedTicket, ChangeRequest["ElectionResult"], tag="elections.cancel"):
@@ -55,7 +55,7 @@ class ElectionCancel(NamedTicket, ChangeRequest["ElectionResult"], tag="election
 
 
 class ElectionHandOver(HandOverGrant, ChangeRequest[HandOverResult], tag="elections.hand_over"):
-    """Ask the leader to resign, and settle who leads next."""
+    """Ask the leader to resign, and choose its successor."""
 
 
 class ElectionTicket(ReadTicket, RepeatableRequest[TicketState], tag="elections.ticket"):
@@ -81,11 +81,11 @@ class ElectionObserve(Named, StreamRequest["ElectionChange"], tag="elections.obs
 
 
 class ElectionLeader(GrantHolder):
-    """Who leads.
+    """The leader of an election.
 
     Attributes:
-        waits_for: What it waits for itself, with this in hand.
-        asked_to_leave: Why, if somebody wants it to be handed over.
+        waits_for: What the leader is itself waiting for.
+        asked_to_leave: The reason, if it has been asked to hand over.
     """
 
     value: bytes = b""
@@ -97,7 +97,7 @@ class ElectionLeader(GrantHolder):
 
 
 class ElectionCandidate(GrantWaiter):
-    """Who stands for election."""
+    """A candidate in an election."""
 
     application: str = ""
     host: str = ""

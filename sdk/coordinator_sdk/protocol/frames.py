@@ -1,11 +1,10 @@
 """Frames: what one WebSocket message carries.
 
-A client's message is ``[floor, [[id, body], ...]]``. ``id`` counts up for the life of the
-client, across its connections, and names the request in every answer; ``floor`` is the
-lowest id of a change whose answer the client still waits for, so that the cluster may
-forget the outcomes below it. A third element tells when the message was sent, on the clock of the
-member: what the last header said, and the time since then. A change that has been on its way for
-too long is not made.
+A client's message is ``[floor, [[id, body], ...]]``. ``id`` increases for the life of the client,
+across its connections, and identifies the request in every answer. ``floor`` is the lowest id of a
+change whose answer the client still waits for; the cluster may forget the outcomes below it. An
+optional third element is the send time on the member's clock: the value in the last header, plus
+the time since then. A change that was in transit for too long is not applied.
 
 A server's message is
 ``[[cluster, member, term, revision, members, clock_ms, leaderless_ms], [item, ...]]``.
@@ -25,12 +24,12 @@ WEBSOCKET_PATH = "/v1/ws"
 
 
 class Header(Struct, array_like=True):
-    """Who answers, and where it stood.
+    """The member that answers, and its state.
 
-    ``members`` is another number whenever the members of the cluster are others than before; it
-    says nothing across connections. ``clock_ms`` counts up from any point; 0 if the member does not
-    tell. ``leaderless_ms`` is 0 while the member has a leader; else it tells for how long it has
-    had none, and so how old its state may be.
+    ``members`` changes whenever the cluster's membership does; it can't be compared across
+    connections. ``clock_ms`` counts up from an arbitrary origin; 0 if the member does not send it.
+    ``leaderless_ms`` is 0 while the member has a leader; otherwise it is how long the member has
+    had none, and so how stale its state may be.
     """
 
     cluster: Id
@@ -42,7 +41,7 @@ class Header(Struct, array_like=True):
     leaderless_ms: int = 0
 
     def clock_after(self, elapsed_ms: int) -> int:
-        """What the clock of the member says at least, so long after this came; 0 if not known."""
+        """Return a lower bound of the member's clock, ``elapsed_ms`` after this; 0 if unknown."""
         return self.clock_ms + elapsed_ms if self.clock_ms else 0
 
 
@@ -64,14 +63,14 @@ class Failure(Struct, array_like=True, tag=1):
 
 
 class Stream(Struct, array_like=True, tag=2):
-    """An item of each of the streams ``ids``; its type depends on what opened them."""
+    """An item for each of the streams ``ids``; its type depends on the opening request."""
 
     ids: list[int]
     item: Raw
 
 
 class Closing(Struct, array_like=True, tag=3):
-    """The member is about to close the connection; ``endpoints`` are those of the others."""
+    """The member is about to close the connection; ``endpoints`` are the other members'."""
 
     code: str
     message: str
@@ -79,9 +78,10 @@ class Closing(Struct, array_like=True, tag=3):
 
 
 class Part(Struct, array_like=True, tag=4):
-    """A part of an item that is too large for one message, for clients that know parts.
+    """A part of an item that is too large for one message, for clients that support parts.
 
-    The parts of one item come in order, with other items between them; joined they are the item.
+    The parts of one item arrive in order, possibly with other items between them. Concatenated,
+    they are the encoded item.
     """
 
     is_last: bool

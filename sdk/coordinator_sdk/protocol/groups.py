@@ -19,18 +19,18 @@ from .tickets import (
 )
 
 SIZE_MAX = 100_000
-"""The most members that a group can be made for."""
+"""The largest size of a group."""
 PARTS_MAX = 10_000
 """The most parts that a group can divide its work into."""
 RESERVE = -1
-"""The rank of a member that waits until one of the others has gone."""
+"""The rank of a member that waits for another one to leave."""
 
 
 def check_size(size: int) -> None:
-    """Check for how many members a group is to be; 0 stands for any number.
+    """Validate the size of a group; 0 stands for any number of members.
 
     Raises:
-        InvalidRequest: There can't be so many.
+        InvalidRequest: It is out of range.
     """
     if not 0 <= size <= SIZE_MAX:
         raise InvalidRequest(
@@ -40,10 +40,10 @@ def check_size(size: int) -> None:
 
 
 def check_parts(parts: int) -> None:
-    """Check into how many parts a group is to divide its work; 0 if it does not.
+    """Validate the number of parts that a group divides its work into; 0 for none.
 
     Raises:
-        InvalidRequest: There can't be so many.
+        InvalidRequest: It is out of range.
     """
     if not 0 <= parts <= PARTS_MAX:
         raise InvalidRequest(
@@ -53,22 +53,21 @@ def check_parts(parts: int) -> None:
 
 
 def part_owner(owner: str, serial: int | str = "") -> str:
-    """Give the owner of the locks of a member's parts: who removes a member finds them by it.
+    """Return the owner name for the locks on a member's parts, by which a removal finds them.
 
     Args:
-        owner: The member's own.
-        serial: Tells apart what the member asks for; empty for what all of them begin with.
+        owner: The member's owner name.
+        serial: Distinguishes the member's requests; empty for their common prefix.
     """
     return f"{owner}/{serial}"
 
 
 class GroupJoin(NamedOwner, ChangeRequest[TicketState], tag="groups.join"):
-    """Become a member; answers with a `TicketState`, which is granted at once.
+    """Join a group; answers with a `TicketState`, which is granted at once.
 
-    ``size`` is how many members the group is for, 0 for any number; ``parts`` into how many parts
-    they divide their work, 0 if they do not. Whoever joins first decides both; later requests have
-    to name the same. Members beyond the size stand in reserve. The other fields are those of
-    `LockAcquire`.
+    ``size`` is the number of members, 0 for any number; ``parts`` is the number of parts that they
+    divide their work into, 0 for none. The first member sets both, and later requests must match.
+    Members beyond the size go into the reserve. The other fields are as in `LockAcquire`.
     """
 
     size: int = 0
@@ -79,28 +78,28 @@ class GroupJoin(NamedOwner, ChangeRequest[TicketState], tag="groups.join"):
 
 
 class GroupLeave(OwnGrant, ChangeRequest["GroupResult"], tag="groups.leave"):
-    """Leave a group; ``token`` is any that this member has had."""
+    """Leave a group; ``token`` is any token that this member has had."""
 
 
 class GroupRemove(NamedTicket, ChangeRequest["GroupResult"], tag="groups.remove"):
-    """Take a member out of its group; it is told the ``reason``.
+    """Remove a member from its group, and send it the ``reason``.
 
-    With a reason, the parts of the work that it has are free in the same revision.
+    With a reason, the member's parts of the work are released in the same revision.
     """
 
     reason: str = ""
 
 
 class GroupArrive(NamedOwner, ChangeRequest["GroupState"], tag="groups.arrive"):
-    """Arrive at a barrier; answers at once, with how the group stands for the member.
+    """Arrive at a barrier; answers at once, with the member's `GroupState`.
 
-    The barrier has passed as soon as `GroupState` says so. All members have to name the same one.
-    Arriving again at the same barrier changes nothing.
+    The barrier has passed as soon as a `GroupState` says so. All members must name the same
+    barrier. Arriving again at the same barrier changes nothing.
 
     Attributes:
-        generation: The one in which the member takes part.
-        number: Which barrier of the generation it is: 1 for the first.
-        barrier: Its name.
+        generation: The generation that the member belongs to.
+        number: The barrier's number in that generation, from 1.
+        barrier: The barrier's name.
     """
 
     generation: int
@@ -109,14 +108,14 @@ class GroupArrive(NamedOwner, ChangeRequest["GroupState"], tag="groups.arrive"):
 
 
 class GroupTicket(ReadTicket, RepeatableRequest[TicketState], tag="groups.ticket"):
-    """Tell whether a member still is one, and follow that as with `LockTicket`."""
+    """Read whether a member is still in its group; ``follow`` as in `LockTicket`."""
 
 
 class GroupFollow(NamedTicket, StreamRequest["GroupState"], tag="groups.follow"):
-    """Stream how a group stands for one member: now, and after each change.
+    """Stream one member's view of a group: now, and after each change.
 
-    A slow reader gets the newest state, not each one. It ends with `NotHeld` when the ticket is not
-    that of a member, or not any more.
+    A slow reader skips to the latest state. The stream ends with `NotHeld` if the ticket is not, or
+    no longer, a member's.
     """
 
 
@@ -129,15 +128,16 @@ class GroupList(ListGrants, RepeatableRequest["GroupListResult"], tag="groups.li
 
 
 class GroupState(Struct, array_like=True):
-    """How a group stands for one member.
+    """One member's view of a group.
 
     Attributes:
-        revision: Of this state; higher than that of any former one.
-        generation: The revision at which the members got together; 0 while some are missing.
-        members: How many there are with a rank.
+        revision: The revision of this state; higher than that of any earlier one.
+        generation: The revision at which the current members came together; 0 while some are
+            missing.
+        members: How many members have a rank.
         rank: From 0 to ``members - 1``; -1 in reserve.
         token: The fencing token of that rank.
-        passed_generation: The generation in which the last barrier has passed.
+        passed_generation: The generation in which the last barrier passed.
         passed: How many barriers have passed in that generation.
     """
 
@@ -151,7 +151,7 @@ class GroupState(Struct, array_like=True):
 
 
 class GroupPlace(Struct, array_like=True):
-    """A member of a group. ``has_arrived`` tells whether it waits at the barrier."""
+    """A member of a group. ``has_arrived`` is true while it waits at the barrier."""
 
     rank: int
     token: int
@@ -170,15 +170,16 @@ class GroupInfo(Struct, array_like=True):
     """A group and its members.
 
     Attributes:
-        size: How many members it is for; 0 for any number.
-        generation: The revision at which the members got together; 0 while some are missing.
-        members: How many have a rank.
-        reserve: How many stand in reserve; a list of groups leaves it out.
-        barrier: Name of the barrier at which some wait.
-        arrived: How many wait there.
-        places: The members by rank, then those in reserve, the first 1000 of both; a list of groups
-            leaves them out.
-        parts: Into how many parts they divide their work; 0 if they do not.
+        size: The number of members that it is for; 0 for any number.
+        generation: The revision at which the current members came together; 0 while some are
+            missing.
+        members: How many members have a rank.
+        reserve: How many members are in reserve; left out in a list of groups.
+        barrier: Name of the barrier at which members are waiting.
+        arrived: How many are waiting there.
+        places: The members by rank, then the reserve, the first 1000 of both; left out in a list of
+            groups.
+        parts: The number of parts that they divide their work into; 0 for none.
     """
 
     namespace: str

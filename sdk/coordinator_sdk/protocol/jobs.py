@@ -1,4 +1,4 @@
-"""Jobs: work that one process of many does, once, while the others wait for its outcome."""
+"""Jobs: work that one of many processes does, once, while the others wait for its outcome."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ RUNNING = "running"
 DONE = "done"
 FAILED = "failed"
 PENDING = "pending"
-"""Nobody runs it, and no run has left an outcome: whoever asks next runs it."""
+"""The job is not running and has no outcome: the next caller runs it."""
 
 OUTCOME_BYTES_MAX = 65_536
-"""The longest outcome, as JSON."""
+"""The largest outcome, as JSON."""
 
 
 class JobStart(NamedOwner, ChangeRequest["JobStartResult"], tag="jobs.start"):
-    """Begin to run a job, unless it is done or runs elsewhere; the answer tells which.
+    """Start a run, unless the job is done or running elsewhere; the answer says which.
 
-    Asking again with the same session and owner while that run lives gives the same token.
-    ``work`` tells people what runs, such as the name of a function.
+    Asking again with the same session and owner during that run returns the same token. ``work`` is
+    a human-readable description, such as the name of a function.
     """
 
     work: str = ""
 
 
 class JobFinish(OwnGrant, ChangeRequest["JobResult"], tag="jobs.finish"):
-    """End a run and keep what came of it, in one revision. Only the live runner may.
+    """End a run and store its outcome, in one revision. Only the current runner may.
 
     With an ``error`` the run has failed. Otherwise the job is done, and ``outcome`` is JSON of up
     to 64 KiB.
@@ -40,18 +40,18 @@ class JobFinish(OwnGrant, ChangeRequest["JobResult"], tag="jobs.finish"):
 
 
 class JobAbandon(NamedOwner, ChangeRequest["JobResult"], tag="jobs.abandon"):
-    """Give a run up without an outcome; whoever asks next runs the job.
+    """Abandon a run without an outcome; the next caller runs the job.
 
-    ``token`` 0 means whichever run this session and owner have now.
+    ``token`` 0 means the current run of this session and owner.
     """
 
     token: int = 0
 
 
 class JobForget(Named, ChangeRequest["JobResult"], tag="jobs.forget"):
-    """Forget how the last run of a job ended, so that the job can run again.
+    """Delete the outcome of a job's last run, so that the job can run again.
 
-    ``token`` 0 means whichever run was the last.
+    ``token`` 0 means the last run, whichever it was.
     """
 
     token: int = 0
@@ -62,15 +62,15 @@ class JobGet(ReadGrant, RepeatableRequest["JobInfo"], tag="jobs.get"):
 
 
 class JobList(ListGrants, RepeatableRequest["JobListResult"], tag="jobs.list"):
-    """List the jobs that run or have run, without their outcomes."""
+    """List the jobs that are running or have run, without their outcomes."""
 
 
 class JobFollow(Named, StreamRequest["JobInfo"], tag="jobs.follow"):
-    """Follow a job: how it stands now, and again whenever a run begins or ends."""
+    """Stream the state of a job: now, and whenever a run starts or ends."""
 
 
 class JobRunner(Struct, array_like=True):
-    """Who runs a job. ``token`` is the fencing token of the run."""
+    """The process that runs a job. ``token`` is the fencing token of the run."""
 
     token: int
     session: Id
@@ -101,11 +101,11 @@ class JobInfo(Struct, array_like=True):
     """A job.
 
     Attributes:
-        namespace: Where it lives.
+        namespace: Its namespace.
         name: Its name.
-        state: ``running``, ``done``, ``failed``, or ``pending`` if nobody runs it and no run has
-            left an outcome.
-        runner: Who runs it now.
+        state: ``running``, ``done``, ``failed``, or ``pending`` if it is not running and has no
+            outcome.
+        runner: The process that is running it.
         last: The last run that ended with an outcome or an error.
     """
 
@@ -117,14 +117,14 @@ class JobInfo(Struct, array_like=True):
 
 
 class JobStartResult(Struct, array_like=True):
-    """Answer to `JobStart`: the fencing token of the run, or 0 and how the job stands."""
+    """Answer to `JobStart`: the fencing token of the run, or 0; and the job's state."""
 
     token: int
     job: JobInfo
 
 
 class JobResult(ChangeResult):
-    """Answer to what ends or forgets a run: the revision, and whether it changed anything."""
+    """Answer to finish, abandon and forget: the revision, and whether anything changed."""
 
 
 class JobListResult(Struct, array_like=True):

@@ -1,7 +1,7 @@
 """The keyspace's vocabulary: records, operations, compares, events.
 
-The same structs are what a client sends, what lies in the replicated log, and what the
-keyspace executes. All are arrays on the wire; fields are only ever appended.
+The same structs are sent by clients, stored in the replicated log, and executed by the keyspace.
+All are arrays on the wire; fields are only ever appended.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class CompareResult(IntEnum):
 
 
 class CompareTarget(IntEnum):
-    """The field of a record that a compare looks at."""
+    """The field of a record that a compare tests."""
 
     VERSION = 0
     CREATE = 1
@@ -184,7 +184,7 @@ class Txn(ChangeRequest["TxnResult"], tag="kv.txn"):
 
 
 class Compact(ChangeRequest["CompactResult"], tag="kv.compact"):
-    """Forget the history below ``revision``."""
+    """Discard the history below ``revision``."""
 
     revision: int
     physical: bool = False
@@ -248,14 +248,14 @@ class Watch(StreamRequest["WatchItem"], tag="watch.create"):
 
 
 class Credit(RepeatableRequest[None], tag="stream.credit"):
-    """Grant a stream that many more events or messages. No answer is sent."""
+    """Let a stream send ``amount`` more events or messages. No answer is sent."""
 
     stream: int
     amount: int
 
 
 class Cancel(RepeatableRequest[None], tag="stream.cancel"):
-    """End a stream or give up a pending call of this connection."""
+    """End a stream, or cancel a pending call of this connection."""
 
     stream: int
 
@@ -263,8 +263,8 @@ class Cancel(RepeatableRequest[None], tag="stream.cancel"):
 class Progress(RepeatableRequest[None], tag="watch.progress"):
     """Ask for a progress notice of a watch: its position, without waiting for a change.
 
-    With ``max_staleness_ms`` the position lacks nothing that is older than this. The notice of a
-    watch of services is a change of nothing.
+    With ``max_staleness_ms``, the position includes every change older than that. For a watch of
+    services, the notice is an empty change.
     """
 
     stream: int
@@ -285,7 +285,7 @@ class WatchProgress(Struct, array_like=True, tag="progress"):
 
 
 class WatchCancelled(Struct, array_like=True, tag="cancelled"):
-    """The server ended the watch. ``compact_revision`` is set if history was gone."""
+    """The server ended the watch. ``compact_revision`` is set if its history was compacted."""
 
     code: str
     message: str
@@ -315,7 +315,7 @@ class LeaseKeepAlive(RepeatableRequest["LeaseKeepAliveResult"], tag="leases.keep
 
 
 class LeaseTimeToLive(RepeatableRequest["LeaseInfo"], tag="leases.ttl"):
-    """Ask how long a lease lives on."""
+    """Ask for the remaining time to live of a lease."""
 
     lease: Id
     keys: bool = False

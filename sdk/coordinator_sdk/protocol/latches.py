@@ -1,4 +1,4 @@
-"""Latches: gates that open once, when all have arrived."""
+"""Latches: gates that open once all parties have arrived."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from .requests import ChangeRequest, RepeatableRequest, StreamRequest
 from .tickets import ChangeResult, ListGrants, Named, ReadGrant
 
 COUNT_MAX = 1000
-"""For how many arrivals a latch can wait."""
+"""The most arrivals that a latch can wait for."""
 
 
 def check_latch(count: int, parties: list[str]) -> None:
-    """Check for how many arrivals a latch is, and for whose if they are named.
+    """Validate the count of a latch, and the names of its parties if it has any.
 
     Raises:
-        InvalidRequest: There can't be so many, or the names are not as many.
+        InvalidRequest: The count is out of range, or is not the number of distinct names.
     """
     if not 1 <= count <= COUNT_MAX:
         raise InvalidRequest(f"count: must be from 1 to {COUNT_MAX}, not {count}", field="count")
@@ -27,14 +27,14 @@ def check_latch(count: int, parties: list[str]) -> None:
 
 
 class LatchArrive(Named, ChangeRequest["LatchArriveResult"], tag="latches.arrive"):
-    """Arrive at a latch, which opens with the last one.
+    """Arrive at a latch, which opens with the last arrival.
 
-    Whoever arrives first makes it. Arriving again under the same name changes nothing.
+    The first arrival creates the latch. Arriving again under the same name changes nothing.
 
     Attributes:
-        party: Who arrives.
-        count: How many have to.
-        parties: Who they are; empty for anybody.
+        party: The name of the party that arrives.
+        count: How many parties must arrive.
+        parties: Their names; empty for any.
     """
 
     party: str
@@ -43,13 +43,14 @@ class LatchArrive(Named, ChangeRequest["LatchArriveResult"], tag="latches.arrive
 
 
 class LatchReset(Named, ChangeRequest["LatchResult"], tag="latches.reset"):
-    """Forget who has arrived, so that the latch is closed again, and can be for another number."""
+    """Clear the arrivals, so that the latch is closed again and can get another count."""
 
 
 class LatchFollow(Named, StreamRequest["LatchState"], tag="latches.follow"):
     """Stream whether a latch is open: now, and after each change.
 
-    With a ``count`` it ends with `LimitDiffers` if the latch is for others.
+    With a ``count``, the stream ends with `LimitDiffers` if the latch has another count or other
+    parties.
     """
 
     count: int = 0
@@ -61,15 +62,15 @@ class LatchGet(ReadGrant, RepeatableRequest["LatchInfo"], tag="latches.get"):
 
 
 class LatchList(ListGrants, RepeatableRequest["LatchListResult"], tag="latches.list"):
-    """List the latches at which somebody has arrived."""
+    """List the latches that have arrivals."""
 
 
 class LatchState(Struct, array_like=True):
     """Whether a latch is open.
 
     Attributes:
-        is_open: Whether all have arrived.
-        opened: The revision at which it has opened last, also if it was reset since; 0 for never.
+        is_open: Whether all parties have arrived.
+        opened: The revision at which it last opened, even if it was reset since; 0 for never.
     """
 
     is_open: bool
@@ -77,7 +78,7 @@ class LatchState(Struct, array_like=True):
 
 
 class LatchArrival(Struct, array_like=True):
-    """Who has arrived, at which revision and when."""
+    """A party that has arrived, with the revision and time of its arrival."""
 
     party: str
     revision: int
@@ -88,11 +89,11 @@ class LatchInfo(Struct, array_like=True):
     """A latch.
 
     Attributes:
-        count: For how many arrivals it waits; 0 if nobody has arrived yet.
-        arrived: How many have.
-        opened: The revision at which it has opened; 0 while it is closed.
-        arrivals: Who has arrived, by name; a list of latches leaves them out.
-        missing: Who has not, if the latch is for certain names; a list leaves them out.
+        count: How many arrivals it waits for; 0 if nobody has arrived yet.
+        arrived: How many parties have arrived.
+        opened: The revision at which it opened; 0 while it is closed.
+        arrivals: The arrivals, sorted by name; left out in a list of latches.
+        missing: The named parties that have not arrived; left out in a list.
     """
 
     namespace: str
@@ -105,7 +106,7 @@ class LatchInfo(Struct, array_like=True):
 
 
 class LatchArriveResult(Struct, array_like=True):
-    """Answer to `LatchArrive`: the revision, and how many of how many have arrived by then."""
+    """Answer to `LatchArrive`: the revision, the arrivals so far, and the latch's count."""
 
     revision: int
     arrived: int

@@ -1,4 +1,4 @@
-"""Rate limits: what all clients together may use of something in a while."""
+"""Rate limits: how much of something all clients together may use per period."""
 
 from __future__ import annotations
 
@@ -25,21 +25,21 @@ from .tickets import (
 UNITS_MAX = 1_000_000_000
 """The most units of a rate or a burst."""
 PER_MS_MAX = 86_400_000
-"""The longest time that a rate is about: a day."""
+"""The longest period of a rate: a day."""
 
 
 def check_units(field: str, units: Any, least: int, most: int, what: str = "") -> None:
-    """Check a number of units or milliseconds.
+    """Validate a number of units or milliseconds.
 
     Args:
-        field: What it is called.
+        field: The name of the field.
         units: The number.
-        least: The least that is allowed.
-        most: The most that is allowed.
-        what: Why that is the most, for people.
+        least: The minimum.
+        most: The maximum.
+        what: Words that introduce the maximum in the error message.
 
     Raises:
-        InvalidRequest: It is none, or out of range.
+        InvalidRequest: It is not an integer, or is out of range.
     """
     if type(units) is not int or not least <= units <= most:
         range = f"a whole number from {least} to {what}{most}"
@@ -47,10 +47,10 @@ def check_units(field: str, units: Any, least: int, most: int, what: str = "") -
 
 
 def check_rate(rate: int, per_ms: int, burst: int, units: int = 1) -> None:
-    """Check a rate, and how many units somebody wants at a time.
+    """Validate a rate, and the number of units requested at a time.
 
     Raises:
-        InvalidRequest: There is no such rate, or so many units can never be had.
+        InvalidRequest: The rate is out of range, or ``units`` exceeds the burst.
     """
     check_units("rate", rate, 1, UNITS_MAX)
     check_units("per_ms", per_ms, 1, PER_MS_MAX)
@@ -59,7 +59,7 @@ def check_rate(rate: int, per_ms: int, burst: int, units: int = 1) -> None:
 
 
 class EndedBatch(Struct, array_like=True):
-    """A batch that its owner has done with, and how much of it was used."""
+    """A batch that its owner has finished with, and how many of its units were used."""
 
     owner: str
     token: int
@@ -69,10 +69,10 @@ class EndedBatch(Struct, array_like=True):
 class LimitTake(NamedOwner, ChangeRequest[TicketState], tag="limits.take"):
     """Take a batch of units or join the queue; answers with a `TicketState`.
 
-    ``rate`` units come back every ``per_ms``, and no more than ``burst`` gather. Whoever asks first
-    decides these three; later requests have to name the same. Once the limit was resized, that
-    counts, whatever they name. ``ended`` are batches of the same session that end with this
-    request, as with `LimitSettle`. The other fields are those of `LockAcquire`.
+    The limit refills by ``rate`` units every ``per_ms``, up to ``burst``. The first request sets
+    these three, and later ones must match; after a resize, the resized values apply whatever a
+    request says. ``ended`` are batches of the same session that this request settles, as
+    `LimitSettle` does. The other fields are as in `LockAcquire`.
     """
 
     rate: int
@@ -86,22 +86,22 @@ class LimitTake(NamedOwner, ChangeRequest[TicketState], tag="limits.take"):
 
     @property
     def permits(self) -> int:
-        """What a semaphore calls units."""
+        """The units, under the name that semaphores use."""
         return self.units
 
 
 class LimitSettle(OwnGrant, ChangeRequest["LimitResult"], tag="limits.settle"):
-    """End a batch, and tell how much of it was used; the rest is there for others at once."""
+    """End a batch, and report how much was used; the rest is available to others at once."""
 
     used: int
 
 
 class LimitCancel(NamedTicket, ChangeRequest["LimitResult"], tag="limits.cancel"):
-    """Withdraw a ticket: leave the queue, or give back a batch of which nothing was used."""
+    """Cancel a ticket: leave the queue, or return a batch unused."""
 
 
 class LimitResize(Named, ChangeRequest["LimitResult"], tag="limits.resize"):
-    """Set how many units come back in which time, and how many of them gather at most."""
+    """Set the rate, the period and the burst of a limit."""
 
     rate: int
     per_ms: int
@@ -109,11 +109,11 @@ class LimitResize(Named, ChangeRequest["LimitResult"], tag="limits.resize"):
 
 
 class LimitTicket(ReadTicket, RepeatableRequest[TicketState], tag="limits.ticket"):
-    """Read the state of a ticket, and follow it as with `LockTicket`."""
+    """Read the state of a ticket; ``follow`` as in `LockTicket`."""
 
 
 class LimitGet(ReadGrant, RepeatableRequest["LimitInfo"], tag="limits.get"):
-    """Read a rate limit: the rate, who has units, and the queue."""
+    """Read a rate limit: its rate, holders and queue."""
 
 
 class LimitList(ListGrants, RepeatableRequest["LimitListResult"], tag="limits.list"):
@@ -121,7 +121,7 @@ class LimitList(ListGrants, RepeatableRequest["LimitListResult"], tag="limits.li
 
 
 class LimitHolder(GrantHolder):
-    """Who has a batch of units."""
+    """The holder of a batch of units."""
 
     units: int = 1
     application: str = ""
@@ -130,7 +130,7 @@ class LimitHolder(GrantHolder):
 
 
 class LimitWaiter(GrantWaiter):
-    """Who waits for a batch of units."""
+    """A waiter for a batch of units."""
 
     units: int = 1
     application: str = ""
@@ -139,17 +139,17 @@ class LimitWaiter(GrantWaiter):
 
 
 class LimitInfo(Struct, array_like=True):
-    """A rate limit, who has a batch, and the queue in the order of service.
+    """A rate limit, its holders, and its queue in the order of service.
 
     Attributes:
-        rate: How many units come back in ``per_ms``; 0 if the limit is not in use.
-        burst: How many gather at most.
-        taken: How many units are in batches that have not ended.
-        free: How many were free when the cluster last counted. It counts all the time while
-            somebody waits, and now and then otherwise.
-        holders: Who has a batch, the first 1000; a list of limits leaves them out.
-        queue: Who waits, the first 1000; a list leaves them out, too.
-        waiting: How many wait.
+        rate: Units refilled per ``per_ms``; 0 if the limit is not in use.
+        burst: The most units that accumulate.
+        taken: Units in batches that have not ended.
+        free: Units available at the last refill. The cluster refills continuously while there are
+            waiters, and only occasionally otherwise.
+        holders: The first 1000 holders of a batch; left out in a list of limits.
+        queue: The first 1000 waiters; left out in a list.
+        waiting: The number of waiters.
     """
 
     namespace: str
@@ -165,7 +165,7 @@ class LimitInfo(Struct, array_like=True):
 
 
 class LimitResult(ChangeResult):
-    """Answer to settle, cancel and resize: the revision, and whether it changed anything."""
+    """Answer to settle, cancel and resize: the revision, and whether anything changed."""
 
 
 class LimitListResult(Struct, array_like=True):

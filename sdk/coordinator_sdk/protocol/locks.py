@@ -1,4 +1,4 @@
-"""Locks: held alone or shared, fair, fenced."""
+"""Locks: exclusive or shared, fair, fenced."""
 
 from __future__ import annotations
 
@@ -28,21 +28,21 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 SHARED_LOCKS = "shared-locks"
-"""Feature of members that know `LockAcquire.shared` and ``also``; others would overlook them."""
+"""Feature of members that support `LockAcquire.shared` and ``also``; others would ignore them."""
 
 AT_ONCE_MAX = 32
 """How many locks can be taken at once."""
 
 
 def check_set(names: Sequence[str], field: str = "also") -> None:
-    """Check the names of locks that are to be taken at once.
+    """Validate the names of locks that are taken at once.
 
     Args:
-        names: All of them.
-        field: Where the caller has named them.
+        names: All the names.
+        field: The caller's field, for error messages.
 
     Raises:
-        InvalidRequest: They are too many, or one of them is there twice.
+        InvalidRequest: There are too many, or one is repeated.
     """
     if len(names) > AT_ONCE_MAX:
         raise InvalidRequest(f"{field}: at most {AT_ONCE_MAX} locks at once", field=field)
@@ -54,17 +54,17 @@ def check_set(names: Sequence[str], field: str = "also") -> None:
 class LockAcquire(ChangeRequest[TicketState], tag="locks.acquire"):
     """Take the lock or join its queue; answers with a `TicketState`.
 
-    ``timeout_ms`` None waits for ever, 0 does not wait. ``ticket`` empty lets the server
-    name it. With ``follow``, later states of the ticket arrive as stream items of this
-    request: the grant and, for clients that greet with the feature ``grants``, how it ended.
+    ``timeout_ms`` None waits forever, and 0 does not wait. An empty ``ticket`` lets the server name
+    it. With ``follow``, later states of the ticket arrive as stream items of this request: the
+    grant and, for clients with the feature ``grants``, how it ended.
 
-    ``holds`` is what the asker holds and keeps until it is granted: locks, permits, leaderships.
-    If waiting would close a circle of those who wait for each other, the request is refused.
+    ``holds`` lists the locks, permits and leaderships that the caller keeps while it waits. If
+    waiting would cause a deadlock, the request is refused.
 
-    ``shared`` lets others hold it at the same time who say so, too.
+    ``shared`` lets other shared requests hold the lock at the same time.
 
-    ``also`` are other locks to take with it: all are granted in one revision, with one token, and
-    end in one revision, whichever of them is released, cancelled or lost.
+    ``also`` names further locks to take with it. All are granted in one revision with one token,
+    and all end in one revision when any of them is released, cancelled or lost.
     """
 
     fields_since: ClassVar = {"holds": OVERLOOKED, "shared": 3, "also": 3}
@@ -83,19 +83,19 @@ class LockAcquire(ChangeRequest[TicketState], tag="locks.acquire"):
 
 
 class LockRelease(OwnGrant, ChangeRequest["LockReleaseResult"], tag="locks.release"):
-    """Give the lock back. Whoever can go on is granted in the same revision."""
+    """Release the lock. The next waiters are granted in the same revision."""
 
 
 class LockShare(OwnGrant, ChangeRequest[TicketState], tag="locks.share"):
-    """Go on with others who share the lock, after holding it alone.
+    """Downgrade an exclusive hold to a shared one.
 
-    Answers with the ticket's state, which has another token: the former one ends in the revision in
-    which others are let in. Who shares the lock already keeps its token.
+    Answers with the ticket's state, which has a new token: the old one ends in the revision that
+    admits other holders. A holder that already shares the lock keeps its token.
     """
 
 
 def is_of_single_keys(txn: Txn) -> bool:
-    """Tell whether a transaction compares, reads and writes single keys as they are now."""
+    """Whether a transaction uses only single keys at the current revision, without nesting."""
     return not any(
         isinstance(op, Txn) or getattr(op, "range_end", b"") or getattr(op, "revision", 0)
         for op in (*txn.compare, *txn.success, *txn.failure)
@@ -103,10 +103,11 @@ def is_of_single_keys(txn: Txn) -> bool:
 
 
 class LockTxn(Named, ChangeRequest[TxnResult], tag="locks.txn"):
-    """Take the lock, run a transaction and give the lock back, all in one revision.
+    """Take the lock, run a transaction and release the lock, all in one revision.
 
-    Refused with `Conflict` if somebody has the lock or waits for it: then take it, and guard the
-    transaction by it. ``txn`` reads and writes single keys. ``also`` are other locks to take.
+    Refused with `Conflict` if the lock has a holder or a waiter; acquire it then, and guard the
+    transaction with it. ``txn`` may read and write only single keys. ``also`` names further locks
+    to take.
     """
 
     txn: Txn
@@ -114,13 +115,14 @@ class LockTxn(Named, ChangeRequest[TxnResult], tag="locks.txn"):
 
 
 class LockCancel(NamedTicket, ChangeRequest["LockReleaseResult"], tag="locks.cancel"):
-    """Withdraw a ticket: leave the queue, or give the lock back if it is granted already."""
+    """Cancel a ticket: leave the queue, or release the lock if it is granted already."""
 
 
 class LockForceRelease(Named, ChangeRequest["LockReleaseResult"], tag="locks.force_release"):
-    """Take the lock from its holder, or from all who share it.
+    """Take the lock away from its holder, or from all shared holders.
 
-    ``token`` 0 means whichever holds it now; ``ticket`` names one of those who share it.
+    ``token`` 0 means the current holder, whoever that is; ``ticket`` selects one of the shared
+    holders.
     """
 
     fields_since: ClassVar = {"ticket": 3}
@@ -131,14 +133,14 @@ class LockForceRelease(Named, ChangeRequest["LockReleaseResult"], tag="locks.for
 
 
 class LockHandOver(HandOverGrant, ChangeRequest[HandOverResult], tag="locks.hand_over"):
-    """Ask the holder to give the lock back, and settle who has it next."""
+    """Ask the holder to release the lock, and choose its successor."""
 
 
 class LockTicket(ReadTicket, RepeatableRequest[TicketState], tag="locks.ticket"):
     """Read the state of a ticket.
 
-    With ``follow``, later states of the ticket arrive as stream items of this request, the
-    last of them neither ``queued`` nor ``granted``.
+    With ``follow``, later states of the ticket arrive as stream items of this request, until one is
+    neither ``queued`` nor ``granted``.
     """
 
 
@@ -151,12 +153,12 @@ class LockList(ListGrants, RepeatableRequest["LockListResult"], tag="locks.list"
 
 
 class LockHolder(GrantHolder):
-    """Who holds a lock.
+    """A holder of a lock.
 
     Attributes:
-        waits_for: What it waits for itself, with this in hand.
-        asked_to_leave: Why, if somebody wants it to be handed over.
-        also: The locks that it has taken with it, and gives back with it.
+        waits_for: What the holder is itself waiting for.
+        asked_to_leave: The reason, if it has been asked to hand over.
+        also: The other locks that it took with this one, and releases with it.
     """
 
     reason: str = ""
@@ -169,11 +171,11 @@ class LockHolder(GrantHolder):
 
 
 class LockWaiter(GrantWaiter):
-    """Who waits for a lock.
+    """A waiter for a lock.
 
     Attributes:
-        shared: Whether it would hold it together with others.
-        also: The locks that it wants with it: it gets all of them at once.
+        shared: Whether it asks for a shared hold.
+        also: The other locks that it asks for; it gets all of them at once.
     """
 
     reason: str = ""
@@ -185,14 +187,14 @@ class LockWaiter(GrantWaiter):
 
 
 class LockInfo(Struct, array_like=True):
-    """A lock, who holds it, and its queue in the order of service.
+    """A lock, its holders, and its queue in the order of service.
 
     Attributes:
-        holder: Who holds it; of those who share it, the first one that still does.
-        queue: Who waits, the first 1000; a list of locks leaves them out.
-        waiting: How many wait.
-        shared: Whether others may join those who hold it.
-        holders: All who hold it, the longest first; `LockGet` shows 1000 at most.
+        holder: The holder; for a shared lock, the oldest of the current holders.
+        queue: The first 1000 waiters; left out in a list of locks.
+        waiting: The number of waiters.
+        shared: Whether it is held in shared mode.
+        holders: All holders, oldest first; `LockGet` returns at most 1000.
     """
 
     namespace: str
@@ -204,7 +206,7 @@ class LockInfo(Struct, array_like=True):
     holders: list[LockHolder] = []
 
     def __post_init__(self) -> None:
-        """Name the holder among the holders: members of older releases know only one."""
+        """Fill in ``holders``: members of older releases send only ``holder``."""
         if self.holder is not None and not self.holders:
             self.holders = [self.holder]
 

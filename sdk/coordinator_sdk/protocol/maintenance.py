@@ -1,4 +1,4 @@
-"""Operating a cluster: alarms, and hashes that tell whether members hold the same."""
+"""Cluster maintenance: alarms, hashes for comparing members, and defragmentation."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ class AlarmList(RepeatableRequest["AlarmListResult"], tag="alarms.list"):
 
 
 class AlarmDisarm(RepeatableRequest["AlarmListResult"], tag="alarms.disarm"):
-    """End alarms: those of ``member``, 0 for all, of the kind ``alarm``, empty for all."""
+    """Clear the alarms of ``member`` (0 for all) of the kind ``alarm`` (empty for all)."""
 
     member: Id = 0
     alarm: str = ""
 
 
 class AlarmListResult(Struct, array_like=True):
-    """Answer to `AlarmList` and `AlarmDisarm`: the alarms there are, or those that were ended."""
+    """Answer to `AlarmList` and `AlarmDisarm`: the raised alarms, or the cleared ones."""
 
     alarms: list[Alarm]
 
@@ -44,7 +44,7 @@ class HashKeys(RepeatableRequest["HashKeysResult"], tag="cluster.hash"):
 
 
 class HashKeysResult(Struct, array_like=True):
-    """Answer to `HashKeys`: equal on all members that hold the same at that revision."""
+    """Answer to `HashKeys`: equal on all members with the same state at that revision."""
 
     hash: int
     revision: int
@@ -61,8 +61,8 @@ class RevisionAtResult(Struct, array_like=True):
     """Answer to `RevisionAt`.
 
     Attributes:
-        revision: The newest that had happened by then; 0 if the history does not reach back so far.
-        clock_ms: When it happened, by the cluster's clock, a second too early at most; 0: unknown.
+        revision: The latest revision at that time; 0 if the history does not reach back that far.
+        clock_ms: Its time by the cluster's clock, at most a second early; 0 if unknown.
         now_ms: Unix time by the clock of the member that answers.
     """
 
@@ -72,14 +72,14 @@ class RevisionAtResult(Struct, array_like=True):
 
 
 class Defragment(RepeatableRequest["DefragmentResult"], tag="cluster.defragment"):
-    """Ask a member to give the disk space back that its database does not use."""
+    """Ask a member to free the disk space that its database does not use."""
 
 
 class DefragmentResult(Struct, array_like=True):
     """Answer to `Defragment`.
 
     Attributes:
-        freed_bytes: How much smaller the file of the database is.
+        freed_bytes: By how much the database file has shrunk.
     """
 
     freed_bytes: int

@@ -1,4 +1,4 @@
-"""What is wrong in a cluster, what happened in the last hour, and how its figures went."""
+"""Monitoring: current problems, and the events and metrics of the last hour."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from .requests import RepeatableRequest
 BAD = "bad"
 WARNING = "warning"
 INFO = "info"
-"""How much something matters: it hurts now, it may hurt soon, or it is good to know."""
+"""The severity levels: harmful now, possibly harmful soon, or merely informative."""
 
 
 class ClusterFinding(Struct, array_like=True):
-    """Something that is wrong now.
+    """A current problem.
 
     Attributes:
         kind: ``no_leader``, ``member_lost``, ``no_space``, ``corrupt``, ``lock_stuck``,
@@ -22,11 +22,11 @@ class ClusterFinding(Struct, array_like=True):
         level: ``bad`` or ``warning``.
         found: What is wrong, in a sentence.
         advice: What to do about it.
-        since_ms: Unix time since when; 0 if that is not known.
-        member: Of which member it is true; 0 for the whole cluster.
-        domain: What it is about, such as ``locks``; empty for the cluster itself.
-        namespace: Where that is.
-        name: What it is called.
+        since_ms: Unix time at which it started; 0 if unknown.
+        member: The affected member; 0 for the whole cluster.
+        domain: The domain of the affected object, such as ``locks``; empty for the cluster itself.
+        namespace: The namespace of that object.
+        name: Its name.
     """
 
     kind: str
@@ -41,31 +41,31 @@ class ClusterFinding(Struct, array_like=True):
 
 
 class ClusterFindings(RepeatableRequest["ClusterFindingsResult"], tag="cluster.findings"):
-    """Ask what is wrong now, as far as this member knows; it needs no leader."""
+    """Ask for the current problems that this member knows of; needs no leader."""
 
 
 class ClusterFindingsResult(Struct, array_like=True):
-    """Answer to `ClusterFindings`: the worst first, and the member's Unix time."""
+    """Answer to `ClusterFindings`: the problems, worst first, and the member's Unix time."""
 
     findings: list[ClusterFinding]
     time_ms: int = 0
 
 
 class ClusterEvent(Struct, array_like=True):
-    """Something that happened.
+    """An event in the cluster.
 
     Attributes:
-        id: Rises from one to the next, at one member.
-        time_ms: Unix time, of the last of them if it happened ``count`` times.
+        id: Increases with each event on one member.
+        time_ms: Unix time of the last occurrence.
         kind: Such as ``leader``, ``member_lost``, ``lock_lost`` or ``instance_gone``.
         level: ``bad``, ``warning`` or ``info``.
         what: What happened, in a sentence.
-        count: How often within some minutes.
-        first_ms: When it happened for the first time.
-        revision: The revision at which it did; 0 if it has none.
-        domain: What it is about, such as ``locks``; empty for the cluster itself.
-        namespace: Where that is.
-        name: What it is called.
+        count: How often it occurred within a few minutes.
+        first_ms: Unix time of the first occurrence.
+        revision: The revision of the event; 0 if it has none.
+        domain: The domain of the affected object, such as ``locks``; empty for the cluster itself.
+        namespace: The namespace of that object.
+        name: Its name.
     """
 
     id: int
@@ -82,9 +82,9 @@ class ClusterEvent(Struct, array_like=True):
 
 
 class ClusterEvents(RepeatableRequest["ClusterEventsResult"], tag="cluster.events"):
-    """Ask what happened in the last hour, as this member saw it; it needs no leader.
+    """Ask for the events of the last hour, as this member saw them; needs no leader.
 
-    ``after``: only events with a higher id. One that happens again has a new id, and the same
+    ``after`` selects events with a higher id. An event that recurs gets a new id, and keeps its
     ``kind``, ``namespace``, ``name`` and ``first_ms``.
     """
 
@@ -92,9 +92,9 @@ class ClusterEvents(RepeatableRequest["ClusterEventsResult"], tag="cluster.event
 
 
 class ClusterEventsResult(Struct, array_like=True):
-    """Answer to `ClusterEvents`: the oldest first.
+    """Answer to `ClusterEvents`, oldest first.
 
-    ``since_ms`` is when this member began to look, and ``time_ms`` its Unix time now.
+    ``since_ms`` is when this member started recording, and ``time_ms`` is its current Unix time.
     """
 
     events: list[ClusterEvent]
@@ -103,11 +103,11 @@ class ClusterEventsResult(Struct, array_like=True):
 
 
 class ClusterMetrics(RepeatableRequest["ClusterMetricsResult"], tag="cluster.metrics"):
-    """Ask how figures of this member went in the last hour; it needs no leader.
+    """Ask for this member's metrics over the last hour; needs no leader.
 
     Args:
-        names: Which; all that are kept unless given.
-        after_ms: Only samples that were taken later.
+        names: The metrics to return; by default all that are recorded.
+        after_ms: Only samples taken after this time.
     """
 
     names: list[str] = []
@@ -117,8 +117,8 @@ class ClusterMetrics(RepeatableRequest["ClusterMetricsResult"], tag="cluster.met
 class ClusterMetricsResult(Struct, array_like=True):
     """Answer to `ClusterMetrics`.
 
-    ``times_ms`` are the moments of the samples, and ``thousandths`` has the values at each of them
-    by name, 1500 for 1.5; None where there was none.
+    ``times_ms`` are the times of the samples. ``thousandths`` maps each name to its values at those
+    times, 1500 for 1.5; None where there was no value.
     """
 
     times_ms: list[int]

@@ -1,4 +1,4 @@
-"""Publishing for later, and several messages at once."""
+"""Publishing messages for later, and several at once."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .requests import ChangeRequest, RepeatableRequest
 from .topics import TopicPublishResult, TopicResult
 
 PUBLISHED_MAX = 250
-"""Messages that one request publishes at most."""
+"""The most messages in one request."""
 
 
 class MessageDraft(Struct, array_like=True):
@@ -25,7 +25,7 @@ class MessageDraft(Struct, array_like=True):
 
 
 class TopicPublishMany(ChangeRequest["TopicPublishManyResult"], tag="topics.publish_many"):
-    """Append messages to one topic or several, in their order and in one revision, or none."""
+    """Append messages to one or more topics atomically, in order and in one revision."""
 
     namespace: str
     messages: list[MessageDraft]
@@ -33,21 +33,21 @@ class TopicPublishMany(ChangeRequest["TopicPublishManyResult"], tag="topics.publ
 
 
 class TopicPublishManyResult(Struct, array_like=True):
-    """Answer to `TopicPublishMany`: what `TopicPublish` answers, for each of the messages."""
+    """Answer to `TopicPublishMany`: one `TopicPublishResult` for each message."""
 
     revision: int
     messages: list[TopicPublishResult]
 
 
 class PlannedMessage(Struct, array_like=True):
-    """A message that is still to be published.
+    """A message that will be published later.
 
     Attributes:
-        topic: Where to.
-        id: By which it can be cancelled.
-        at_ms: When, in Unix milliseconds.
-        size: How many bytes its payload has.
-        payload: The beginning of that, up to 1 KiB, for those who may read the topic.
+        topic: Its topic.
+        id: The id by which it can be cancelled.
+        at_ms: When it will be published, in Unix milliseconds.
+        size: The size of its payload, in bytes.
+        payload: The first KiB of the payload, if the caller may read the topic.
     """
 
     topic: str
@@ -58,12 +58,12 @@ class PlannedMessage(Struct, array_like=True):
 
     @property
     def place(self) -> str:
-        """Tell where it stands in a list."""
+        """Its position in a list: topic and id."""
         return f"{self.topic} {self.id}"
 
 
 class PlannedMessageList(RepeatableRequest["PlannedMessageListResult"], tag="topics.planned"):
-    """List the messages that are still to be published, by topic and id."""
+    """List the planned messages, sorted by topic and id."""
 
     namespace: str
     pattern: str = ">"
@@ -81,7 +81,7 @@ class PlannedMessageListResult(Struct, array_like=True):
 
 
 class PlannedMessageCancel(ChangeRequest[TopicResult], tag="topics.cancel"):
-    """Take back a message that is still to be published."""
+    """Cancel a planned message."""
 
     namespace: str
     topic: str

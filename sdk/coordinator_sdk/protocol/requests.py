@@ -1,7 +1,7 @@
 """What a request declares: its answer, whether it may be sent twice, the items of its stream.
 
-Pure. SDK, server and dashboard read it here. A request derives from one of four kinds and names
-its answer, quoted if that stands further down in the module::
+Pure. The SDK, the server and the dashboard all read these declarations. A request derives from one
+of four base classes and names its answer, in quotes if that is defined further down::
 
     class LockGet(RepeatableRequest["LockInfo"], tag="locks.get"): ...
 """
@@ -20,11 +20,11 @@ AnswerT = TypeVar("AnswerT")
 ItemT = TypeVar("ItemT")
 
 OVERLOOKED: Final = 1
-"""Of a later field that may always be used: members that do not know it go on without it."""
+"""Marks a newer field that may always be sent: members that do not know it ignore it."""
 
 
-class _Decoder:
-    """Makes the decoder of what a request names when it is first wanted, and leaves it there."""
+class _LazyDecoder:
+    """A descriptor that builds a request's decoder on first use, and caches it on the class."""
 
     def __init__(self, find: Callable[..., Any]) -> None:
         self._find = find
@@ -42,25 +42,25 @@ class _Decoder:
 
 
 def _nothing(raw: Raw) -> None:
-    """Decode an answer that says nothing."""
+    """Decode an empty answer."""
 
 
 def answer_of(kind: type[BaseRequest[Any]]) -> Any:
-    """Return the struct that answers a request; None if the answer says nothing."""
-    return None if issubclass(kind, StreamRequest) else _named(kind)
+    """Return the struct that answers a request; None if the answer is empty."""
+    return None if issubclass(kind, StreamRequest) else _type_argument(kind)
 
 
 def items_of(kind: type[BaseRequest[Any]]) -> tuple[type[Struct], ...]:
-    """Return the structs that the stream of a request consists of; none if it opens no stream."""
+    """Return the item types of a request's stream; empty if it opens no stream."""
     if not issubclass(kind, StreamRequest):
         return ()
-    item = _named(kind)
+    item = _type_argument(kind)
     return get_args(item) or (item,)
 
 
 @cache
-def _named(kind: type[Any]) -> Any:
-    """Return what a request names in the brackets behind its kind."""
+def _type_argument(kind: type[Any]) -> Any:
+    """Return the type in the brackets of a request's base class."""
     for base in kind.__orig_bases__:
         if get_origin(base) in (ChangeRequest, PassingRequest, RepeatableRequest, StreamRequest):
             (named,) = get_args(base)
@@ -74,19 +74,19 @@ class BaseRequest(Struct, Generic[AnswerT], array_like=True):
     """A request of any kind.
 
     Attributes:
-        is_change: Whether it must be applied at most once. A client sends such a request again only
+        is_change: Whether it must be applied at most once. A client resends such a request only
             under its old id, and only to a cluster that still knows the client.
-        fields_since: Its last fields, those that came with format 3 or later: name → the format of
-            the cluster from which on the field may be used, or `OVERLOOKED`.
-        later_fields: How many these are. Members that do not know them have to take another try of
-            the request for the same one, so they are not compared.
-        decode_answer: Makes the answer of its bytes.
+        fields_since: Its trailing fields, added in format 3 or later: name → the cluster format
+            from which the field may be used, or `OVERLOOKED`.
+        later_fields: The number of those fields. They are left out when a retry is compared with
+            the original, because members that do not know them must reach the same result.
+        decode_answer: Decodes its answer.
     """
 
     is_change: ClassVar[bool] = True
     fields_since: ClassVar[Mapping[str, int]] = {}
     later_fields: ClassVar[int] = 0
-    decode_answer: ClassVar[Any] = _Decoder(answer_of)
+    decode_answer: ClassVar[Any] = _LazyDecoder(answer_of)
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
@@ -98,13 +98,13 @@ class ChangeRequest(BaseRequest[AnswerT]):
 
 
 class RepeatableRequest(BaseRequest[AnswerT]):
-    """A request that a client may send again at will: a read, or what has the same effect twice."""
+    """A request that a client may resend freely: a read, or an idempotent operation."""
 
     is_change: ClassVar[bool] = False
 
 
 class PassingRequest(BaseRequest[AnswerT]):
-    """A request that passes by the log: a client sends it once, and never again."""
+    """A request that bypasses the log: a client sends it once, and never retries it."""
 
     is_change: ClassVar[bool] = False
 
@@ -113,14 +113,14 @@ class StreamRequest(RepeatableRequest[None], Generic[ItemT]):
     """A request that opens a stream of items.
 
     Attributes:
-        decode_item: Makes an item of its bytes.
+        decode_item: Decodes one item.
     """
 
-    decode_item: ClassVar[Any] = _Decoder(_named)
+    decode_item: ClassVar[Any] = _LazyDecoder(_type_argument)
 
 
 def tagged_requests(kind: type[BaseRequest[Any]] = BaseRequest) -> Iterator[type[BaseRequest[Any]]]:
-    """Yield every request that a client may send, of all modules that are imported."""
+    """Yield every request type that a client may send, from the modules imported so far."""
     for request in kind.__subclasses__():
         if request.__struct_config__.tag is not None:
             yield request

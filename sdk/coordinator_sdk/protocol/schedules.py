@@ -21,32 +21,32 @@ from .tickets import (
 SKIP = "skip"
 WAIT = "wait"
 OVERLAPS = (SKIP, WAIT)
-"""What becomes of a planned time that comes while the run before it goes on."""
+"""What happens to a planned time that arrives while the previous run is still active."""
 
 WAITING = "waiting"
-"""No worker is ready, or the run before it goes on."""
+"""No worker is ready, or the previous run is still active."""
 RUNNING = "running"
 DONE = "done"
 FAILED = "failed"
 LOST = "lost"
-"""The worker was gone before the run had ended, and there is no try left."""
+"""The worker was lost before the run ended, and no try is left."""
 MISSED = "missed"
-"""The run could not begin in time."""
+"""The run could not start in time."""
 SKIPPED = "skipped"
-"""The run before it still went on."""
+"""The previous run was still active."""
 STOPPED = "stopped"
-"""What a worker says that has to stop: another one goes on, if there is a try left."""
+"""Reported by a worker that has to stop: another one takes over if a try is left."""
 OUTCOMES = (DONE, FAILED, STOPPED)
 """How a worker may end a run."""
 
 
 class ScheduleSet(Named, ChangeRequest["ScheduleResult"], tag="schedules.set"):
-    """Define a schedule, or change it; what is running goes on.
+    """Create or change a schedule; an active run continues.
 
-    ``every`` is a cron expression of five fields, read in ``zone``, or an interval such as ``30s``,
-    ``5m`` or ``1h30m``. ``overlap`` is ``skip`` or ``wait``. A run that cannot begin within
-    ``late_ms`` of its planned time is missed. ``tries`` is how often it may begin. ``keep`` is the
-    number of past runs that can be read.
+    ``every`` is a cron expression of five fields, evaluated in ``zone``, or an interval such as
+    ``30s``, ``5m`` or ``1h30m``. ``overlap`` is ``skip`` or ``wait``. A run that cannot start
+    within ``late_ms`` of its planned time is missed. ``tries`` is how often it may be started.
+    ``keep`` is the number of past runs that are kept.
     """
 
     every: str
@@ -58,9 +58,9 @@ class ScheduleSet(Named, ChangeRequest["ScheduleResult"], tag="schedules.set"):
 
 
 class ScheduleJoin(NamedOwner, ChangeRequest[TicketState], tag="schedules.join"):
-    """Stand ready for the next run; it is granted to whoever has waited for the longest time.
+    """Queue as a worker for the next run, which goes to the one that has waited longest.
 
-    Ticket, ``timeout_ms`` and ``follow`` are those of `LockAcquire`.
+    ``ticket``, ``timeout_ms`` and ``follow`` are as in `LockAcquire`.
     """
 
     ticket: str = ""
@@ -69,34 +69,34 @@ class ScheduleJoin(NamedOwner, ChangeRequest[TicketState], tag="schedules.join")
 
 
 class ScheduleFinish(OwnGrant, ChangeRequest["ScheduleResult"], tag="schedules.finish"):
-    """End a run: ``done``, ``failed`` with a text, or ``stopped`` for another worker to go on."""
+    """End a run: ``done``, ``failed`` with a text, or ``stopped`` for another to take over."""
 
     state: str = DONE
     text: str = ""
 
 
 class ScheduleCancel(NamedTicket, ChangeRequest["ScheduleResult"], tag="schedules.cancel"):
-    """Stand ready no more; a run that was granted, but not begun, goes to the next worker."""
+    """Leave the queue; a run that was granted but not started goes to the next worker."""
 
 
 class ScheduleTicket(ReadTicket, RepeatableRequest[TicketState], tag="schedules.ticket"):
-    """Read the state of a ticket; ``follow`` is that of `LockTicket`."""
+    """Read the state of a ticket; ``follow`` as in `LockTicket`."""
 
 
 class ScheduleRun(Named, ChangeRequest["ScheduleRunResult"], tag="schedules.run"):
-    """Have a schedule run now, besides its planned times."""
+    """Run a schedule now, in addition to its planned times."""
 
 
 class SchedulePause(Named, ChangeRequest["ScheduleResult"], tag="schedules.pause"):
-    """Let planned times pass without a run; what is running goes on."""
+    """Let planned times pass without a run; an active run continues."""
 
 
 class ScheduleResume(Named, ChangeRequest["ScheduleResult"], tag="schedules.resume"):
-    """Go on with the next planned time; those that have passed are not made up for."""
+    """Resume with the next planned time; those that have passed are not run."""
 
 
 class ScheduleRemove(Named, ChangeRequest["ScheduleResult"], tag="schedules.remove"):
-    """Remove a schedule with its history; a run that goes on loses its grant."""
+    """Remove a schedule and its history; an active run loses its grant."""
 
 
 class ScheduleGet(ReadGrant, RepeatableRequest["ScheduleInfo"], tag="schedules.get"):
@@ -108,16 +108,16 @@ class ScheduleList(ListGrants, RepeatableRequest["ScheduleListResult"], tag="sch
 
 
 class ScheduledRunInfo(Struct, array_like=True):
-    """One planned time, and what came of it.
+    """One planned time, and its outcome.
 
     Attributes:
-        planned_ms: Unix time for which it was planned, by which it is known.
+        planned_ms: The planned Unix time, which identifies the run.
         state: ``waiting``, ``running``, ``done``, ``failed``, ``lost``, ``missed`` or ``skipped``.
-        tries: How often it has begun.
+        tries: How often it was started.
         token: Fencing token of the last try; 0 if there was none.
-        started_ms: When the last try began; 0 if there was none.
-        ended_ms: When it ended; 0 before.
-        text: The error, if it failed; else why it ended, if not by itself.
+        started_ms: When the last try started; 0 if there was none.
+        ended_ms: When it ended; 0 until then.
+        text: The error if it failed; otherwise the reason, if it was ended from outside.
         offset_s: How far the schedule's zone is ahead of UTC at the planned time.
     """
 
@@ -136,7 +136,7 @@ class ScheduledRunInfo(Struct, array_like=True):
 
 
 class ScheduleWorker(Struct, array_like=True):
-    """A worker that stands ready."""
+    """A worker that waits for a run."""
 
     session: Id
     owner: str
@@ -150,10 +150,10 @@ class ScheduleInfo(Struct, array_like=True):
     """A schedule.
 
     Attributes:
-        next_ms: The next planned time; 0 while it is paused, or for a moment when it is new.
-        ready: How many workers stand ready.
-        workers: The first of them, in the order in which they get runs; none in a list.
-        runs: What came of the last planned times, the newest first; in a list only the last one.
+        next_ms: The next planned time; 0 while it is paused, and briefly after it is created.
+        ready: How many workers are waiting.
+        workers: The first of them, in the order in which they get runs; left out in a list.
+        runs: The most recent runs, newest first; only the last one in a list.
     """
 
     namespace: str
@@ -179,11 +179,11 @@ class ScheduleListResult(Struct, array_like=True):
 
 
 class ScheduleResult(ChangeResult):
-    """Answer to a change of a schedule: whether there was anything to change."""
+    """Answer to a change of a schedule: the revision, and whether anything changed."""
 
 
 class ScheduleRunResult(Struct, array_like=True):
-    """Answer to `ScheduleRun`: the time by which the run is known."""
+    """Answer to `ScheduleRun`: the planned time that identifies the run."""
 
     revision: int
     planned_ms: int

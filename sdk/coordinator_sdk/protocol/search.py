@@ -1,4 +1,4 @@
-"""Search: names of everything there is."""
+"""Search across the names of all objects."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from .requests import RepeatableRequest
 
 
 class NameSearch(RepeatableRequest["SearchResult"], tag="cluster.search"):
-    """Find names that hold a text, in any letter case; those that the caller may see.
+    """Find the names that contain a text, ignoring case, among those that the caller may see.
 
     Attributes:
         text: The text.
-        namespace: Where the domains are looked at.
-        limit: The best so many.
+        namespace: The namespace in which the domains are searched.
+        limit: Return at most this many matches, the best ones.
     """
 
     text: str
@@ -25,11 +25,11 @@ class FoundName(Struct, array_like=True):
     """A name that was found.
 
     Attributes:
-        kind: What it is the name of: a domain, such as ``locks``; ``sessions``, ``members``,
-            ``config`` for a document, or ``keys``.
-        name: The name; of a session its process.
-        part: The instance of a service; the id of a session or member.
-        about: What else is known of it, such as who holds a lock.
+        kind: The kind of object: a domain, such as ``locks``; ``sessions``, ``members``, ``config``
+            for a document, or ``keys``.
+        name: The name; for a session, its process.
+        part: For a service, the instance; for a session or member, its id.
+        about: Further details, such as the holder of a lock.
     """
 
     kind: str
@@ -39,9 +39,9 @@ class FoundName(Struct, array_like=True):
 
 
 class SearchResult(Struct, array_like=True):
-    """Answer to `NameSearch`: the best first.
+    """Answer to `NameSearch`, best match first.
 
-    ``is_whole`` is False if there is so much that not all of it was looked at.
+    ``is_whole`` is False if there were too many names to search them all.
     """
 
     names: list[FoundName]

@@ -29,10 +29,10 @@ LIMIT_MAX = 1_000_000
 
 
 def check_permits(limit: int, permits: int = 1) -> None:
-    """Check how many permits a semaphore is to have, and how many of them somebody wants.
+    """Validate the limit of a semaphore, and the number of permits requested.
 
     Raises:
-        InvalidRequest: There can't be so many.
+        InvalidRequest: One of them is out of range.
     """
     if not 1 <= limit <= LIMIT_MAX:
         raise InvalidRequest(f"limit: must be from 1 to {LIMIT_MAX}, not {limit}", field="limit")
@@ -46,9 +46,9 @@ def check_permits(limit: int, permits: int = 1) -> None:
 class SemaphoreAcquire(NamedOwner, ChangeRequest[TicketState], tag="semaphores.acquire"):
     """Take permits or join the queue; answers with a `TicketState`.
 
-    ``limit`` is how many permits the semaphore has. Whoever asks first decides it; later requests
-    have to name the same. Once it was resized, that counts, whatever they name. The other fields
-    are those of `LockAcquire`.
+    ``limit`` is the semaphore's number of permits. The first request sets it, and later ones must
+    match; after a resize, the resized limit applies whatever a request says. The other fields are
+    as in `LockAcquire`.
     """
 
     fields_since: ClassVar = {"holds": OVERLOOKED}
@@ -63,33 +63,34 @@ class SemaphoreAcquire(NamedOwner, ChangeRequest[TicketState], tag="semaphores.a
 
 
 class SemaphoreRelease(OwnGrant, ChangeRequest["SemaphoreResult"], tag="semaphores.release"):
-    """Give permits back. Whoever can go on with them is granted in the same revision."""
+    """Release permits. Waiters that now fit are granted in the same revision."""
 
 
 class SemaphoreCancel(NamedTicket, ChangeRequest["SemaphoreResult"], tag="semaphores.cancel"):
-    """Withdraw a ticket: leave the queue, or give the permits back if it is granted already.
+    """Cancel a ticket: leave the queue, or release the permits if they are granted already.
 
-    An operator can do so with the ticket of anybody, who is told the ``reason``.
+    An operator can cancel anybody's ticket; its owner gets the ``reason``.
     """
 
     reason: str = ""
 
 
 class SemaphoreResize(Named, ChangeRequest["SemaphoreResult"], tag="semaphores.resize"):
-    """Change how many permits there are.
+    """Change the number of permits.
 
-    Nobody loses any: with fewer than are taken, nobody is granted until enough have come back.
+    No holder loses permits: if the new limit is below the number taken, nothing is granted until
+    enough are released.
     """
 
     limit: int
 
 
 class SemaphoreTicket(ReadTicket, RepeatableRequest[TicketState], tag="semaphores.ticket"):
-    """Read the state of a ticket, and follow it as with `LockTicket`."""
+    """Read the state of a ticket; ``follow`` as in `LockTicket`."""
 
 
 class SemaphoreGet(ReadGrant, RepeatableRequest["SemaphoreInfo"], tag="semaphores.get"):
-    """Read a semaphore: its permits, who has them, and the queue."""
+    """Read a semaphore: its limit, holders and queue."""
 
 
 class SemaphoreList(ListGrants, RepeatableRequest["SemaphoreListResult"], tag="semaphores.list"):
@@ -97,7 +98,7 @@ class SemaphoreList(ListGrants, RepeatableRequest["SemaphoreListResult"], tag="s
 
 
 class SemaphoreHolder(GrantHolder):
-    """Who has permits of a semaphore. ``waits_for``: what it waits for itself, with them."""
+    """A holder of permits. ``waits_for`` is what the holder is itself waiting for."""
 
     permits: int = 1
     reason: str = ""
@@ -108,7 +109,7 @@ class SemaphoreHolder(GrantHolder):
 
 
 class SemaphoreWaiter(GrantWaiter):
-    """Who waits for permits of a semaphore."""
+    """A waiter for permits."""
 
     permits: int = 1
     reason: str = ""
@@ -118,14 +119,14 @@ class SemaphoreWaiter(GrantWaiter):
 
 
 class SemaphoreInfo(Struct, array_like=True):
-    """A semaphore, who has its permits, and its queue in the order of service.
+    """A semaphore, its holders, and its queue in the order of service.
 
     Attributes:
-        limit: How many permits there are; 0 if nobody has ever asked for one.
+        limit: The number of permits; 0 if nobody has ever asked for one.
         taken: How many of them are taken.
-        holders: Who has them, the first 1000; a list of semaphores leaves them out.
-        queue: Who waits, the first 1000; a list leaves them out, too.
-        waiting: How many wait.
+        holders: The first 1000 holders; left out in a list of semaphores.
+        queue: The first 1000 waiters; left out in a list.
+        waiting: The number of waiters.
     """
 
     namespace: str
@@ -138,7 +139,7 @@ class SemaphoreInfo(Struct, array_like=True):
 
 
 class SemaphoreResult(ChangeResult):
-    """Answer to release, cancel and resize: the revision, and whether it changed anything."""
+    """Answer to release, cancel and resize: the revision, and whether anything changed."""
 
 
 class SemaphoreListResult(Struct, array_like=True):

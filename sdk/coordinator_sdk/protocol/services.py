@@ -16,11 +16,11 @@ CRITICAL = "critical"
 DRAINING = "draining"
 MAINTENANCE = "maintenance"
 ONE_INSTANCE = "one-instance"
-"""What members say in their greeting that take `ServiceWatch.instance`."""
+"""Feature of members that support `ServiceWatch.instance`."""
 PROGRESS = "progress"
-"""What members say in their greeting whose watches of services tell their progress."""
+"""Feature of members whose service watches report their progress."""
 PROBING = "probing"
-"""What members say in their greeting that take `ServiceRegister.probe`."""
+"""Feature of members that support `ServiceRegister.probe`."""
 STATUSES = (PASSING, WARNING, CRITICAL, DRAINING, MAINTENANCE)
 
 
@@ -29,10 +29,10 @@ PROBES = (HTTP, TCP, GRPC)
 
 
 class Probe(Struct, array_like=True, gc=False):
-    """How the cluster itself finds out whether an instance works.
+    """A health check that the cluster runs against an instance.
 
-    ``kind`` is ``http``, ``tcp`` or ``grpc``. ``target`` is what it asks for: a path, or the name
-    of a gRPC service. After ``failures`` in a row the instance is ``critical``.
+    ``kind`` is ``http``, ``tcp`` or ``grpc``. ``target`` is a path, or the name of a gRPC service.
+    After ``failures`` consecutive failures the instance is ``critical``.
     """
 
     kind: str
@@ -42,12 +42,13 @@ class Probe(Struct, array_like=True, gc=False):
 
 
 class Instance(Struct, array_like=True, gc=False):
-    """One instance of a service. ``revision`` is the one of its last change.
+    """One instance of a service. ``revision`` is that of its last change.
 
-    ``status_after_probe`` is what it goes back to once its probe passes; empty unless that fails.
+    ``status_after_probe`` is the status that it returns to once its probe passes; empty unless the
+    probe is failing.
     """
 
-    # It can't be part of a cycle, and lists of thousands are cheaper without the collector.
+    # gc=False: it can't be part of a cycle, and lists of thousands are cheaper untracked.
 
     namespace: str
     service: str
@@ -71,12 +72,12 @@ class Instance(Struct, array_like=True, gc=False):
 class ServiceRegister(ChangeRequest["ServiceRegisterResult"], tag="services.register"):
     """Register an instance, or replace its registration.
 
-    The instance is removed when its session ends. ``instance`` empty lets the server name
-    it. ``renews`` is the session on which the registration hung before: if another process has
-    taken the instance over since, it is left alone.
+    The instance is removed when its session ends. An empty ``instance`` lets the server name it.
+    ``renews`` is the session of the previous registration: if another process has taken over the
+    instance since, it is left alone.
 
-    With ``probe`` the cluster checks the instance itself. One that begins as ``critical`` then
-    takes traffic once that passes.
+    With ``probe`` the cluster checks the instance itself. An instance registered as ``critical``
+    then gets traffic once the probe passes.
     """
 
     fields_since: ClassVar = {"probe": 4}
@@ -98,7 +99,7 @@ class ServiceRegister(ChangeRequest["ServiceRegisterResult"], tag="services.regi
 
 
 class ServiceDeregister(ChangeRequest["ServiceResult"], tag="services.deregister"):
-    """Remove an instance; with ``session``, only if it hangs on that."""
+    """Remove an instance; with ``session``, only if it is attached to that session."""
 
     namespace: str
     service: str
@@ -109,9 +110,9 @@ class ServiceDeregister(ChangeRequest["ServiceResult"], tag="services.deregister
 class ServiceSetStatus(ChangeRequest["ServiceResult"], tag="services.set_status"):
     """Set the status of an instance.
 
-    With ``session`` it is the process itself that speaks, and heard only if the instance hangs on
-    that session. Without, it is an operator, whose ``maintenance`` stays until an operator sets
-    another status.
+    With ``session`` the caller is the instance's own process, and the instance must be attached to
+    that session. Without it the caller is an operator, whose ``maintenance`` stays until an
+    operator sets another status.
     """
 
     namespace: str
@@ -172,7 +173,7 @@ class ServiceSnapshot(Struct, array_like=True, tag="snapshot"):
 
 
 class ServiceChange(Struct, array_like=True, tag="change"):
-    """Instances that came, changed or went in one revision."""
+    """The instances that were added, changed or removed in one revision."""
 
     revision: int
     changed: list[Instance] = []

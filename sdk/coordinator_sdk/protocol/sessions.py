@@ -1,4 +1,4 @@
-"""Sessions: a lease that knows who stands behind it."""
+"""Sessions: leases that record their client's application, host and process."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class SessionOpen(ChangeRequest["SessionOpenResult"], tag="sessions.open"):
 
 
 class SessionClose(ChangeRequest[LeaseRevokeResult], tag="sessions.close"):
-    """End a session: what hangs on it is released in the same revision."""
+    """End a session; everything attached to it is released in the same revision."""
 
     session: Id
 
@@ -51,7 +51,7 @@ class SessionInfo(Struct, array_like=True):
     opened_ms: int = 0
     metadata: dict[str, str] = {}
     holds: list[str] = []
-    """What hangs on it, as ``domain/namespace/name`` strings."""
+    """What is attached to it, as ``domain/namespace/name`` strings."""
 
 
 class SessionOpenResult(Struct, array_like=True):

@@ -1,7 +1,7 @@
-"""What the structs look like: where their ids, their other numbers and their names are.
+"""The layout of the structs: where their ids and other integers are, and their field names.
 
-Pure. Built once per type from its annotations. The codecs use it for what the types alone do
-not say: ids are hexadecimal digits in JSON, numbers fit 64 bits, and an error names a field.
+Pure. Built once per type from its annotations. The codecs use it for what the types alone do not
+say: ids are hexadecimal digits in JSON, numbers must fit 64 bits, and an error names its field.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ class Shape:
 
     Attributes:
         kind: ``id``, ``int``, ``struct``, ``union``, ``list``, ``dict`` or ``leaf``.
-        fields: Of a struct: name and shape of each field, in order.
-        offset: Of a struct: 1 if its array starts with a tag.
-        item: Of a list or dict: the shape of its values.
-        choices: Of a union: its structs by tag; the key is None for an untagged one.
+        fields: For a struct: the name and shape of each field, in order.
+        offset: For a struct: 1 if its array starts with a tag.
+        item: For a list or dict: the shape of its values.
+        choices: For a union: its structs by tag; the key is None for an untagged one.
         has_ids: Whether an id can occur in it.
         has_ints: Whether a number can occur in it.
     """
@@ -51,7 +51,7 @@ class Shape:
     def ids_from_json(self, value: Any) -> Any:
         """Turn the hexadecimal ids of a decoded JSON value into numbers, in place.
 
-        What is no id stays as it is, so that the conversion to the type reports it.
+        Invalid ids are not converted, so that the conversion to the type reports them.
         """
         if self.kind == "id":
             if isinstance(value, str) and _HEX.match(value):
@@ -138,7 +138,7 @@ class Shape:
 
         Args:
             error: The message, such as "Expected `int`, got `str` - at `$[3]`".
-            value: The value that did not fit, as plain lists, to tell a union's choice.
+            value: The invalid value, as plain lists, to determine which choice of a union it is.
 
         Returns:
             The field, such as ``success[0].key``, empty for the value itself; the reason.
@@ -192,7 +192,7 @@ _STRUCTS: dict[type[Any], Shape] = {}
 
 
 def shape_of(kind: Any) -> Shape:
-    """Describe a type.
+    """Return the shape of a type; those of structs are cached.
 
     Args:
         kind: A struct type, or an annotation made of structs, lists, dicts and scalars.
@@ -204,8 +204,8 @@ def shape_of(kind: Any) -> Shape:
     new_structs = list(_STRUCTS.values())[count:]
     for _ in range(8):  # flags travel up one level per pass; recursion closes within these
         for struct in new_structs:
-            _settle(struct)
-    _settle(shape)
+            _propagate_flags(struct)
+    _propagate_flags(shape)
     return shape
 
 
@@ -245,12 +245,12 @@ def _build_struct(info: inspect.StructType) -> Shape:
     return _STRUCTS[cls]
 
 
-def _settle(shape: Shape) -> None:
+def _propagate_flags(shape: Shape) -> None:
     inner = [*(part for _, part in shape.fields), *shape.choices.values()]
     if shape.item is not None:
         inner.append(shape.item)
     for part in inner:
         if part.kind != "struct" and part is not _LEAF:
-            _settle(part)
+            _propagate_flags(part)
         shape.has_ids = shape.has_ids or part.has_ids
         shape.has_ints = shape.has_ints or part.has_ints

@@ -1,6 +1,6 @@
-"""Signals, and requests that somebody answers: what passes through topics without being kept.
+"""Signals and request-reply: messages that pass through topics without being stored.
 
-Nothing here has a revision or a sequence, and nothing comes again: what is lost on the way is lost.
+They have no revision or sequence, and are never redelivered: a message lost in transit stays lost.
 Names, patterns and permissions are those of `topics`.
 """
 
@@ -12,7 +12,7 @@ from .requests import PassingRequest, StreamRequest
 
 
 class SignalSend(PassingRequest[None], tag="topics.signal"):
-    """Send a signal to everybody who listens now, at whichever member. Nobody keeps it."""
+    """Send a signal to all current listeners, on every member. It is not stored."""
 
     namespace: str
     topic: str
@@ -23,8 +23,8 @@ class SignalSend(PassingRequest[None], tag="topics.signal"):
 class TopicListen(StreamRequest["SignalItem"], tag="topics.listen"):
     """Stream the signals that are sent from now on in the topics that match ``pattern``.
 
-    Signals that come while there is no ``credit``, or while the client does not read, are lost; it
-    is told how many. ``name`` labels the listener for operators.
+    Signals that arrive while there is no ``credit``, or while the client does not read, are
+    dropped, and the client is told how many. ``name`` labels the listener for operators.
     """
 
     namespace: str
@@ -34,7 +34,7 @@ class TopicListen(StreamRequest["SignalItem"], tag="topics.listen"):
 
 
 class TopicRequest(PassingRequest["TopicAnswer"], tag="topics.request"):
-    """Have one of those who serve a topic answer a request, within ``timeout_ms``."""
+    """Send a request to one of a topic's servers, and wait up to ``timeout_ms`` for the answer."""
 
     namespace: str
     topic: str
@@ -46,8 +46,8 @@ class TopicRequest(PassingRequest["TopicAnswer"], tag="topics.request"):
 class TopicServe(StreamRequest["TopicQuestion"], tag="topics.serve"):
     """Stream requests of the topics that match ``pattern``, to answer them with `TopicReply`.
 
-    Each request goes to one of all those who serve its topic. ``credit`` says how many may be sent
-    ahead; ``name`` labels the stream for operators.
+    Each request goes to one of the servers of its topic. ``credit`` is how many may be sent ahead;
+    ``name`` labels the stream for operators.
     """
 
     namespace: str
@@ -57,10 +57,10 @@ class TopicServe(StreamRequest["TopicQuestion"], tag="topics.serve"):
 
 
 class TopicReply(PassingRequest[None], tag="topics.reply"):
-    """Answer a request that came by `TopicServe`; any member takes the answer.
+    """Answer a request received from `TopicServe`; any member accepts the answer.
 
-    ``error`` says why there is none. ``is_unused`` gives the request back, for somebody else to
-    answer: nothing was done about it, and who gives it back wants no more.
+    ``error`` says why there is no answer. ``is_unused`` hands the request back for another server:
+    it was not acted on, and this server wants no more.
     """
 
     namespace: str
@@ -87,7 +87,7 @@ class SignalBatch(Struct, array_like=True, tag="signals"):
 
 
 class SignalsLost(Struct, array_like=True, tag="lost"):
-    """So many signals were lost here, as the listener was too slow."""
+    """The number of signals dropped at this point, because the listener was too slow."""
 
     count: int
 
@@ -96,7 +96,7 @@ SignalItem = SignalBatch | SignalsLost
 
 
 class TopicQuestion(Struct, array_like=True):
-    """A request to answer. ``question`` names it in `TopicReply`; it waits for ``timeout_ms``."""
+    """A request to answer within ``timeout_ms``. ``question`` identifies it in `TopicReply`."""
 
     question: str
     topic: str

@@ -1,7 +1,7 @@
-"""What locks and elections have in common: tickets, and the fields of requests and views.
+"""What locks and other grants have in common: tickets, and the fields of requests and results.
 
-A ticket lives in the cluster, not on a connection. Its state is read, watched and
-cancelled by its id; asking again with the same id returns its current state.
+A ticket lives in the cluster, not on a connection. It is read, watched and cancelled by its id;
+asking again with the same id returns its current state.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ EXPIRED = "expired"
 RELEASED = "released"
 """The grant has ended; ``reason`` says how."""
 HOLDS_MAX = 32
-"""How much an asker can say that it holds."""
+"""The most grants that a request can list in ``holds``."""
 HELD_KINDS = ("locks", "semaphores", "elections")
-"""Of which kinds that can be."""
+"""The kinds of grants that ``holds`` can list."""
 AWAITED_KINDS = ("locks", "semaphores")
-"""Of which kinds `WaitList` tells who waits for whom."""
+"""The kinds that `WaitList` covers."""
 GRANT_DOMAINS = ("locks", "semaphores", "elections", "groups", "jobs", "schedules")
-"""The domains whose things are granted to somebody, and which so have a history of who had them."""
+"""The domains that grant something, and therefore have a history of holders."""
 
 
 class ChangeResult(Struct, array_like=True):
     """Answer to a change that may find nothing to change.
 
     Attributes:
-        revision: That of the change.
-        changed: Whether there was anything to change.
+        revision: The revision of the change.
+        changed: Whether anything changed.
     """
 
     revision: int
@@ -41,15 +41,15 @@ class ChangeResult(Struct, array_like=True):
 
 
 class TicketState(Struct, array_like=True):
-    """Where a ticket stands.
+    """The state of a ticket.
 
     Attributes:
         ticket: Its id.
         state: ``queued``, ``granted``, ``cancelled``, ``expired`` or ``released``.
         token: Fencing token, if granted; 0 otherwise.
         position: Place in the queue, 1 for the next to be granted; 0 if not queued.
-        reason: Why it ended, if it did not end by its owner's wish. Of a granted one, why its
-            owner is asked to leave; empty if nobody asks.
+        reason: Why it ended, unless its owner ended it. For a granted ticket, why its owner is
+            asked to leave; empty if it is not.
     """
 
     ticket: str
@@ -95,10 +95,10 @@ class HandOverGrant(Named):
     """Fields of requests that ask a holder to leave.
 
     Attributes:
-        to: Host of the waiter that is to follow; empty for the next in the queue.
-        within_ms: After that long, a holder that is still there is replaced.
-        reason: Why; it is told to the holder.
-        token: Only if it is still held with this token; 0 for whoever holds it.
+        to: Host of the waiter that should take over; empty for the next in the queue.
+        within_ms: A holder that has not left after this time is replaced.
+        reason: Why; the holder is told.
+        token: Only if it is still held with this token; 0 for any holder.
     """
 
     to: str = ""
@@ -108,13 +108,13 @@ class HandOverGrant(Named):
 
 
 class HandOverResult(Struct, array_like=True):
-    """Who is asked to leave, and who follows unless it has gone by then.
+    """The grant that is asked to end, and its successor unless that leaves the queue first.
 
     Attributes:
         revision: The revision of the request.
         token: The fencing token that is going to end.
-        successor: Owner of the waiter that is first now.
-        host: Where that one runs.
+        successor: Owner of the waiter that is now first in the queue.
+        host: The successor's host.
     """
 
     revision: int
@@ -124,7 +124,7 @@ class HandOverResult(Struct, array_like=True):
 
 
 class ReadGrant(Named):
-    """Fields of requests that read one lock, election or schedule, as it is or was."""
+    """Fields of requests that read one lock, election or the like, now or at a revision."""
 
     revision: int = 0
     serializable: bool = False
@@ -132,10 +132,10 @@ class ReadGrant(Named):
 
 
 class ListGrants(Struct, array_like=True):
-    """Fields of requests that list what has a name that begins so, as it is or was.
+    """Fields of requests that list objects by name prefix, now or at a revision.
 
-    With a ``limit`` the answer is a page of so many at most. Its ``next`` is the ``page`` to ask
-    for after it; it is empty with the last one.
+    With a ``limit`` the answer is a page of at most that many. Pass its ``next`` as ``page`` to get
+    the following one; ``next`` is empty on the last page.
     """
 
     namespace: str
@@ -148,7 +148,7 @@ class ListGrants(Struct, array_like=True):
 
 
 class GrantHolder(Struct, array_like=True):
-    """Who holds a lock or leads."""
+    """Fields of the holder of a grant."""
 
     token: int
     session: Id
@@ -158,9 +158,9 @@ class GrantHolder(Struct, array_like=True):
 
 
 class Awaited(Struct, array_like=True):
-    """What somebody waits for: a lock, permits or a leadership, by the domain that it is in.
+    """The lock, semaphore or election that a holder waits for; ``kind`` is its domain.
 
-    Who waits for several locks at once wants those in ``also``, too.
+    For a set of locks, ``also`` names the others.
     """
 
     kind: str
@@ -170,7 +170,7 @@ class Awaited(Struct, array_like=True):
 
 
 class GrantWaiter(Struct, array_like=True):
-    """Who waits for a lock or stands for election."""
+    """Fields of a waiter for a grant."""
 
     ticket: str
     session: Id
@@ -180,11 +180,11 @@ class GrantWaiter(Struct, array_like=True):
 
 
 class WaitList(RepeatableRequest["WaitListResult"], tag="cluster.waits"):
-    """Ask who waits for whom, over locks and semaphores; what has been awaited longest comes first.
+    """Ask who waits for whom on locks and semaphores, longest wait first.
 
     Attributes:
-        namespace: Where.
-        limit: How many locks and semaphores to give.
+        namespace: The namespace.
+        limit: The most locks and semaphores to return.
     """
 
     namespace: str = "default"
@@ -192,19 +192,19 @@ class WaitList(RepeatableRequest["WaitListResult"], tag="cluster.waits"):
 
 
 class WaitParty(Struct, array_like=True):
-    """Somebody who holds something, or waits for it.
+    """A holder or a waiter.
 
     Attributes:
         session: Its session.
         owner: Its name within that session.
-        ticket: What it holds or waits with.
-        application: The program of the session.
-        host: Its machine.
-        pid: Its process.
-        since_ms: Unix time since when, by the cluster's clock.
-        timeout_ms: How long it waits at most; None for as long as it takes, and for a holder.
-        also: What it wants, or has, together with this.
-        waits_with: Of a holder that waits for something else itself: the ticket.
+        ticket: Its ticket.
+        application: The application name of the session.
+        host: Its host name.
+        pid: Its process id.
+        since_ms: Unix time since which it holds or waits, by the cluster's clock.
+        timeout_ms: Its timeout; None if it has none, and for a holder.
+        also: The other locks that it holds or asks for together with this one.
+        waits_with: For a holder that waits for something else, the ticket of that wait.
     """
 
     session: Id
@@ -220,14 +220,14 @@ class WaitParty(Struct, array_like=True):
 
 
 class Awaiting(Struct, array_like=True):
-    """A lock or semaphore that somebody waits for.
+    """A lock or semaphore that has waiters.
 
     Attributes:
         kind: ``locks`` or ``semaphores``.
         name: Its name.
-        waiting: How many wait.
-        holders: Who has it, as far as they are few.
-        waiters: The first of those who wait, and all who hold something else meanwhile.
+        waiting: The number of waiters.
+        holders: Its holders; only some of them if there are many.
+        waiters: The first waiters, and all waiters that hold something else.
     """
 
     kind: str
@@ -238,7 +238,7 @@ class Awaiting(Struct, array_like=True):
 
 
 class WaitListResult(Struct, array_like=True):
-    """Answer to `WaitList`; ``total`` tells how many locks and semaphores are awaited."""
+    """Answer to `WaitList`; ``total`` counts all locks and semaphores that have waiters."""
 
     awaited: list[Awaiting]
     total: int = 0

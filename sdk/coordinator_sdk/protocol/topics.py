@@ -22,11 +22,11 @@ TIME = "time"
 LAST = "last"
 
 SELECTING = "selecting"
-"""The member can begin with a time or with the last messages, and select them by their headers."""
+"""Feature of members that can start at a time or at the last messages, and filter by headers."""
 
 
 class Retention(Struct, array_like=True):
-    """What a topic keeps; 0 means no limit. The oldest messages go first."""
+    """How much a topic keeps; 0 means no limit. The oldest messages are removed first."""
 
     max_age_ms: int = 86_400_000
     max_messages: int = 100_000
@@ -51,9 +51,9 @@ class TopicDelete(ChangeRequest["TopicResult"], tag="topics.delete"):
 class TopicPublish(ChangeRequest["TopicPublishResult"], tag="topics.publish"):
     """Append one message. An unknown topic is created with the default retention.
 
-    An ``id`` makes it safe to ask again: the topic has one message of that id. With
-    ``expected_sequence`` it is appended only if that is the last one of the topic, 0 for none.
-    ``delay_ms`` or ``at_ms``, in Unix milliseconds, publish it later.
+    An ``id`` makes retries safe: the topic keeps one message with that id. With
+    ``expected_sequence`` the message is appended only if that is the topic's last sequence, 0 for
+    an empty topic. ``delay_ms``, or ``at_ms`` in Unix milliseconds, publishes it later.
     """
 
     fields_since: ClassVar = {"id": 5, "expected_sequence": 5, "delay_ms": 5, "at_ms": 5}
@@ -79,8 +79,9 @@ class TopicSubscribe(StreamRequest["TopicItem"], tag="topics.subscribe"):
     per topic, the last sequence already seen, and wins over ``start`` for that topic; it is
     how a subscription resumes. ``name`` labels the subscription for operators.
 
-    With ``headers``, only messages that have all of these come. Such a subscription resumes with
-    ``seen_revision``, too: up to there it has had all that it wants, of every topic.
+    With ``headers``, only messages that have all of them are sent. Such a subscription also resumes
+    with ``seen_revision``: the revision up to which it has received all matching messages of every
+    topic.
     """
 
     namespace: str
@@ -120,8 +121,8 @@ class TopicList(RepeatableRequest["TopicListResult"], tag="topics.list"):
 class TopicRead(RepeatableRequest["TopicReadResult"], tag="topics.read"):
     """Read up to ``limit`` messages of one topic from sequence ``first`` on, at once.
 
-    With ``since_ms``, in Unix milliseconds, only what was published from then on; with ``headers``
-    only messages that have all of these.
+    With ``since_ms``, in Unix milliseconds, only messages published from then on; with ``headers``,
+    only messages that have all of them.
     """
 
     namespace: str
@@ -137,8 +138,8 @@ class TopicRead(RepeatableRequest["TopicReadResult"], tag="topics.read"):
 class TopicLast(RepeatableRequest["TopicLastResult"], tag="topics.last"):
     """Read the last message of each topic that matches a pattern.
 
-    With ``headers``, only of topics whose last message has all of these. ``limit`` and ``page`` are
-    as in `ListGrants`.
+    With ``headers``, only topics whose last message has all of them. ``limit`` and ``page`` are as
+    in `ListGrants`.
     """
 
     namespace: str
@@ -171,7 +172,7 @@ class TopicMessage(Struct, array_like=True):
 class TopicMessages(Struct, array_like=True, tag="messages"):
     """Messages, in the order of their revisions; ``revision`` is the last one's.
 
-    Without messages, it tells that a subscription that selects them has had all up to ``revision``.
+    An empty list tells a filtered subscription that it is complete up to ``revision``.
     """
 
     messages: list[TopicMessage]
@@ -181,8 +182,8 @@ class TopicMessages(Struct, array_like=True, tag="messages"):
 class TopicGap(Struct, array_like=True, tag="truncated"):
     """Messages were removed before they were sent; ``first_sequence`` comes next.
 
-    ``after_sequence`` is the last one that was sent before, 0 if that is not known. If it is
-    not below ``first_sequence``, the topic was begun anew.
+    ``after_sequence`` is the last sequence sent before the gap, 0 if unknown. If it is not below
+    ``first_sequence``, the topic has started over.
     """
 
     topic: str
@@ -191,9 +192,9 @@ class TopicGap(Struct, array_like=True, tag="truncated"):
 
 
 class TopicReady(Struct, array_like=True, tag="ready"):
-    """The subscription stands: what is published after ``revision`` will be delivered.
+    """The subscription is established: messages after ``revision`` will be delivered.
 
-    ``clock_ms`` is the time of the cluster.
+    ``clock_ms`` is the cluster's time.
     """
 
     revision: int
@@ -221,10 +222,10 @@ class TopicPublishResult(Struct, array_like=True):
 
     Attributes:
         revision: The revision that published or planned the message.
-        sequence: Its number in the topic; 0 while it is still to be published.
-        id: The id that it was given; one that is planned always has one, to cancel it by.
+        sequence: Its number in the topic; 0 while it is only planned.
+        id: Its id; a planned message always has one, by which it can be cancelled.
         at_ms: When it will be published, in Unix milliseconds; 0 if it has been.
-        changed: Whether this request has done that, and not an earlier one with the same id.
+        changed: False if an earlier request with the same id had already published or planned it.
     """
 
     revision: int
@@ -248,7 +249,7 @@ class TopicListResult(Struct, array_like=True):
 class TopicReadResult(Struct, array_like=True):
     """Answer to `TopicRead`.
 
-    ``next_sequence`` is where to read on.
+    ``next_sequence`` is where the next read should start.
     """
 
     first_sequence: int
@@ -258,14 +259,14 @@ class TopicReadResult(Struct, array_like=True):
 
 
 class TopicLastResult(Struct, array_like=True):
-    """Answer to `TopicLast`: by topic."""
+    """Answer to `TopicLast`, sorted by topic."""
 
     messages: list[TopicMessage]
     next: str = ""
 
 
 class SubscriptionInfo(Struct, array_like=True):
-    """A subscription as the member that serves it sees it."""
+    """A subscription, as seen by the member that serves it."""
 
     namespace: str
     pattern: str
