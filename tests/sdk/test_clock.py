@@ -27,10 +27,10 @@ def system(slept: float, **clocks: int) -> Any:
 )
 def test_sleep_counts(clocks: dict[str, int]) -> None:
     """A machine that slept for an hour has lost an hour of its leases."""
-    assert clock.sleepless(system(3600, **clocks))() == 3700
+    assert clock.suspend_aware_clock(system(3600, **clocks))() == 3700
 
 
 def test_a_system_without_other_clocks_has_one() -> None:
     """Where there is nothing but `time.monotonic`, as on Windows, that is the clock."""
-    assert clock.sleepless(SimpleNamespace(monotonic=lambda: 5.0))() == 5
+    assert clock.suspend_aware_clock(SimpleNamespace(monotonic=lambda: 5.0))() == 5
     assert clock.now() <= clock.now()

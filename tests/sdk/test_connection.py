@@ -33,7 +33,7 @@ from coordinator_sdk import (
     ops,
 )
 from coordinator_sdk._connection.endpoints import DEFAULT_ENDPOINT
-from coordinator_sdk._connection.failures import no_answer
+from coordinator_sdk._connection.failures import connect_error
 from coordinator_sdk.protocol import kv
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Header
@@ -297,8 +297,8 @@ async def test_something_else_on_the_port_is_told() -> None:
 
 def test_the_default_address_can_be_changed() -> None:
     """Who is not answered at the default address is told how to name another one; others have."""
-    assert "COORDINATOR_ENDPOINTS" in str(no_answer([DEFAULT_ENDPOINT], {}))
-    assert "COORDINATOR_ENDPOINTS" not in str(no_answer(["http://127.0.0.1:2389"], {}))
+    assert "COORDINATOR_ENDPOINTS" in str(connect_error([DEFAULT_ENDPOINT], {}))
+    assert "COORDINATOR_ENDPOINTS" not in str(connect_error(["http://127.0.0.1:2389"], {}))
 
 
 async def test_a_call_gives_up_after_its_deadline(server: FakeServer) -> None:

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import Raw
 
-from coordinator_sdk._connection.calls import BEAT, PendingCall, call_for, nothing
+from coordinator_sdk._connection.calls import BEAT, PendingCall, call_for, decode_nothing
 from coordinator_sdk._connection.client_stream import ClientStream
 from coordinator_sdk._connection.conversation import BATCH_REQUESTS_MAX, STUCK_SECONDS, Conversation
 from coordinator_sdk._connection.endpoints import RetryPolicy
@@ -222,7 +222,7 @@ def test_large_requests_wait_for_frames_of_their_own(wire: Wire) -> None:
         return [type(request.body) for request in requests]
 
     assert set(send()) == {kv.Put}
-    wire.session.submit(PendingCall(cluster.Ping(), nothing, BEAT, beat))
+    wire.session.submit(PendingCall(cluster.Ping(), decode_nothing, BEAT, beat))
     wire.get()
     assert send()[:2] == [cluster.Ping, kv.Range]
     wire.disconnect()
@@ -365,7 +365,7 @@ def test_overdue_calls_fail_by_what_is_known() -> None:
 def test_beats_fail_with_their_connection(wire: Wire) -> None:
     """Keepalives are not repeated by the session: a late one would tell the wrong time."""
     answer = Answer()
-    wire.session.submit(PendingCall(cluster.Ping(), nothing, BEAT, answer))
+    wire.session.submit(PendingCall(cluster.Ping(), decode_nothing, BEAT, answer))
     wire.send()
     wire.disconnect()
     assert isinstance(answer.error, ConnectionLost)

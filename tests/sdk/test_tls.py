@@ -12,7 +12,7 @@ import pytest
 
 from coordinator_sdk import TLS, Client, ConnectFailed, InvalidRequest
 from coordinator_sdk._connection.endpoints import parse_endpoint
-from coordinator_sdk._connection.tls import Trust, explained
+from coordinator_sdk._connection.tls import Trust, explain_tls_error
 from tests.sdk.certificates import Authority
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
@@ -102,7 +102,7 @@ def test_what_openssl_says_is_said_in_words(reason: str, text: str) -> None:
     """Alerts of the other side become a sentence that says what mends it."""
     error = ssl.SSLError(1, reason)
     error.reason = reason
-    told, is_certain = explained(error, SECURE)
+    told, is_certain = explain_tls_error(error, SECURE)
     assert f"https://localhost:1 {text}" in str(told)
     assert is_certain
 
@@ -176,9 +176,9 @@ async def test_a_client_may_begin_amid_a_renewal(authority: Authority) -> None:
         tls = TLS(ca=authority.ca, cert=cert, key=key)
         client = Client(f"https://localhost:{server.port}", tls=tls, retry=FAST)
         connecting = asyncio.ensure_future(client.connect())
-        while client._link.conversation.trouble is None:  # noqa: ASYNC110 - nobody tells us
+        while client._link.conversation.last_error is None:  # noqa: ASYNC110 - nobody tells us
             await asyncio.sleep(0)
-        assert "does not belong to the private key" in str(client._link.conversation.trouble)
+        assert "does not belong to the private key" in str(client._link.conversation.last_error)
         os.replace(new_key, key)
         await connecting
         await client.close()

@@ -1,1 +1,1 @@
-"""The connection to the cluster: `connection` has its sockets, `conversation` what is said."""
+"""The connection to the cluster: `connection` does the I/O, `conversation` keeps the state."""

@@ -1,7 +1,7 @@
-"""Authenticate the client: first on every new connection, and again on one that stands.
+"""Authenticate the client: first on every new connection, and again before its token expires.
 
-On a new connection the proof and the greeting share the first frame, so that neither costs a round
-trip; nothing else is sent before both are answered.
+A *proof* is the request that presents the credential. On a new connection it shares the first frame
+with the greeting, so that it costs no round trip; nothing else is sent until both are answered.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ if TYPE_CHECKING:
 
 AGENT = "coordinator-sdk/{} Python/{}.{}.{}".format(__version__, *sys.version_info)
 ANSWER_SECONDS_MAX = 10.0
-"""How long an answer to a proof may take on a connection that stands."""
+"""Timeout of a proof on an established connection."""
 
 
 class Authentication:
-    """Uses a `Prover` on the connections of one client.
+    """Sends the proofs of a `Prover` on the connections of one client.
 
     Args:
-        prover: Knows what to say.
+        prover: Builds the proofs.
         conversation: The conversation.
-        policy: How long to leave the cluster alone after a refusal.
-        wake: Sees to it that what is queued is sent.
+        policy: Sets the backoff after a refusal.
+        wake: Schedules the sending of queued calls.
     """
 
     def __init__(
@@ -54,12 +54,12 @@ class Authentication:
         self._wake = wake
         self._task: asyncio.Task[None] | None = None
         self._failure: CoordinatorError | None = None
-        self._failures, self._quiet_until = 0, 0.0
-        conversation.unproven.is_wanted = prover.is_wanted
-        conversation.unproven.advised = prover.advised
+        self._failures, self._retry_at = 0, 0.0
+        conversation.reauth.is_wanted = prover.is_wanted
+        conversation.reauth.advised = prover.advised
 
     async def introduce(self, socket: WebSocket, proof: Proof | None) -> HelloResult:
-        """Exchange proof and greeting on a new connection.
+        """Send the proof and the greeting on a new connection; return the greeting's answer.
 
         Raises:
             CoordinatorError: One of the two was refused.
@@ -74,15 +74,15 @@ class Authentication:
             floor, batch = self._conversation.hello(greeting, AGENT, sent_at, call)
             socket.send(MSGPACK.encode_requests(floor, batch))
             try:
-                if proof is None or await self._proved(proof, proved, sent_at):
+                if proof is None or await self._await_proof(proof, proved, sent_at):
                     return await greeting
             finally:
                 proved.cancel()
                 greeting.cancel()
             proof = await prover.proof(now())
 
-    async def _proved(self, proof: Proof, proved: asyncio.Future[Any], sent_at: float) -> bool:
-        """Wait for the answer; returns whether to go on, False to try with another proof."""
+    async def _await_proof(self, proof: Proof, proved: asyncio.Future[Any], sent_at: float) -> bool:
+        """Wait for the answer to a proof; return False if another proof should be tried."""
         try:
             result = await proved
         except CoordinatorError as error:
@@ -94,23 +94,23 @@ class Authentication:
         return True
 
     def next_at(self) -> float | None:
-        """When to look again; None for not by itself."""
+        """Return when the next proof is due; None if none is scheduled."""
         return self._prover.next_at() if self._task is None else None
 
     def prove_if_due(self, at: float) -> None:
-        """Prove again if it is time, or if the cluster asked for it."""
-        unproven = self._conversation.unproven
-        if self._task is not None or not (unproven.is_asked or self._prover.is_due(at)):
+        """Authenticate again if the token is due for renewal, or the cluster asked for it."""
+        reauth = self._conversation.reauth
+        if self._task is not None or not (reauth.is_requested or self._prover.is_due(at)):
             return
-        if unproven.is_asked and self._failure is not None and at < self._quiet_until:
+        if reauth.is_requested and self._failure is not None and at < self._retry_at:
             if isinstance(self._failure, Unauthenticated):
                 self._conversation.proved(self._failure)
             return
-        unproven.is_asked = False
+        reauth.is_requested = False
         loop = asyncio.get_running_loop()
-        self._task = loop.create_task(self._prove_again(), name="coordinator-proof")
+        self._task = loop.create_task(self._reauthenticate(), name="coordinator-proof")
 
-    async def _prove_again(self) -> None:
+    async def _reauthenticate(self) -> None:
         prover, failure = self._prover, None
         try:
             proof = await prover.proof(now(), is_renewal=True)
@@ -121,24 +121,24 @@ class Authentication:
                     PendingCall(proof, decode, BEAT, proved, None, ANSWER_SECONDS_MAX)
                 )
                 self._wake()
-                await self._proved(proof, proved, sent_at)
+                await self._await_proof(proof, proved, sent_at)
         except CoordinatorError as error:
             failure = error
         self._task = None
         if failure is not None:
             self._failures += 1
             self._failure = failure
-            self._quiet_until = now() + self._policy.pause(self._failures, random.random)
-            prover.postpone(self._quiet_until, failure)
+            self._retry_at = now() + self._policy.pause(self._failures, random.random)
+            prover.postpone(self._retry_at, failure)
         if self._conversation.greeted:
             if failure is None or isinstance(failure, Unauthenticated):
                 self._conversation.proved(failure)
-            else:  # It may go better later: what waits goes on waiting.
-                self._conversation.unproven.is_asked = bool(self._conversation.unproven.calls)
+            else:  # The failure may be temporary, so the held calls keep waiting.
+                self._conversation.reauth.is_requested = bool(self._conversation.reauth.calls)
         self._wake()
 
     def stop(self) -> None:
-        """Leave off."""
+        """Cancel a proof in progress."""
         if self._task is not None:
             self._task.cancel()
 

@@ -1,4 +1,4 @@
-"""Requests on their way, and where their answers go.
+"""Pending requests, and the sinks that receive their answers.
 
 Pure.
 """
@@ -24,26 +24,26 @@ if TYPE_CHECKING:
     from .renewal import LeaseRenewals
 
 READ, CHANGE, BEAT, NOTICE = 0, 1, 2, 3
-"""What a broken connection means for a call: a read is sent again, a change too, under its old id;
-a beat fails, and a notice, which gets no answer, is dropped. The first two are those of
-`BaseRequest.is_change`."""
+"""What a broken connection does to a call. A read is sent again, and so is a change, under its old
+id. A beat (keepalive, ping, greeting) fails. A notice, which gets no answer, is dropped. The first
+two equal `BaseRequest.is_change`."""
 
 LEAVE_SECONDS = 5.0
-"""How long the end of a body waits for an answer, at most."""
+"""How long leaving an ``async with`` block waits for the cluster's answer."""
 
 
-def nothing(raw: Raw) -> None:
-    """The decoder of an answer without content."""
+def decode_nothing(raw: Raw) -> None:
+    """Decode an empty answer."""
 
 
 class AnswerSink(Protocol):
-    """Where an answer goes."""
+    """Receives the answer of a call; a future is one."""
 
     def done(self) -> bool:
-        """Whether it has its answer, or wants none any more."""
+        """Whether it has its answer, or was cancelled."""
 
     def cancelled(self) -> bool:
-        """Whether it wants none any more."""
+        """Whether the answer is no longer wanted."""
 
     def set_result(self, result: Any, /) -> None:
         """Take the answer."""
@@ -53,23 +53,23 @@ class AnswerSink(Protocol):
 
 
 class PendingCall(Struct, eq=False):
-    """One request until its answer.
+    """A request that has not been answered yet.
 
     Attributes:
         body: The operation.
-        decode: Makes the result of the answer's bytes.
+        decode: Decodes the answer.
         mode: ``READ``, ``CHANGE``, ``BEAT`` or ``NOTICE``.
-        sink: Where the answer goes.
+        sink: Receives the answer.
         stream: The stream that it opens.
-        limit: Seconds until it gives up; None for the client's policy.
-        id: Its id, 0 until it is sent for the first time.
+        limit: Its timeout in seconds; None for the deadline of the retry policy.
+        id: Its request id; 0 until it is first sent.
         waits_from: When it was first held back, 0 if it was sent at once.
         sent_at: When it was first sent.
-        attempts: How often the cluster asked to try later.
-        refusal: The answer that asked to try later, until it is sent again.
-        in_doubt: Whether a connection broke between its sending and its answer.
-        moves: How often its member was left because it got no answer there.
-        is_reproved: Whether it was sent again after the client proved anew who it is.
+        attempts: How often the cluster refused it with a retryable error.
+        refusal: The last such error, until the call is sent again.
+        in_doubt: Whether an earlier attempt may have been applied, as when its connection broke.
+        moves: How often it got no answer for so long that the client tried to change members.
+        was_reauthenticated: Whether it was already retried after authenticating again.
     """
 
     body: Struct
@@ -85,15 +85,15 @@ class PendingCall(Struct, eq=False):
     refusal: CoordinatorError | None = None
     in_doubt: bool = False
     moves: int = 0
-    is_reproved: bool = False
+    was_reauthenticated: bool = False
 
     def fail(self, error: BaseException) -> None:
         """Fail the call, unless it is finished or cancelled."""
         if not self.sink.done():
             self.sink.set_exception(error)
 
-    def goes_on(self, error: CoordinatorError) -> bool:
-        """Whether a refusal asks to try later, which may leave the call in doubt."""
+    def should_retry(self, error: CoordinatorError) -> bool:
+        """Whether a refusal is retryable; marks the call in doubt if it may have been applied."""
         if not (error.retryable or error.details.get("ask_again")):
             return False
         self.in_doubt = self.in_doubt or not isinstance(error, NotApplied)
@@ -101,50 +101,50 @@ class PendingCall(Struct, eq=False):
 
 
 def call_for(body: BaseRequest[Any], sink: AnswerSink, limit: float | None = None) -> PendingCall:
-    """Make the call of a request: what it declares says how it is decoded, and sent again."""
+    """Build the call for a request, with the decoder and mode that the request declares."""
     return PendingCall(body, body.decode_answer, body.is_change, sink, None, limit)
 
 
-class Unproven:
-    """Calls that were refused because the cluster wants to be told again who asks.
+class PendingReauth:
+    """Calls that were refused until the client authenticates again.
 
     Attributes:
-        calls: Those that wait for it.
-        is_asked: Whether somebody should see to it.
-        is_wanted: Tells whether a refusal means that, and something can be done about it.
-        advised: Gives a refusal with what mends it.
+        calls: The calls that wait for a new proof.
+        is_requested: Whether a new proof should be sent.
+        is_wanted: Returns whether a new proof could fix a refusal.
+        advised: Returns a refusal with advice on how to fix it.
     """
 
     def __init__(self) -> None:
         self.calls: list[PendingCall] = []
-        self.is_asked: bool = False
+        self.is_requested: bool = False
         self.is_wanted: Callable[[CoordinatorError], bool] = lambda error: False
         self.advised: Callable[[CoordinatorError], CoordinatorError] = lambda error: error
 
     def wants(self, error: CoordinatorError) -> bool:
-        """Whether a refusal means that; it is then seen to."""
+        """Whether a new proof could fix a refusal; if so, request one."""
         wanted = self.is_wanted(error)
-        self.is_asked = self.is_asked or wanted
+        self.is_requested = self.is_requested or wanted
         return wanted
 
     def holds(self, call: PendingCall, error: CoordinatorError) -> bool:
-        """Keep a refused call, if proving anew may mend it; each call once."""
+        """Hold a refused call for a retry if a new proof could fix it; once per call."""
         if not self.wants(error) or call.mode not in (READ, CHANGE):
             return False
-        if call.is_reproved or call.sink.done():
+        if call.was_reauthenticated or call.sink.done():
             return False
-        call.is_reproved, call.refusal = True, error
+        call.was_reauthenticated, call.refusal = True, error
         self.calls.append(call)
         return True
 
     def take(self) -> list[PendingCall]:
-        """Take the calls out; nothing is asked for any more."""
-        calls, self.calls, self.is_asked = self.calls, [], False
+        """Remove and return the calls, and clear the request for a proof."""
+        calls, self.calls, self.is_requested = self.calls, [], False
         return calls
 
 
-class Firm:
-    """A future whose call is made even if nobody waits for it any more."""
+class UncancellableSink:
+    """A sink around a future; its call is sent even if the future is cancelled."""
 
     __slots__ = ("done", "future")
 
@@ -163,7 +163,7 @@ class Firm:
 
 
 class Sink:
-    """Takes an answer, and does nothing with it; a subclass says what it does with which."""
+    """A sink that discards the answer; subclasses override what they need."""
 
     def done(self) -> bool:
         return False
@@ -181,8 +181,8 @@ class Sink:
 NOBODY = Sink()
 
 
-class Beat(Sink):
-    """Hands the answer of one keepalive to the renewals."""
+class RenewalSink(Sink):
+    """Passes the answer of one keepalive to the renewals."""
 
     def __init__(
         self, renewals: LeaseRenewals, leases: Sequence[int], now: Callable[[], float]
@@ -199,6 +199,6 @@ class Beat(Sink):
 
 
 def note_failure(future: asyncio.Future[Any]) -> None:
-    """Note that a failure has been seen, so that asyncio does not complain about it."""
+    """Retrieve a future's exception, so that asyncio does not log it as unhandled."""
     if not future.cancelled():
         future.exception()

@@ -1,8 +1,8 @@
-"""A stream: how it resumes, and how much the server may send ahead.
+"""The client's end of a stream: buffering, flow control and resumption.
 
-Pure. A stream collects items until its reader takes them; the reader's pace gives the server
-credit. After a broken connection the conversation opens it again with `ClientStream.request`,
-which asks for exactly what has not been received yet.
+Pure. A stream buffers items until its reader takes them, and the server gets credit as they are
+taken. After a broken connection the conversation reopens it with `ClientStream.request`, which asks
+for exactly what has not been received yet.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from .calls import READ, nothing
+from .calls import READ, decode_nothing
 
 if TYPE_CHECKING:
     from asyncio import Future
@@ -31,19 +31,19 @@ class ClientStream(Generic[T]):
     """A stream of items.
 
     Attributes:
-        id: The request that opened it on this connection; 0 while there is none.
-        mode: Whether opening it may be repeated, ``READ``, or is a ``CHANGE``.
-        decode: Makes the answer to its opening of bytes.
+        id: Id of the request that opened it on this connection; 0 while there is none.
+        mode: ``READ`` if opening it may be repeated freely, otherwise ``CHANGE``.
+        decode: Decodes the answer to the opening request.
         items: Received and not yet read.
         ready: Whether the server has confirmed it, at least once.
-        closed: Whether its reader wants no more.
-        error: What ended it.
-        resumes: How often it was opened again after a broken connection.
-        attempts: How often the cluster asked to try later, since the last item.
+        closed: Whether its reader has closed it.
+        error: The error that ended it.
+        resumes: How often it was reopened after a broken connection.
+        attempts: Retryable failures since the last item.
         wake: Called when there is something new for the reader.
-        owed: How many items were read or dropped since the server got credit.
-        read: Makes an item of its bytes, where streams that get the same one share it.
-        ends_itself: Whether the server ends it without being told that its reader has gone.
+        owed: Items read or dropped since the server last got credit.
+        read: Decodes an item once for all streams that receive it; None to use `deliver`.
+        ends_itself: Whether the server ends it by itself, so that closing sends no `Cancel`.
     """
 
     mode = READ
@@ -53,7 +53,7 @@ class ClientStream(Generic[T]):
 
     def __init__(self) -> None:
         self.id = 0
-        self.decode: Callable[[Raw], Any] = nothing
+        self.decode: Callable[[Raw], Any] = decode_nothing
         self.items: deque[T] = deque()
         self.ready: bool = False
         self.closed = False
@@ -65,68 +65,68 @@ class ClientStream(Generic[T]):
 
     @property
     def awaited(self) -> Future[Any] | None:
-        """What its opener waits for; None if that is not one answer but what comes all the time."""
+        """The future that its opener waits for; None for a stream of continuous items."""
         return None
 
     # As the sink of the call that opens the stream.
 
     def done(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether no more items will arrive."""
         return self.closed or self.error is not None
 
     def cancelled(self) -> bool:
-        """Whether its reader wants no more."""
+        """Whether its reader has closed it."""
         return self.closed
 
     def set_result(self, result: Any, /) -> None:
-        """Take the answer to the opening."""
+        """Take the answer to the opening request."""
         self.answered(0, result)
 
     def set_exception(self, exception: BaseException, /) -> None:
-        """End with an error; what was received before can still be read."""
+        """End the stream with an error; buffered items can still be read."""
         if self.error is None and isinstance(exception, Exception):
             self.error = exception
             self._notify()
 
-    # What the kinds of streams differ in.
+    # For subclasses to override.
 
     def request(self) -> BaseRequest[Any]:
-        """The operation that opens the stream at its resume point."""
+        """Return the request that opens the stream at its resume point."""
         raise NotImplementedError
 
     def answered(self, revision: int, value: Any) -> None:
-        """Take in the answer to the opening; the stream stands from ``revision`` on."""
+        """Handle the answer to the opening request; the stream is live from ``revision`` on."""
         self._establish()
 
     def deliver(self, raw: Raw) -> None:
-        """Take in an item."""
+        """Handle an encoded item."""
         raise NotImplementedError
 
     def take_in(self, item: Any) -> None:
-        """Take in an item that `read` has made, and others get as well."""
+        """Handle an item that `read` has decoded, and that other streams share."""
         raise NotImplementedError
 
     def survives(self, error: CoordinatorError) -> bool:
-        """Whether the stream can be opened again after an error that is not retryable."""
+        """Whether the stream can be reopened after an error that is not retryable."""
         return False
 
     # The reader's side.
 
     def take(self) -> T:
-        """Take out the oldest item."""
+        """Remove and return the oldest item."""
         item = self.items.popleft()
         self.owed += 1
         return item
 
     def credit_due(self) -> int:
-        """How much credit to give the server now; 0 for none yet."""
+        """Return the credit to grant the server now; 0 until half of it is used."""
         if self.owed * 2 < self.credit:
             return 0
         owed, self.owed = self.owed, 0
         return owed
 
     def room(self) -> int:
-        """The credit to open with."""
+        """Return the credit for the opening request."""
         self.owed = 0
         return max(1, self.credit - len(self.items))
 

@@ -10,19 +10,19 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-def sleepless(system: Any) -> Callable[[], float]:
-    """Choose the clock of a system that goes on while the machine sleeps.
+def suspend_aware_clock(system: Any) -> Callable[[], float]:
+    """Return a monotonic clock that keeps running while the machine is suspended.
 
-    On Linux that is CLOCK_BOOTTIME. macOS has none; its CLOCK_MONOTONIC goes on in sleep, though
-    `time.monotonic` there does not. That of Windows does.
+    On Linux that is CLOCK_BOOTTIME. macOS has none, but its CLOCK_MONOTONIC keeps running, although
+    `time.monotonic` there does not. On Windows `time.monotonic` does.
     """
     clock = getattr(system, "CLOCK_BOOTTIME", getattr(system, "CLOCK_MONOTONIC", None))
     return system.monotonic if clock is None else partial(system.clock_gettime, clock)
 
 
-_read = sleepless(time)
+_read = suspend_aware_clock(time)
 
 
 def now() -> float:
-    """Seconds of a clock that never goes back and counts the time in which the machine slept."""
+    """Return the seconds on a monotonic clock that includes time spent suspended."""
     return _read()

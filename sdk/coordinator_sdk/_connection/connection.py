@@ -1,7 +1,7 @@
-"""The one asynchronous shell: the conversation's clock, sockets and timers.
+"""The asyncio shell around the conversation: its clock, sockets and timers.
 
-Everything queued in one turn of the loop leaves in one frame. Answers complete the callers'
-futures in bulk; no call costs a task or a timer of its own.
+Everything queued in one turn of the loop is sent in one frame. Answers complete the callers'
+futures in bulk; no call needs its own task or timer.
 """
 
 from __future__ import annotations
@@ -15,17 +15,25 @@ from ..protocol.cluster import ClusterMembers, HelloResult, Ping
 from ..protocol.codec import MSGPACK
 from ..protocol.kv import LeaseKeepAlive
 from .authentication import Authentication
-from .calls import BEAT, NOBODY, Beat, Firm, PendingCall, call_for, nothing
+from .calls import (
+    BEAT,
+    NOBODY,
+    PendingCall,
+    RenewalSink,
+    UncancellableSink,
+    call_for,
+    decode_nothing,
+)
 from .clock import now
 from .conversation import Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
 from .events import Journal, Outage
-from .failures import PASSING, no_answer
+from .failures import PASSING, connect_error
 from .framing import frame
 from .leader_search import Leaderless, LeaderSearch
 from .loop_bound import LoopBound
 from .renewal import LeaseRenewals
-from .tls import explained
+from .tls import explain_tls_error
 from .websocket import WebSocket
 
 if TYPE_CHECKING:
@@ -41,28 +49,28 @@ __all__ = ["ClusterConnection", "now"]
 T = TypeVar("T")
 
 TICK_SECONDS = 0.25
-RENEWED_TOGETHER = 1000
-"""Leases that one request renews: members refuse one with many more."""
+LEASES_PER_RENEWAL = 1000
+"""Most leases in one keepalive request; members refuse much larger ones."""
 CONNECT_SECONDS = 5.0
-"""How long the endpoints have to answer a client that does not wait for them."""
-TRY_SECONDS_MIN = 0.5
-"""How long an endpoint may take to answer, however soon a session ends."""
+"""Connect timeout of a client that connects in the background."""
+ATTEMPT_SECONDS_MIN = 0.5
+"""Lower bound when a session that expires soon shortens the timeout of a connection attempt."""
 SILENCE_SECONDS_MAX = 10.0
-"""How long a connection with something under way may stay silent."""
+"""How long a connection with pending calls, streams or leases may stay silent."""
 
 
 class ClusterConnection(LoopBound):
-    """A client's way to the cluster; it outlives any single socket.
+    """A client's connection to the cluster; it outlives any single socket.
 
     Attributes:
-        conversation: The state of the conversation.
+        conversation: Pending calls and open streams.
         renewals: The leases kept alive.
-        trust: How TLS is spoken.
-        prover: Who the client is.
-        journal: Is told what becomes of the client.
-        hello: The last greeting of a member.
-        policy: How calls are tried again.
-        insists: Whether `start` waits for the cluster.
+        trust: The TLS settings.
+        prover: The client's credential.
+        journal: Receives the client's events.
+        hello: The last answer to a greeting.
+        policy: The retry policy.
+        waits_for_cluster: Whether `start` waits for the cluster.
     """
 
     def __init__(
@@ -81,17 +89,17 @@ class ClusterConnection(LoopBound):
         self._rotation = Rotation(endpoints)
         self.policy = policy
         self._connect_timeout = connect_timeout or CONNECT_SECONDS
-        self.insists: bool = connect_timeout > 0
+        self.waits_for_cluster: bool = connect_timeout > 0
         self.trust = trust
         self.prover = prover
         self._authentication = Authentication(prover, self.conversation, policy, self.wake)
         self.journal = journal
         self._leader_search = LeaderSearch(
-            self._rotation, trust, policy, self._pause, self._go_to, journal
+            self._rotation, trust, policy, self._backoff, self._reconnect_to, journal
         )
-        self.conversation.no_leader = self._leader_search.explained
-        self.conversation.give_up = self._leader_search.error
-        self._is_directed = False
+        self.conversation.no_leader = self._leader_search.no_leader_error
+        self.conversation.give_up = self._leader_search.give_up_error
+        self._is_moving = False
         self._outage = Outage(journal)
         self._demand: asyncio.Future[None] | None = None
         self._socket: WebSocket | None = None
@@ -99,11 +107,11 @@ class ClusterConnection(LoopBound):
         self._ticker: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
         self._ready: asyncio.Future[None] | None = None
-        self._gone: asyncio.Future[Exception] | None = None
+        self._lost: asyncio.Future[Exception] | None = None
         self._request_bytes_max = 1_572_864
         self._heard_at = 0.0
         self._pinged_at = 0.0
-        self._members = 0
+        self._members_version = 0
 
     @property
     def endpoint(self) -> Endpoint:
@@ -117,18 +125,18 @@ class ClusterConnection(LoopBound):
 
     @property
     def endpoints(self) -> list[Endpoint]:
-        """Those given, and those that the cluster has told of."""
+        """The given endpoints, and those learned from the cluster."""
         return self._here()._rotation.all
 
     @property
     def own_address(self) -> str:
-        """The address of this host on the way to the member at hand; empty without a connection."""
+        """The local address of the socket; empty without a connection."""
         here = self._here()
         return "" if here._socket is None else here._socket.own_address
 
     @property
     def leaderless(self) -> Leaderless | None:
-        """That the member at hand has no leader; None if it has one, or there is no connection."""
+        """Details if the current member has no leader; None if it has one, or is disconnected."""
         return self._leader_search.state(now())
 
     # ------------------------------------------------------------- calls
@@ -138,7 +146,7 @@ class ClusterConnection(LoopBound):
         body: BaseRequest[T],
         limit: float | None = None,
     ) -> asyncio.Future[T]:
-        """Send a request in the frame of this turn of the loop; returns its answer to await."""
+        """Queue a request for this turn's frame, and return the future of its answer."""
         loop = self._loop
         if loop is None or self.closed or loop is not asyncio.get_running_loop():
             return self._here().call(body, limit)
@@ -154,15 +162,15 @@ class ClusterConnection(LoopBound):
     def call_once(
         self, body: RepeatableRequest[T] | PassingRequest[T], limit: float | None = None
     ) -> asyncio.Future[T]:
-        """Send a request that fails if the connection breaks, where `call` would send it again."""
+        """Like `call`, but fail instead of resending if the connection breaks."""
         future: asyncio.Future[T] = self.loop.create_future()
         self.submit(PendingCall(body, body.decode_answer, BEAT, future, None, limit))
         return future
 
     def firm_call(self, body: BaseRequest[T], limit: float | None = None) -> asyncio.Future[T]:
-        """Send a request that is made even if its caller is cancelled while it waits."""
+        """Like `call`, but send the request even if the caller is cancelled first."""
         future: asyncio.Future[T] = self.loop.create_future()
-        answer, sink = body.decode_answer, Firm(future)
+        answer, sink = body.decode_answer, UncancellableSink(future)
         self.submit(PendingCall(body, answer, body.is_change, sink, None, limit))
         return future
 
@@ -173,7 +181,7 @@ class ClusterConnection(LoopBound):
         here.wake()
 
     def send_and_forget(self, body: BaseRequest[Any], limit: float | None = None) -> None:
-        """Send a request whose answer nobody waits for."""
+        """Send a request, and discard its answer."""
         if self._loop is not None and not self.closed:
             self.conversation.submit(call_for(body, NOBODY, limit))
             self.wake()
@@ -185,7 +193,7 @@ class ClusterConnection(LoopBound):
         here.wake()
 
     def close_stream(self, stream: ClientStream[Any]) -> None:
-        """End a stream."""
+        """Close a stream."""
         if not stream.closed:
             self.conversation.close(stream)
             self.wake()
@@ -196,7 +204,7 @@ class ClusterConnection(LoopBound):
         self.wake()
 
     def wake(self) -> None:
-        """See to what is queued in this turn of the loop."""
+        """Schedule a flush of everything queued in this turn of the loop."""
         if self._flushing or self.closed:
             return
         if self._loop is not None and not self._loop.is_closed():
@@ -207,7 +215,7 @@ class ClusterConnection(LoopBound):
         self._flushing = False
         socket, conversation = self._socket, self.conversation
         if self._ticker is None:
-            self._arm(TICK_SECONDS)
+            self._set_timer(TICK_SECONDS)
         if self._demand is not None and conversation.queue and not self._demand.done():
             self._demand.set_result(None)
         if socket is not None and not socket.can_send:
@@ -215,13 +223,15 @@ class ClusterConnection(LoopBound):
         batch = conversation.take(now())
         if batch is not None and socket is not None:
             clock_ms = conversation.header.clock_after(int(1000 * (now() - self._heard_at)))
-            most = self._request_bytes_max
-            if payload := frame(*batch, clock_ms, most, conversation.refuse, conversation.put_back):
+            bytes_max = self._request_bytes_max
+            if payload := frame(
+                *batch, clock_ms, bytes_max, conversation.refuse, conversation.put_back
+            ):
                 socket.send(payload)
-            if conversation.queue or conversation.is_cut:
+            if conversation.queue or conversation.is_batch_limited:
                 self.wake()
 
-    def _message(self, data: memoryview | bytes) -> None:
+    def _on_message(self, data: memoryview | bytes) -> None:
         self._heard_at = at = now()
         try:
             header, items = MSGPACK.decode_frame(data)
@@ -231,21 +241,21 @@ class ClusterConnection(LoopBound):
             return
         self.conversation.receive(header, items, at)
         if header.leaderless_ms or self._leader_search.since or self.conversation.is_forgotten:
-            self._stand(header.leaderless_ms, at)
-        if self.conversation.unproven.is_asked and self.conversation.greeted:
+            self._track_leader(header.leaderless_ms, at)
+        if self.conversation.reauth.is_requested and self.conversation.greeted:
             self._authentication.prove_if_due(at)
-        if header.members != self._members:
-            self._members = header.members
+        if header.members != self._members_version:
+            self._members_version = header.members
             if self.conversation.greeted:
                 self.submit(call_for(ClusterMembers(), MemberListSink(self._rotation)))
-        if self.conversation.told_endpoints:
-            self._rotation.learn(self.conversation.told_endpoints)
-            self.conversation.told_endpoints = []
+        if self.conversation.announced_endpoints:
+            self._rotation.learn(self.conversation.announced_endpoints)
+            self.conversation.announced_endpoints = []
         # Callers woken by these answers run before this flush, in the same turn of the loop.
         self.wake()
 
-    def _stand(self, leaderless_ms: int, at: float) -> None:
-        """Go on as the member at hand can: without a leader it takes no changes."""
+    def _track_leader(self, leaderless_ms: int, at: float) -> None:
+        """Follow the member's leader state: changes are held back while it has no leader."""
         conversation = self.conversation
         if not conversation.greeted:
             return
@@ -255,38 +265,38 @@ class ClusterConnection(LoopBound):
         elif not conversation.is_registered or (
             conversation.is_forgotten and not conversation.awaits_changes()
         ):
-            self._go_to(self.endpoint)
+            self._reconnect_to(self.endpoint)
         elif self._leader_search.since:
             self._leader_search.end()
             conversation.hold_changes(wanted=conversation.is_forgotten)
             self.renewals.resume(at)
 
-    def _go_to(self, endpoint: Endpoint) -> None:
-        """Be greeted anew, by the member at hand or by another one."""
+    def _reconnect_to(self, endpoint: Endpoint) -> None:
+        """Drop the connection, and connect to ``endpoint``, which may be the current one."""
         if self._socket is not None:
             self._rotation.choose(endpoint)
-            self._is_directed = True
+            self._is_moving = True
             self._socket.abort(ConnectionLost(f"the client goes on at {endpoint.url}"))
 
     # ------------------------------------------------------------- time
 
-    def _arm(self, delay: float) -> None:
+    def _set_timer(self, delay: float) -> None:
         if self._loop is not None and not self._loop.is_closed() and not self.closed:
             if self._ticker is not None:
                 self._ticker.cancel()
-            self._ticker = self._loop.call_later(delay, self.look_after)
+            self._ticker = self._loop.call_later(delay, self.run_due)
 
     def look_by(self, moment: float) -> None:
-        """See to what is due by a moment at the latest; called after something was added.
+        """Make sure that the timer fires by ``moment``; call this after adding a deadline.
 
-        Whoever adds much does not pay each time for a look at all that is there.
+        Unlike `run_due` it takes constant time, however many deadlines there are.
         """
         delay = max(0.002, moment - now())
         if self._ticker is None or self._ticker.when() > self.own_loop.time() + delay:
-            self._arm(min(delay, TICK_SECONDS))
+            self._set_timer(min(delay, TICK_SECONDS))
 
-    def look_after(self) -> None:
-        """See to what is due, and look again when the next thing is."""
+    def run_due(self) -> None:
+        """Run the retries, timeouts and renewals that are due, and set the timer for the next."""
         if self._ticker is not None:
             self._ticker.cancel()
             self._ticker = None
@@ -296,32 +306,32 @@ class ClusterConnection(LoopBound):
         if conversation.greeted:
             self._authentication.prove_if_due(at)
             self._renew(at)
-            self._listen(at)
-            self._leave(at)
+            self._check_silence(at)
+            self._leave_if_stuck(at)
         if conversation.wants_flush():
             self.wake()
         watched = conversation.busy() or conversation.has_streams()
-        nexts = (conversation.next_at(), renewals.next_at(), self._authentication.next_at())
-        moments = [moment for moment in nexts if moment]
+        deadlines = (conversation.next_at(), renewals.next_at(), self._authentication.next_at())
+        moments = [moment for moment in deadlines if moment]
         if watched or len(renewals):
             moments.append(at + TICK_SECONDS)
         if moments:
-            self._arm(max(0.002, min(moments) - at))
+            self._set_timer(max(0.002, min(moments) - at))
 
     def _renew(self, at: float) -> None:
         due = self.renewals.due(at)
         if not due:
             return
         ttl = self.renewals.shortest_ttl() or SILENCE_SECONDS_MAX
-        for start in range(0, len(due), RENEWED_TOGETHER):
-            leases = due[start : start + RENEWED_TOGETHER]
-            beat = Beat(self.renewals, leases, now)
+        for start in range(0, len(due), LEASES_PER_RENEWAL):
+            leases = due[start : start + LEASES_PER_RENEWAL]
+            beat = RenewalSink(self.renewals, leases, now)
             body = LeaseKeepAlive(leases)
             beat.call = PendingCall(body, body.decode_answer, BEAT, beat, None, ttl / 2)
             self.conversation.submit(beat.call)
 
-    def _listen(self, at: float) -> None:
-        """Ask a silent member for a sign of life; drop the connection if none comes."""
+    def _check_silence(self, at: float) -> None:
+        """Ping a silent member, and drop the connection if it does not answer."""
         conversation = self.conversation
         if not (conversation.busy() or conversation.has_streams() or len(self.renewals)):
             self._pinged_at = 0.0
@@ -330,17 +340,17 @@ class ClusterConnection(LoopBound):
         if self._pinged_at <= self._heard_at:
             if at - self._heard_at > limit / 2:
                 self._pinged_at = at
-                conversation.submit(PendingCall(Ping(), nothing, BEAT, NOBODY, None, limit))
+                conversation.submit(PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, limit))
         elif at - self._pinged_at > limit / 2 and self._socket is not None:
             self._socket.abort(ConnectionLost(f"{self.endpoint.url} does not answer any more"))
 
-    def _leave(self, at: float) -> None:
-        """Go on to another member, if there is one, and this one can't reach the cluster."""
-        if self._leader_search.since:  # Whoever has a leader is being looked for.
+    def _leave_if_stuck(self, at: float) -> None:
+        """Move to another member, if there is one, when this one can't reach the cluster."""
+        if self._leader_search.since:  # The leader search is already looking for one.
             return
         is_stuck = self.conversation.stuck(at) or self.renewals.is_failing
         if is_stuck and self.conversation.is_forgotten:
-            self._go_to(self.endpoint)
+            self._reconnect_to(self.endpoint)
             return
         if is_stuck and len(self._rotation.all) > 1 and self._socket is not None:
             url = self.endpoint.url
@@ -349,7 +359,7 @@ class ClusterConnection(LoopBound):
     # ------------------------------------------------------------- connections
 
     async def start(self) -> None:
-        """Connect; returns after the greeting, or at once if the client does not insist on it.
+        """Connect; return after the greeting, or at once if ``waits_for_cluster`` is false.
 
         Raises:
             ConnectFailed: No endpoint answered in time.
@@ -360,23 +370,23 @@ class ClusterConnection(LoopBound):
         if self.is_elsewhere():
             await self._here().start()
             return
-        is_begun = self._ready is not None  # by another task, or by a call that goes on trying
+        was_begun = self._ready is not None  # by another task, or by a call that keeps retrying
         try:
             await self.reach()
         except BaseException:
-            if not is_begun:
+            if not was_begun:
                 await self.stop()
             raise
 
     async def reach(self) -> None:
-        """Connect as `start` does, but go on trying after an error: the next call may succeed.
+        """Like `start`, but keep retrying after an error, so that the next call may succeed.
 
         Raises:
             ConnectFailed: No endpoint has answered yet.
             CoordinatorError: Every endpoint has refused this client.
         """
         ready = self._ready or self._begin()
-        if not self.insists or ready.done():
+        if not self.waits_for_cluster or ready.done():
             return
         self._outage.is_awaited = True
         try:
@@ -384,7 +394,7 @@ class ClusterConnection(LoopBound):
                 await asyncio.shield(ready)
         except TimeoutError:
             urls = [endpoint.url for endpoint in self._rotation.given]
-            raise no_answer(urls, self._outage.troubles) from self.conversation.trouble
+            raise connect_error(urls, self._outage.last_errors) from self.conversation.last_error
         finally:
             self._outage.is_awaited = False
 
@@ -401,7 +411,7 @@ class ClusterConnection(LoopBound):
         self.conversation.abandon(ClientClosed(reason))
 
     async def stop(self) -> None:
-        """Drop everything; takes half a second at most."""
+        """Fail all calls, and close the socket; takes at most half a second."""
         if self.closed:
             return
         self.closed = True
@@ -419,9 +429,9 @@ class ClusterConnection(LoopBound):
         self._leader_search.pause()
         if self._ready is not None and not self._ready.done():
             self._ready.cancel()
-        if self._socket is not None and self._gone is not None:
+        if self._socket is not None and self._lost is not None:
             self._socket.close()
-            await asyncio.wait([self._gone], timeout=0.25)
+            await asyncio.wait([self._lost], timeout=0.25)
             if self._socket is not None:
                 self._socket.abort(error)
         if self._task is not None:
@@ -435,10 +445,10 @@ class ClusterConnection(LoopBound):
             try:
                 await self._attempt()
                 rounds, refusals = 0, []
-                assert self._gone is not None
-                error: Exception = await self._gone
+                assert self._lost is not None
+                error: Exception = await self._lost
             except (OSError, TimeoutError, ValueError, CoordinatorError) as failure:
-                error, is_refusal = explained(failure, self.endpoint)
+                error, is_refusal = explain_tls_error(failure, self.endpoint)
                 if self._is_final(error, is_refusal):
                     is_refusal = True
                     refusals.append(error)
@@ -449,41 +459,41 @@ class ClusterConnection(LoopBound):
                     [endpoint.url for endpoint in self._rotation.all],
                     is_refusal=is_refusal,
                 )
-            self._down(error)
-            if self._is_directed:
-                self._is_directed, refusals = False, []
-                if self._leader_search.rounds:  # Many have waited with this client.
+            self._on_disconnect(error)
+            if self._is_moving:
+                self._is_moving, refusals = False, []
+                if self._leader_search.rounds:  # Many clients waited for this leader: spread them.
                     await asyncio.sleep(self.policy.pause(1, random.random))
             elif self._rotation.advance() or (rounds == 0 and self.conversation.cluster):
                 rounds += 1
                 if len(refusals) >= len(self._rotation.all):
-                    self._refused(refusals[-1])
+                    self._fail_refused(refusals[-1])
                     if isinstance(refusals[-1], Unauthenticated):
                         await self._wait_for_demand()
                 refusals = []
-                await asyncio.sleep(self._pause(rounds))
+                await asyncio.sleep(self._backoff(rounds))
 
-    def _pause(self, rounds: int) -> float:
-        """Seconds until the next try: fewer, the sooner a session would end without one."""
+    def _backoff(self, rounds: int) -> float:
+        """Return the pause before the next attempt; shorter when a session is about to expire."""
         return self.policy.pause(rounds, random.random, self.renewals.longest_pause(now()))
 
     def _is_final(self, error: Exception, is_tls: bool) -> TypeGuard[CoordinatorError]:
-        """Whether an endpoint will not have us, however often it is asked."""
-        if is_tls:  # A client that has been connected waits for the certificate to be mended.
+        """Whether an endpoint's refusal is permanent, so that retrying is pointless."""
+        if is_tls:  # A client that was connected before waits for the certificate to be fixed.
             return not self.conversation.client
         return isinstance(error, CoordinatorError) and not (
             error.retryable or isinstance(error, PASSING)
         )
 
     async def _wait_for_demand(self) -> None:
-        """Wait until somebody wants something: a credential that was refused is not tried on."""
+        """Wait for the next call, so that an idle client does not retry a refused credential."""
         assert self._loop is not None
         self._demand = self._loop.create_future()
         await self._demand
         self._demand = None
 
-    def _refused(self, error: CoordinatorError) -> None:
-        """Every endpoint has answered, and none will have us."""
+    def _fail_refused(self, error: CoordinatorError) -> None:
+        """Fail all calls, because every endpoint has refused this client."""
         self.conversation.fail_all(error)
         if self._ready is not None and not self._ready.done():
             self._ready.set_exception(error)
@@ -497,16 +507,16 @@ class ClusterConnection(LoopBound):
         proof = await self.prover.proof(now())
         count = len(self._rotation.all)
         limit = max(self._connect_timeout / count, min(1.0, self._connect_timeout))
-        limit = min(limit, max(2 * self.renewals.longest_pause(now()), TRY_SECONDS_MIN))
-        self._gone = gone = self._loop.create_future()
+        limit = min(limit, max(2 * self.renewals.longest_pause(now()), ATTEMPT_SECONDS_MIN))
+        self._lost = lost = self._loop.create_future()
 
         def on_lost(error: Exception) -> None:
-            if not gone.done():
-                gone.set_result(error)
+            if not lost.done():
+                lost.set_result(error)
             if self._socket is socket:
-                self._down(error)
+                self._on_disconnect(error)
 
-        socket = WebSocket(endpoint, self._message, on_lost, self.wake)
+        socket = WebSocket(endpoint, self._on_message, on_lost, self.wake)
         try:
             async with asyncio.timeout(limit):
                 await socket.dial(context, name)
@@ -517,9 +527,9 @@ class ClusterConnection(LoopBound):
             if isinstance(error, TimeoutError):
                 raise TimeoutError(f"{endpoint.url} did not answer within {limit:g} s") from None
             raise
-        self._greeted(result)
+        self._on_greeted(result)
 
-    def _greeted(self, result: HelloResult) -> None:
+    def _on_greeted(self, result: HelloResult) -> None:
         at = now()
         self.conversation.greet(result, at)
         if result.leaderless_ms:
@@ -534,15 +544,15 @@ class ClusterConnection(LoopBound):
         self._heard_at, self._pinged_at = at, 0.0
         if self._ready is not None and not self._ready.done():
             self._ready.set_result(None)
-        self.look_after()
+        self.run_due()
         self.wake()
 
-    def _down(self, error: Exception) -> None:
+    def _on_disconnect(self, error: Exception) -> None:
         socket, self._socket = self._socket, None
         if socket is not None:
             socket.abort(error)
         if self.conversation.greeted and not (self.closing or self.closed):
-            self._outage.begin(error, now(), is_move=self._is_directed)
+            self._outage.begin(error, now(), is_move=self._is_moving)
         self.conversation.disconnect(error)
         self._leader_search.pause()
         self.renewals.suspend()

@@ -1,10 +1,10 @@
 """The client's half of the conversation with the cluster, across all its connections.
 
-Pure: no loop, no socket, no clock; time is an argument and randomness is handed in. The
-connection hands in what arrives and takes out what is to be sent; answers go to *sinks*, objects
-with ``done``, ``set_result`` and ``set_exception`` such as futures.
+Pure: no loop, no socket, no clock; time and randomness are passed in. The connection feeds it what
+arrives, and takes from it what is to be sent. Answers go to *sinks*: objects with ``done``,
+``set_result`` and ``set_exception``, such as futures.
 
-What a broken connection means for what was under way:
+What a broken connection does to pending requests:
 
 - A *change* that was sent and not answered is in doubt. It is sent again with the same id as
   soon as the cluster knows this client again, and is therefore applied at most once; if the
@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Any
 
 from ..errors import ClusterMismatch, ConnectionLost, CoordinatorError, NoLeader, OutcomeUnknown
 from ..protocol.cluster import CLIENT_FEATURES, Hello, HelloResult
-from .calls import BEAT, CHANGE, NOBODY, NOTICE, READ, AnswerSink, PendingCall, nothing
-from .failures import FORGOTTEN, late, own_refusal
+from .calls import BEAT, CHANGE, NOBODY, NOTICE, READ, AnswerSink, PendingCall, decode_nothing
+from .failures import FORGOTTEN, timeout_error, unknown_if_in_doubt
 from .inbox import NEVER, WINDOW_CHANGES_MAX, Inbox, may_give_up
 
 if TYPE_CHECKING:
@@ -37,29 +37,29 @@ BATCH_REQUESTS_MAX = 1024
 """Requests in one frame."""
 
 STUCK_SECONDS = 4.0
-"""How long a call may go without an answer from a member that is alive, until another one is
-asked: such a member may be cut off from the others. Twice as long with each one."""
+"""How long a live member may leave a call unanswered before the client tries another: the member
+may be cut off from the rest. Doubled after each move."""
 STUCK_MOVES_MAX = 4
 
 
 class Conversation(Inbox):
-    """The state of the conversation, and what the client does to it."""
+    """The sending half of the conversation; `Inbox` has the state and the receiving half."""
 
-    # A type checker may give what a subclass assigns another type, unless that is told again.
+    # Repeated from `Inbox`: type checkers may infer other types for what a subclass assigns.
     client: int
     cluster: int
     greeted: bool
-    is_cut: bool
+    is_batch_limited: bool
     is_forgotten: bool
     is_registered: bool
     queue: deque[PendingCall]
-    trouble: Exception | None
+    last_error: Exception | None
     window_max: int
 
     # ------------------------------------------------------------- sending
 
     def take(self, now: float) -> tuple[int, list[tuple[int, Struct]]] | None:
-        """Take out the next frame.
+        """Remove and return the requests for the next frame.
 
         Args:
             now: The time, in seconds.
@@ -79,7 +79,7 @@ class Conversation(Inbox):
         floor = window[0] if window else self._next_id
         batch: list[tuple[int, Struct]] = []
         self._taken_from = self._next_id
-        room = BATCH_REQUESTS_MAX if not self.is_cut else self._take_small(batch, now)
+        room = BATCH_REQUESTS_MAX if not self.is_batch_limited else self._take_small(batch, now)
         if self._to_resend:
             self._take_to_resend(batch, room)
         blocked = self._blocked
@@ -107,7 +107,7 @@ class Conversation(Inbox):
                 call.id = next_id
                 call.sent_at = now
                 if call.stream is not None:
-                    self._begin(call, call.stream)
+                    self._attach_stream(call, call.stream)
             batch.append((next_id, call.body))
             next_id += 1
         self._next_id = next_id
@@ -124,13 +124,13 @@ class Conversation(Inbox):
         if call.mode != NOTICE:
             self._calls[call.id] = call
         if call.stream is not None:
-            self._begin(call, call.stream)
+            self._attach_stream(call, call.stream)
         batch.append((call.id, call.body))
 
     def _take_small(self, batch: list[tuple[int, Struct]], now: float) -> int:
-        """Take what must not wait behind large changes; gives how many may be in the batch."""
+        """Let other calls overtake large changes; return the size limit of the batch."""
         self._room = min(2 * self._room, BATCH_REQUESTS_MAX)
-        self.is_cut = self._room < BATCH_REQUESTS_MAX
+        self.is_batch_limited = self._room < BATCH_REQUESTS_MAX
         waiting = list(self.queue)
         self.queue.clear()
         for call in waiting:
@@ -142,16 +142,16 @@ class Conversation(Inbox):
         return len(batch) + self._room
 
     def put_back(self, batch: list[tuple[int, Struct]], count: int) -> None:
-        """Take back all but the first requests of the last batch: it is too large for one frame.
+        """Requeue all but the first ``count`` requests of a batch that is too large for a frame.
 
-        What is taken back has not been sent. The next frames carry about as many as this one.
+        The requeued requests have not been sent. The next frames carry about ``count`` requests.
         """
-        self._room, self.is_cut = count, True
+        self._room, self.is_batch_limited = count, True
         again: list[PendingCall] = []
         for id, body in reversed(batch[count:]):
             call = self._calls.get(id)
             if call is None:
-                self.queue.appendleft(PendingCall(body, nothing, NOTICE, NOBODY))
+                self.queue.appendleft(PendingCall(body, decode_nothing, NOTICE, NOBODY))
                 continue
             if id < self._taken_from:  # It was sent on another connection, or refused for now.
                 again.append(call)
@@ -175,19 +175,19 @@ class Conversation(Inbox):
                     call.stream.id = call.id
                     self._streams[call.id] = call.stream
                 batch.append((call.id, call.body))
-        if self._to_resend and not self.is_cut:
-            self._room, self.is_cut = BATCH_REQUESTS_MAX // 2, True
+        if self._to_resend and not self.is_batch_limited:
+            self._room, self.is_batch_limited = BATCH_REQUESTS_MAX // 2, True
 
-    def _begin(self, call: PendingCall, stream: ClientStream[Any]) -> None:
-        """Ask for what the stream needs at this very moment."""
+    def _attach_stream(self, call: PendingCall, stream: ClientStream[Any]) -> None:
+        """Build the stream's request for its current resume point, and register its id."""
         call.body = body = stream.request()
         assert call.mode == body.is_change, "a stream is opened again as its request allows"
         stream.id = call.id
         self._streams[call.id] = stream
 
     def proved(self, error: CoordinatorError | None) -> None:
-        """Go on with the calls that waited for a proof: send them again, or fail them."""
-        for call in self.unproven.take():
+        """Resend the calls that waited for a proof, or fail them with ``error``."""
+        for call in self.reauth.take():
             if error is None:
                 self._to_resend.append(call)
             else:
@@ -202,7 +202,7 @@ class Conversation(Inbox):
         now: float,
         proof: PendingCall | None = None,
     ) -> tuple[int, list[tuple[int, Struct]]]:
-        """Begin a connection: its first frame says who the client is, and hello."""
+        """Return the first frame of a connection: the proof, if any, and the greeting."""
         hello = Hello(
             client=self.client, cluster=self.cluster, agent=agent, features=CLIENT_FEATURES
         )
@@ -218,7 +218,7 @@ class Conversation(Inbox):
         return floor, [(call.id, call.body) for call in calls]
 
     def greet(self, result: HelloResult, now: float) -> None:
-        """Go on after the answer to the greeting.
+        """Handle the answer to the greeting: resend pending calls, and reopen streams.
 
         Raises:
             ClusterMismatch: The member belongs to another cluster.
@@ -237,8 +237,8 @@ class Conversation(Inbox):
         if self.is_registered:
             self.client = result.client
         self.greeted, self._greeted_at = True, now
-        self._to_resend.clear()  # what was sent before goes out now, in order; none waits any more
-        self.unproven.take()
+        self._to_resend.clear()  # refilled below, in the order of the ids
+        self.reauth.take()
         self._delayed = [(at, call) for at, call in self._delayed if not call.id]
         unsent: list[PendingCall] = []
         for call in in_doubt:
@@ -246,7 +246,7 @@ class Conversation(Inbox):
             if call.mode == READ or (is_known and self.is_registered and not is_refused):
                 self._to_resend.append(call)
             elif self.is_registered:
-                self._forget(call, unsent)
+                self._settle_forgotten(call, unsent)
         self._blocked.extendleft(reversed(unsent))
         if not is_known and self.is_registered:
             self._window.clear()
@@ -256,7 +256,7 @@ class Conversation(Inbox):
         self._idle_streams.clear()
 
     def hold_changes(self, *, wanted: bool) -> None:
-        """Keep changes back, or let them go: without a leader none is taken."""
+        """Hold changes back, or release them: a member without a leader accepts none."""
         self.window_max = 0 if wanted else self._window_granted
         if not wanted:
             self._delayed = [(0.0, call) for _, call in self._delayed]
@@ -268,7 +268,8 @@ class Conversation(Inbox):
         if call.stream is not None:
             call.stream.id = 0
 
-    def _forget(self, call: PendingCall, unsent: list[PendingCall]) -> None:
+    def _settle_forgotten(self, call: PendingCall, unsent: list[PendingCall]) -> None:
+        """Handle a change whose outcome the cluster does not keep: resend or fail it."""
         self._untrack(call)
         if call.sink.done():
             return
@@ -279,9 +280,9 @@ class Conversation(Inbox):
         call.sink.set_exception(OutcomeUnknown(FORGOTTEN))
 
     def disconnect(self, error: Exception) -> None:
-        """Sort out what was under way when the connection broke."""
+        """Sort out the pending calls and streams of a broken connection."""
         self.greeted = False
-        self.trouble = error
+        self.last_error = error
         for call in list(self._calls.values()):
             if call.mode == BEAT:
                 del self._calls[call.id]
@@ -300,7 +301,7 @@ class Conversation(Inbox):
         self._to_resend.clear()
 
     def abandon(self, error: CoordinatorError) -> None:
-        """End the streams, whose event loop may have ended; nobody waits for anything else."""
+        """Fail only the streams, whose event loop may have ended; nothing else is awaited."""
         for stream in [*self._streams.values(), *self._idle_streams]:
             with contextlib.suppress(RuntimeError):
                 stream.set_exception(error)
@@ -310,7 +311,7 @@ class Conversation(Inbox):
         self.disconnect(error)
         delayed = [call for _, call in self._delayed]
         for call in [*self._calls.values(), *self._blocked, *self.queue, *delayed]:
-            call.fail(own_refusal(call, error))
+            call.fail(unknown_if_in_doubt(call, error))
         for stream in list(self._idle_streams):
             if not stream.done():
                 stream.set_exception(error)
@@ -324,31 +325,31 @@ class Conversation(Inbox):
     # ------------------------------------------------------------- time
 
     def tick(self, now: float) -> None:
-        """Send again what is due, give up what is overdue."""
+        """Queue the retries that are due, and fail the calls that have timed out."""
         if self._delayed:
             due = [call for at, call in self._delayed if at <= now]
             self._delayed = [(at, call) for at, call in self._delayed if at > now]
             for call in due:
                 (self._to_resend if call.id else self.queue).append(call)
-        over = self.give_up(now)
+        no_leader = self.give_up(now)
         for call in list(self._calls.values()):
-            if self._overdue(call, now):
+            if self._is_overdue(call, now):
                 self._untrack(call)
-                call.fail(self._late(call, now))
-            elif over is not None and type(call.refusal) is NoLeader and may_give_up(call):
-                self.refuse(call.id, over)
-        for line in (self._blocked, self.queue):
-            for call in [call for call in line if over or self._overdue(call, now)]:
-                if self._overdue(call, now) or (call.mode == CHANGE and may_give_up(call)):
-                    line.remove(call)
-                    call.fail(over or self._late(call, now))
+                call.fail(self._timeout_error(call, now))
+            elif no_leader is not None and type(call.refusal) is NoLeader and may_give_up(call):
+                self.refuse(call.id, no_leader)
+        for backlog in (self._blocked, self.queue):
+            for call in [call for call in backlog if no_leader or self._is_overdue(call, now)]:
+                if self._is_overdue(call, now) or (call.mode == CHANGE and may_give_up(call)):
+                    backlog.remove(call)
+                    call.fail(no_leader or self._timeout_error(call, now))
 
     def awaits_changes(self) -> bool:
         """Whether a change that was sent has neither been answered nor refused."""
         return any(call.mode == CHANGE and not call.refusal for call in self._calls.values())
 
     def stuck(self, now: float) -> bool:
-        """Tell whether the member at hand has left a call without answer for too long."""
+        """Whether the current member has left a call unanswered for too long."""
         is_stuck = False
         for call in self._calls.values():
             limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_MOVES_MAX)
@@ -358,14 +359,14 @@ class Conversation(Inbox):
         return is_stuck
 
     def next_at(self) -> float | None:
-        """When `tick` has something to send again; None if there is nothing."""
+        """Return when the next retry is due; None if there is none."""
         return min((at for at, _ in self._delayed), default=None)
 
-    def _overdue(self, call: PendingCall, now: float) -> bool:
+    def _is_overdue(self, call: PendingCall, now: float) -> bool:
         limit = self._policy.deadline if call.limit is None else call.limit
         since = call.waits_from or call.sent_at
         return limit is not None and since > 0 and now - since >= limit
 
-    def _late(self, call: PendingCall, now: float) -> CoordinatorError:
+    def _timeout_error(self, call: PendingCall, now: float) -> CoordinatorError:
         limit = self._policy.deadline if call.limit is None else call.limit
-        return late(call, limit or 0.0, self.trouble, self.no_leader(now))
+        return timeout_error(call, limit or 0.0, self.last_error, self.no_leader(now))

@@ -1,6 +1,6 @@
-"""Where the cluster is reached, and how long to wait between attempts.
+"""The cluster's endpoints, the order in which they are tried, and the retry policy.
 
-Pure: randomness is handed in.
+Pure: randomness is passed in.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ class Endpoint:
     """One address of the cluster.
 
     Attributes:
-        url: As shown to people.
+        url: The normalized URL.
         host: Name or address, without brackets.
         port: TCP port.
-        secure: Whether it speaks TLS.
+        secure: Whether it uses TLS.
     """
 
     url: str
@@ -39,13 +39,13 @@ class Endpoint:
 
     @property
     def authority(self) -> str:
-        """Host and port as they stand in a URL."""
+        """Host and port, as written in a URL."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{host}:{self.port}"
 
 
 def parse_endpoint(url: str) -> Endpoint:
-    """Read an endpoint.
+    """Parse an endpoint.
 
     Args:
         url: ``http://host:port``, ``https://host:port`` or ``host:port``.
@@ -74,12 +74,12 @@ def parse_endpoint(url: str) -> Endpoint:
 
 
 class Rotation:
-    """The order in which endpoints are tried: as given, then those the cluster told of."""
+    """The order in which endpoints are tried: the given ones, then those learned later."""
 
     def __init__(self, given: Iterable[Endpoint]) -> None:
         self.given = list(given)
         self._learned: list[Endpoint] = []
-        self._at = 0
+        self._index = 0
 
     @property
     def all(self) -> list[Endpoint]:
@@ -89,21 +89,21 @@ class Rotation:
     def current(self) -> Endpoint:
         """The endpoint to try now."""
         everything = self.all
-        return everything[self._at % len(everything)]
+        return everything[self._index % len(everything)]
 
     def advance(self) -> bool:
-        """Go on to the next endpoint; returns whether that begins a new round."""
-        self._at = (self._at + 1) % len(self.all)
-        return self._at == 0
+        """Move to the next endpoint; return whether that starts a new round."""
+        self._index = (self._index + 1) % len(self.all)
+        return self._index == 0
 
     def choose(self, endpoint: Endpoint) -> None:
-        """Try an endpoint next."""
+        """Make an endpoint the current one."""
         if endpoint in self.all:
-            self._at = self.all.index(endpoint)
+            self._index = self.all.index(endpoint)
 
     def learn(self, urls: Iterable[str]) -> None:
-        """Take in what the cluster says about itself; never from TLS to plain text."""
-        here = self.current()
+        """Replace the learned endpoints by those that the cluster reports; never drop TLS."""
+        current = self.current()
         secure = all(endpoint.secure for endpoint in self.given)
         urls_known = {endpoint.url for endpoint in self.given}
         learned: list[Endpoint] = []
@@ -115,39 +115,39 @@ class Rotation:
             if endpoint.secure == secure and endpoint.url not in urls_known and len(learned) < 32:
                 urls_known.add(endpoint.url)
                 learned.append(endpoint)
-        if here.url not in urls_known:
-            learned.append(here)  # In use; whoever is told of the next time may leave it out.
+        if current.url not in urls_known:
+            learned.append(current)  # Keep it while in use; a later update may drop it.
         self._learned = learned
-        self._at = self.all.index(here)
+        self._index = self.all.index(current)
 
 
 class MemberListSink(Sink):
-    """Takes the answer that lists the members, and hands their addresses to the rotation."""
+    """Passes the client URLs in a member list to the rotation."""
 
     def __init__(self, rotation: Rotation) -> None:
         self._rotation = rotation
 
     def set_result(self, result: ClusterMembersResult, /) -> None:
-        """Take note of where the members are."""
+        """Learn the members' client URLs."""
         self._rotation.learn(url for member in result.members for url in member.client_urls)
 
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """How calls are tried again.
+    """How calls are retried.
 
-    A call that the cluster refuses because it cannot serve *now*, or whose connection breaks,
-    is sent again; a change keeps its request id, so that it is applied at most once.
+    A call is sent again if the cluster can't serve it *now*, or if its connection breaks. A change
+    keeps its request id, so that it is applied at most once.
 
     Attributes:
-        deadline: Seconds after which a call gives up; None for never.
-        base: Seconds of the first pause, at most.
-        cap: Seconds of the longest pause.
-        jitter: Whether each pause is drawn between zero and its length, so that clients that
-            lost the same member do not come back all at once.
-        patience: Seconds that the cluster may be without a leader, while members answer, until
-            calls that need one fail at once with `NoLeader`. None: 5 for a client that has not met
-            a leader yet; the calls of others wait for ``deadline``.
+        deadline: Seconds after which a call fails; None for no limit.
+        base: The first pause, in seconds; it doubles with each attempt.
+        cap: The longest pause, in seconds.
+        jitter: Whether each pause is drawn between zero and its length, so that clients that lost
+            the same member do not all return at once.
+        patience: Seconds that reachable members may be without a leader before calls that need one
+            fail at once with `NoLeader`. With None, that is 5 for a client that has never seen a
+            leader, and other clients wait for ``deadline``.
     """
 
     deadline: float | None = 30.0
@@ -159,12 +159,12 @@ class RetryPolicy:
     def pause(
         self, attempt: int, random: Callable[[], float], longest: float = float("inf")
     ) -> float:
-        """Seconds to wait before the next attempt.
+        """Return the seconds to wait before the next attempt.
 
         Args:
-            attempt: How many attempts have failed so far, from 1 on.
-            random: Gives a number from 0 to 1.
-            longest: Seconds that it may take at most, because something ends soon.
+            attempt: The number of failed attempts so far, from 1.
+            random: Returns a number from 0 to 1.
+            longest: A further upper bound, for example because a lease expires soon.
         """
         length = min(self.cap, longest, self.base * 2.0 ** min(attempt - 1, 30))
         return length * random() if self.jitter else length

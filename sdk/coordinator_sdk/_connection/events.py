@@ -1,4 +1,4 @@
-"""Tell what becomes of a client: to the log, to the program's own function, to telemetry."""
+"""Report client events to the log, to the ``on_event`` callback and to telemetry."""
 
 from __future__ import annotations
 
@@ -52,31 +52,31 @@ LEVELS: Mapping[EventKind, int] = {
     "check_passed": logging.INFO,
 }
 UNREACHABLE_SECONDS = 1.0
-"""How long no endpoint answers until that is worth a warning: a restart takes less."""
+"""How long all endpoints must be down before a warning is logged; a restart takes less."""
 LAST_EVENTS_SECONDS = 0.1
-"""How long the end of a client waits for a function that is told of its last events."""
-UNTOLD_MAX = 1000
-"""How many events wait for a function that does not return; the oldest go first."""
-NAMED_MAX = 5
-"""How many things a message names; others are counted."""
+"""How long closing a client waits for ``on_event`` to handle the last events."""
+PENDING_EVENTS_MAX = 1000
+"""How many events are buffered for a blocked ``on_event``; the oldest are dropped."""
+LISTED_MAX = 5
+"""How many items a message lists; the rest are counted."""
 
 _log = logging.getLogger("coordinator_sdk")
 
 
 @dataclass(frozen=True, slots=True)
 class ClientEvent:
-    """Something that has become of a client, such as the loss of a session.
+    """Something that happened to a client, such as the loss of a session.
 
     Attributes:
         kind: ``connected``, ``disconnected``, ``unreachable`` (no endpoint answers), ``refused``
-            (one will not have this client, or can't be trusted), ``leaderless``,
-            ``leader_found``, ``config_changed``, ``config_refused`` (the newest document can't be
-            used: the one before stays), ``config_defaults`` (those of the program count),
-            ``session_lost``, ``taken_away`` (a lock or the like, while its
-            session lives), ``registered_again``, ``registration_gone`` (replaced, or removed by
-            somebody), ``check_failed`` or ``check_passed`` (of an instance).
-        message: What has happened, for people; the client logs the same.
-        facts: Of what and why, by name: fields of the log record, too.
+            (an endpoint rejects this client, or can't be trusted), ``leaderless``,
+            ``leader_found``, ``config_changed``, ``config_refused`` (the latest document is
+            unusable, so the previous one stays), ``config_defaults`` (the program's defaults
+            apply), ``session_lost``, ``taken_away`` (a lock or other grant, while its session
+            lives), ``registered_again``, ``registration_gone`` (replaced or removed by somebody
+            else), ``check_failed`` or ``check_passed`` (the health check of an instance).
+        message: A human-readable description; the client logs the same text.
+        facts: Details by name, which are also fields of the log record.
     """
 
     kind: EventKind
@@ -86,28 +86,28 @@ class ClientEvent:
 
 @runtime_checkable
 class Telemetry(Protocol):
-    """Measures what a client does; `coordinator_sdk.telemetry` has some."""
+    """Measures what a client does; `coordinator_sdk.telemetry` has implementations."""
 
     def begin(self, operation: str) -> Callable[[BaseException | None], object]:
-        """Begin to measure an operation such as ``kv.put``.
+        """Start measuring an operation such as ``kv.put``.
 
         Returns:
-            What is called at its end, with the error if it failed.
+            The callback for its end, which gets the error if it failed.
         """
 
     def note(self, event: ClientEvent) -> None:
-        """Take note of what has become of the client."""
+        """Record a client event."""
 
 
 class Journal:
-    """Logs what becomes of one client, and tells whoever wants to know.
+    """Logs the events of one client, and passes them to its callback and telemetry.
 
     Args:
-        on_event: Called for each event, apart from the client's own work.
-        telemetry: What counts the events.
+        on_event: Called for each event, in a separate task or thread.
+        telemetry: Counts the events.
 
     Raises:
-        InvalidRequest: ``on_event`` is no function, or ``telemetry`` holds something else.
+        InvalidRequest: ``on_event`` is not callable, or ``telemetry`` is not a list of `Telemetry`.
     """
 
     def __init__(
@@ -119,17 +119,17 @@ class Journal:
             raise InvalidRequest(
                 f"on_event: expected a function, got {on_event!r}", field="on_event"
             )
-        if not _is_list(telemetry):
+        if not _is_telemetry_list(telemetry):
             raise InvalidRequest(
                 "telemetry: expected a list, such as [OpenTelemetry()]", field="telemetry"
             )
         self.telemetry: tuple[Telemetry, ...] = tuple(telemetry)
         self._on_event = on_event
-        self._untold: deque[ClientEvent] = deque(maxlen=UNTOLD_MAX)
-        self._telling: asyncio.Task[None] | None = None
+        self._pending: deque[ClientEvent] = deque(maxlen=PENDING_EVENTS_MAX)
+        self._callback_task: asyncio.Task[None] | None = None
 
     def tell(self, kind: EventKind, message: str, **facts: Any) -> None:
-        """Log an event, and hand it on."""
+        """Log an event, and pass it on."""
         _log.log(LEVELS[kind], message, extra={"event": kind, **facts})
         event = ClientEvent(kind, message, facts)
         for telemetry in self.telemetry:
@@ -138,88 +138,90 @@ class Journal:
             except Exception:
                 _log.exception("telemetry has failed")
         if self._on_event is not None:
-            self._hand_over(event)
+            self._schedule_callback(event)
 
-    def _hand_over(self, event: ClientEvent) -> None:
-        self._untold.append(event)
+    def _schedule_callback(self, event: ClientEvent) -> None:
+        self._pending.append(event)
         loop = asyncio.get_running_loop()
-        telling = self._telling
-        if telling is None or telling.done() or telling.get_loop() is not loop:
-            self._telling = loop.create_task(self._call(), name="coordinator-on-event")
+        task = self._callback_task
+        if task is None or task.done() or task.get_loop() is not loop:
+            self._callback_task = loop.create_task(
+                self._run_callback(), name="coordinator-on-event"
+            )
 
     async def close(self) -> None:
-        """Let the program hear of the last events, which may be why it ends; waits for a moment."""
-        telling = self._telling
-        if telling is not None and telling.get_loop() is asyncio.get_running_loop():
-            await asyncio.wait([telling], timeout=LAST_EVENTS_SECONDS)
+        """Wait briefly for ``on_event``: the last events may explain why the program is ending."""
+        task = self._callback_task
+        if task is not None and task.get_loop() is asyncio.get_running_loop():
+            await asyncio.wait([task], timeout=LAST_EVENTS_SECONDS)
 
-    async def _call(self) -> None:
-        """Call the program's function, for one event after the other."""
-        from .._work import call_function  # Most programs have no such function.
+    async def _run_callback(self) -> None:
+        """Call ``on_event`` for each pending event, in order."""
+        from .._work import call_function  # Most programs have no callback.
 
         assert self._on_event is not None
-        while self._untold:
-            call = partial(self._on_event, self._untold.popleft())
+        while self._pending:
+            call = partial(self._on_event, self._pending.popleft())
             try:
                 await call_function(call, "coordinator-on-event")
             except Exception:
                 _log.exception("on_event has failed")
 
 
-def _is_list(telemetry: Any) -> bool:
+def _is_telemetry_list(telemetry: Any) -> bool:
     is_list = isinstance(telemetry, Iterable) and not isinstance(telemetry, Telemetry)
     return is_list and all(isinstance(each, Telemetry) for each in telemetry)
 
 
 class Outage:
-    """Tells once that there is no connection, however often the client tries to get one. Pure.
+    """Reports an outage once, however many connection attempts fail. Pure.
 
     Args:
-        journal: Whom to tell.
+        journal: Receives the reports.
 
     Attributes:
-        troubles: What became of the last try with each endpoint since there was a connection.
-        is_awaited: Whether a program waits for the first connection, and hears why there is none.
+        last_errors: The last error of each endpoint during this outage.
+        is_awaited: Whether the program is waiting in `connect`, which raises the errors itself.
     """
 
     def __init__(self, journal: Journal) -> None:
-        self.troubles: dict[str, Exception] = {}
+        self.last_errors: dict[str, Exception] = {}
         self.is_awaited = False
         self._journal = journal
         self._since = 0.0
         self._url = ""
         """The endpoint that the client was connected to last."""
         self._reason = ""
-        """Why that connection was lost, as long as it is not told."""
-        self._is_news = True
-        """Whether the next connection is worth a word."""
+        """Why that connection was lost, until that is reported."""
+        self._report_connect = True
+        """Whether the next successful connection is reported."""
         self._is_unreachable = False
         self._refusals: dict[str, str] = {}
-        self._refusals_told: set[str] = set()
+        self._refusals_reported: set[str] = set()
 
     def begin(self, error: Exception, at: float, *, is_move: bool) -> None:
-        """The connection is gone; if the client only moves to another member, that is no news."""
+        """Record a lost connection; a deliberate move is reported only if reconnecting fails."""
         self._since, self._reason = at, _text_of(error)
         if not is_move:
-            self._tell_loss()
+            self._report_loss()
 
     def add(
         self, url: str, error: Exception, at: float, urls: Sequence[str], *, is_refusal: bool
     ) -> None:
-        """One more try has failed; after a refusal somebody has to mend something."""
-        self.troubles[url] = error
+        """Record a failed attempt; ``is_refusal`` means that retrying alone will not help."""
+        self.last_errors[url] = error
         self._since = self._since or at
         if is_refusal:
             text = _text_of(error)
             self._refusals[url] = text if url in text else f"{url} refuses this client: {text}"
         if self.is_awaited:
             return
-        self._tell_loss()
-        self._tell_refusals()
+        self._report_loss()
+        self._report_refusals()
         is_long = at - self._since >= UNREACHABLE_SECONDS
-        if is_long and not self._is_unreachable and self.troubles.keys() >= set(urls):
-            self._is_unreachable = self._is_news = True
-            answers = [f"{url}: {_text_of(self.troubles[url])}" for url in urls]
+        if is_long and not self._is_unreachable and self.last_errors.keys() >= set(urls):
+            self._is_unreachable = self._report_connect = True
+            answers = [f"{url}: {_text_of(self.last_errors[url])}" for url in urls]
             self._journal.tell(
                 "unreachable",
                 f"no coordinator can be reached; trying on ({_listed(answers, '; ')})",
@@ -227,42 +229,42 @@ class Outage:
             )
 
     def end(self, url: str, at: float) -> None:
-        """There is a connection."""
+        """Record a successful connection."""
         seconds = at - self._since if self._since else 0.0
         self._refusals.pop(url, None)
-        self._refusals_told.discard(url)
+        self._refusals_reported.discard(url)
         self.is_awaited = False
-        self._tell_refusals()
-        if self._is_news:
+        self._report_refusals()
+        if self._report_connect:
             after = f" after {seconds:.1f} s" if self._since else ""
             self._journal.tell(
                 "connected", f"connected to {url}{after}", endpoint=url, seconds=seconds
             )
-        self.troubles.clear()
+        self.last_errors.clear()
         self._url, self._since, self._reason = url, 0.0, ""
-        self._is_news = self._is_unreachable = False
+        self._report_connect = self._is_unreachable = False
 
-    def _tell_loss(self) -> None:
+    def _report_loss(self) -> None:
         if self._reason:
-            reason, self._reason, self._is_news = self._reason, "", True
+            reason, self._reason, self._report_connect = self._reason, "", True
             text = f"the connection to {self._url} was lost: {reason}"
             self._journal.tell("disconnected", text, endpoint=self._url, reason=reason)
 
-    def _tell_refusals(self) -> None:
+    def _report_refusals(self) -> None:
         for url, text in self._refusals.items():
-            if url not in self._refusals_told:
-                self._refusals_told.add(url)
+            if url not in self._refusals_reported:
+                self._refusals_reported.add(url)
                 self._journal.tell("refused", text, endpoint=url)
 
 
 def and_with_it(titles: Sequence[str]) -> str:
-    """Say what was lost besides."""
+    """Return a clause that lists what was lost along with a session."""
     return f", and with it {_listed(titles, ', ')}" if titles else ""
 
 
-def _listed(names: Sequence[str], between: str) -> str:
-    more = len(names) - NAMED_MAX
-    return between.join([*names[:NAMED_MAX], *([f"{more} more"] if more > 0 else [])])
+def _listed(names: Sequence[str], separator: str) -> str:
+    more = len(names) - LISTED_MAX
+    return separator.join([*names[:LISTED_MAX], *([f"{more} more"] if more > 0 else [])])
 
 
 def _text_of(error: Exception) -> str:

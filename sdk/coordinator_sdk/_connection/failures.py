@@ -1,7 +1,7 @@
-"""Choose the error of a request that failed: it says whether the change may have happened.
+"""Choose the error of a failed request, which says whether the change may have been applied.
 
-Pure. An error under `NotApplied` says that it certainly did not happen. What refuses a later try
-says that of the later try only, so a change that was in doubt before ends with `OutcomeUnknown`.
+Pure. A `NotApplied` error promises that it was not. The refusal of a retry says that only about the
+retry, so a change that was already in doubt ends with `OutcomeUnknown`.
 """
 
 from __future__ import annotations
@@ -45,19 +45,19 @@ UNCERTAIN = (
     RequestReused,
     UnknownOperation,
 )
-"""Refusals that a member may give before it looks for the outcome of an earlier try."""
+"""Refusals that a member may send before it looks up the outcome of an earlier attempt."""
 
 PASSING = (Exhausted, OutcomeUnknown)
-"""What becomes of greetings while there is no room, or while leadership changes: they go again."""
+"""Temporary failures of a greeting, under overload or during a leader change; it is retried."""
 
 
-def refused(call: PendingCall, error: CoordinatorError) -> CoordinatorError:
-    """Give what a caller is told of a refusal by a member."""
-    return own_refusal(call, error) if isinstance(error, UNCERTAIN) else error
+def refusal_error(call: PendingCall, error: CoordinatorError) -> CoordinatorError:
+    """Return the caller's error for a refusal by a member."""
+    return unknown_if_in_doubt(call, error) if isinstance(error, UNCERTAIN) else error
 
 
-def own_refusal(call: PendingCall, error: CoordinatorError) -> CoordinatorError:
-    """Give what a caller is told of an error that says nothing of its earlier tries."""
+def unknown_if_in_doubt(call: PendingCall, error: CoordinatorError) -> CoordinatorError:
+    """Return the caller's error for a failure that says nothing about earlier attempts."""
     if call.mode != CHANGE or not call.in_doubt or not isinstance(error, NotApplied):
         return error
     return OutcomeUnknown(
@@ -67,37 +67,37 @@ def own_refusal(call: PendingCall, error: CoordinatorError) -> CoordinatorError:
     )
 
 
-def late(
-    call: PendingCall, limit: float, trouble: Exception | None, no_leader: NoLeader | None
+def timeout_error(
+    call: PendingCall, limit: float, last_error: Exception | None, no_leader: NoLeader | None
 ) -> CoordinatorError:
-    """Give what a caller is told whose time is up.
+    """Return the caller's error for a call that has timed out.
 
     Args:
         call: The call.
-        limit: How many seconds it had.
-        trouble: What became of the last connection that broke.
-        no_leader: Tells who was asked for a leader, if there is none.
+        limit: Its timeout, in seconds.
+        last_error: The error that broke the last connection.
+        no_leader: The error to prefer if the cluster has no leader; None if it has one.
     """
     if call.refusal is not None and not call.in_doubt:
         return no_leader or call.refusal
     if not call.id:
-        why = f": {trouble}" if trouble else ""
+        why = f": {last_error}" if last_error else ""
         return no_leader or ConnectFailed(f"no endpoint took the request within {limit:g} s{why}")
     if call.mode == CHANGE:
         return OutcomeUnknown(f"no answer within {limit:g} s: the change may have been applied")
     return no_leader or ConnectionLost(f"no answer within {limit:g} s")
 
 
-def no_answer(urls: Sequence[str], troubles: Mapping[str, Exception]) -> ConnectFailed:
-    """Give what a program is told that could not connect.
+def connect_error(urls: Sequence[str], last_errors: Mapping[str, Exception]) -> ConnectFailed:
+    """Return the error for a client that could not connect.
 
     Args:
-        urls: Where it was to connect to.
-        troubles: What became of the last try with each endpoint.
+        urls: The endpoints that it was given.
+        last_errors: The last error of each endpoint.
     """
     answers = {
         url: error
-        for url, error in troubles.items()
+        for url, error in last_errors.items()
         if isinstance(error, CoordinatorError) and not isinstance(error, ClientError)
     }
     if answers:
@@ -105,12 +105,12 @@ def no_answer(urls: Sequence[str], troubles: Mapping[str, Exception]) -> Connect
         return ConnectFailed(
             f"no coordinator can serve at the moment: {refusals}", endpoints=[*urls]
         )
-    trouble = next(reversed([*troubles.values()]), None)
-    why = f" ({str(trouble) or type(trouble).__name__})" if trouble is not None else ""
-    if isinstance(trouble, ConnectionLost) and trouble.details.get("is_refusal"):
+    last_error = next(reversed([*last_errors.values()]), None)
+    why = f" ({str(last_error) or type(last_error).__name__})" if last_error is not None else ""
+    if isinstance(last_error, ConnectionLost) and last_error.details.get("is_refusal"):
         return ConnectFailed(f"{', '.join(urls)} refused this client{why}", endpoints=[*urls])
     advice = "start one with `make run` or `coordinator serve`"
-    if isinstance(trouble, ConnectionLost) and trouble.details.get("is_stranger"):
+    if isinstance(last_error, ConnectionLost) and last_error.details.get("is_stranger"):
         why, advice = f", but another program{why}", "see that the port is right"
     if [*urls] == [DEFAULT_ENDPOINT]:
         advice += "; if it runs elsewhere, set COORDINATOR_ENDPOINTS, or the URL in the program"

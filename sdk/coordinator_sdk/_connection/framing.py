@@ -1,4 +1,4 @@
-"""Requests to frames: as many as fit, and only what can't be sent is refused.
+"""Encode as many requests as fit into a frame, refusing only those that can never be sent.
 
 Pure.
 """
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ..errors import CoordinatorError
 
 ENVELOPE_BYTES = 64
-"""What a frame adds to its only request."""
+"""Allowance for the frame around a single request."""
 
 
 def frame(
@@ -29,36 +29,36 @@ def frame(
     refuse: Callable[[int, CoordinatorError], None],
     put_back: Callable[[list[tuple[int, Struct]], int], None],
 ) -> bytes:
-    """Give a frame that carries a batch of requests, or as many from its beginning as fit.
+    """Encode a batch of requests, or as many from its start as fit into one frame.
 
     Args:
         floor: The client no longer asks for outcomes of changes below this id.
         batch: The requests with their ids.
-        clock_ms: What the clock of the member says by now; 0 if not known.
-        bytes_max: How large a frame may be.
-        refuse: Told if the first request can't be sent; the frame is empty then.
-        put_back: Given the batch, and how many of it have gone, if others have to wait.
+        clock_ms: The estimated time on the member's clock; 0 if unknown.
+        bytes_max: The size limit of a frame.
+        refuse: Called if the first request can't be sent; the result is empty then.
+        put_back: Called with the batch and the number of requests handled, if others must wait.
     """
     count = len(batch)
     while True:
         taken = batch if count == len(batch) else batch[:count]
-        fault: InvalidRequest
+        problem: InvalidRequest
         try:
             payload = MSGPACK.encode_requests(floor, taken, clock_ms)
         except (ValueError, OverflowError, TypeError, RecursionError) as error:
-            fault = InvalidRequest(f"{_name_of(batch[0][1])}: can't be encoded: {error}")
+            problem = InvalidRequest(f"{_name_of(batch[0][1])}: can't be encoded: {error}")
             fitting = count // 2
         else:
             size = len(payload)
             if size <= bytes_max + (ENVELOPE_BYTES if count == 1 else 0):
                 break
-            fault = RequestTooLarge(
+            problem = RequestTooLarge(
                 f"{_name_of(batch[0][1])}: the request has {size} bytes, the limit is {bytes_max}",
                 limit=bytes_max,
             )
             fitting = min(count // 2, count * bytes_max // size)
         if count == 1:
-            refuse(batch[0][0], fault)
+            refuse(batch[0][0], problem)
             payload = b""
             break
         count = max(1, fitting)

@@ -1,7 +1,7 @@
-"""Who the client is: what it says first on every connection, and says again before that expires.
+"""The client's credential: which proof to send on a connection, and when to renew it.
 
-No loop and no socket; time is an argument, in seconds of the client's clock, and randomness is
-handed in. Only the function of a `Token` is called from here.
+No loop and no socket; time, in seconds of the client's clock, and randomness are passed in. The
+only outside code called from here is the function of a `Token`.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ Proof = Login | Reauthenticate
 
 NEVER = float("inf")
 RENEW_FROM, RENEW_SPREAD = 0.5, 0.25
-"""The part of a token's life after which it is renewed, and how far that is spread: clients that
-were started together do not come back all at once."""
+"""The fraction of a token's lifetime after which it is renewed, and the jitter on that, so that
+clients that started together do not all renew at once."""
 
 _ADVICE: dict[type[Any], str] = {
     type(None): "authentication is on: pass auth=Password(...), Token(...) or ApiKey(...)",
@@ -43,10 +43,10 @@ _ADVICE: dict[type[Any], str] = {
 
 
 class Prover:
-    """Knows how to prove who the client is.
+    """Builds the requests that authenticate the client, and caches its token.
 
     Attributes:
-        is_anonymous: Whether the cluster did not want to know, as its authentication was off.
+        is_anonymous: Whether the cluster declined the proof because authentication is off.
     """
 
     def __init__(self, auth: Credential | None, random: Callable[[], float]) -> None:
@@ -61,15 +61,15 @@ class Prover:
         self.is_anonymous: bool = False
 
     async def proof(self, at: float, *, is_renewal: bool = False) -> Proof | None:
-        """Make the request that proves who the client is; None if it has no credential.
+        """Return the request that authenticates the client; None if it has no credential.
 
         Args:
             at: The time.
-            is_renewal: Whether what was proved with before is not enough any more.
+            is_renewal: Whether to ignore the cached token.
 
         Raises:
-            ConnectFailed: The function of the token failed; it may work later.
-            Unauthenticated: It gave no token.
+            ConnectFailed: The token function raised; it may work later.
+            Unauthenticated: The token function returned no token.
         """
         auth = self._auth
         if auth is None:
@@ -81,56 +81,57 @@ class Prover:
         if isinstance(auth, ApiKey):
             return Reauthenticate(auth.key.strip())
         try:
-            return Reauthenticate(await _text_of(auth))
+            return Reauthenticate(await _fetch_token(auth))
         except ConnectFailed:
             if self._token and at < self._expires_at and not is_renewal:
                 return Reauthenticate(self._token)
             raise
 
     def accepted(self, proof: Proof, result: LoginResult | Identity, at: float) -> None:
-        """Take note that a proof was accepted.
+        """Cache the token of an accepted proof, and schedule its renewal.
 
         Args:
-            proof: What was proved with.
+            proof: The request.
             result: The answer.
             at: When the proof was sent.
         """
         self.is_anonymous = False
         token = result.token if isinstance(result, LoginResult) else _token_of(proof)
         if token == self._token:
-            return  # Its end is known.
-        self._token, life = token, NEVER
+            return  # Its expiry is known already.
+        self._token, lifetime = token, NEVER
         if result.expires_ms:
-            life = (result.expires_ms - (result.clock_ms or time.time() * 1000)) / 1000
-        self._expires_at = at + life
-        self._renew_at = at + life * (RENEW_FROM + RENEW_SPREAD * self._random())
+            lifetime = (result.expires_ms - (result.clock_ms or time.time() * 1000)) / 1000
+        self._expires_at = at + lifetime
+        self._renew_at = at + lifetime * (RENEW_FROM + RENEW_SPREAD * self._random())
 
     def refused(self, proof: Proof, error: CoordinatorError) -> bool:
-        """Take note that a proof was refused.
+        """Handle the refusal of a proof.
 
         Returns:
-            Whether that is no failure: nobody wants to know, or there is another way at once.
+            True if that is not a failure: authentication is off, or only the cached token was
+            rejected, and a new one can be had.
         """
         self.is_anonymous = isinstance(error, Conflict) and error.message == AUTH_NOT_ENABLED
         if self.is_anonymous:
             self._token, self._renew_at = "", NEVER
             return True
-        was_kept = bool(self._token) and _token_of(proof) == self._token
-        if was_kept and self._is_renewable and isinstance(error, Unauthenticated):
+        was_cached = bool(self._token) and _token_of(proof) == self._token
+        if was_cached and self._is_renewable and isinstance(error, Unauthenticated):
             self._token = ""
             return True
         return False
 
     def postpone(self, at: float, error: CoordinatorError) -> None:
-        """Try no earlier than ``at``; never by itself if proving again can't help."""
+        """Schedule the next renewal for ``at``, or for never if the credential was rejected."""
         self._renew_at = NEVER if isinstance(error, Unauthenticated) else at
 
     def is_due(self, at: float) -> bool:
-        """Whether to prove again now, while what was proved before still counts."""
+        """Whether it is time to renew the token."""
         return at >= self._renew_at and self._is_renewable
 
     def next_at(self) -> float | None:
-        """When it is due; None for never."""
+        """Return when the token is to be renewed; None for never."""
         return self._renew_at if self._renew_at < NEVER and self._is_renewable else None
 
     @property
@@ -140,15 +141,15 @@ class Prover:
 
     @property
     def token(self) -> str:
-        """What was proved with, or given for it; empty for nothing."""
+        """The current token or API key; empty if there is none."""
         return self._token
 
     def headers(self) -> dict[str, str]:
-        """Give what a plain HTTP request carries to be this client's."""
+        """Return the headers that authenticate a plain HTTP request as this client."""
         return {"Authorization": f"Bearer {self._token}"} if self._token else {}
 
     def advised(self, error: CoordinatorError) -> CoordinatorError:
-        """Give a refusal with what mends it; other errors as they are."""
+        """Add advice on how to fix it to an `Unauthenticated`; return other errors unchanged."""
         if not isinstance(error, Unauthenticated) or "reply" in error.details:
             return error
         advice = _ADVICE[type(self._auth)]
@@ -159,7 +160,7 @@ class Prover:
         )
 
     def is_wanted(self, error: CoordinatorError) -> bool:
-        """Whether a refusal says that the client should prove again who it is."""
+        """Whether a refusal means that the client should authenticate again."""
         if self._auth is None:
             return False
         return isinstance(error, Unauthenticated) or (
@@ -171,7 +172,7 @@ def _token_of(proof: Proof) -> str:
     return proof.token if isinstance(proof, Reauthenticate) else ""
 
 
-async def _text_of(auth: Token) -> str:
+async def _fetch_token(auth: Token) -> str:
     text: Any = auth.token
     try:
         if inspect.iscoroutinefunction(text):
@@ -181,7 +182,7 @@ async def _text_of(auth: Token) -> str:
         if inspect.isawaitable(text):
             text = await text
     except Exception as error:
-        # Its words are not ours to repeat: they may hold what it asked with.
+        # Leave out its message, which may contain secrets.
         raise ConnectFailed(
             f"the function of auth=Token(...) failed with {type(error).__name__}"
         ) from error

@@ -1,4 +1,4 @@
-"""What the cluster sends: answers go to their callers, items to their streams.
+"""The receiving half of the conversation: answers go to their callers, items to their streams.
 
 Pure.
 """
@@ -15,8 +15,8 @@ from ..protocol.cluster import Ping
 from ..protocol.frames import Failure, Header, Item, Part, Result
 from ..protocol.frames import Stream as StreamItem
 from ..protocol.kv import Cancel, Credit
-from .calls import CHANGE, NOBODY, NOTICE, READ, PendingCall, Unproven, nothing
-from .failures import own_refusal, refused
+from .calls import CHANGE, NOBODY, NOTICE, READ, PendingCall, PendingReauth, decode_nothing
+from .failures import refusal_error, unknown_if_in_doubt
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -27,33 +27,33 @@ if TYPE_CHECKING:
     from .endpoints import RetryPolicy
 
 WINDOW_CHANGES_MAX = 256
-"""Changes that may have been sent since the oldest unanswered one."""
+"""How many changes may be sent, counted from the oldest unanswered one."""
 
 NEVER = float("inf")
 
-_KINDS: Any = Item
-_ITEM: Callable[[bytes], Item] = msgspec.msgpack.Decoder(_KINDS).decode
+_ITEM_TYPES: Any = Item
+_decode_item: Callable[[bytes], Item] = msgspec.msgpack.Decoder(_ITEM_TYPES).decode
 _UNSENT = Ping()
-"""In place of a stream's request, which is made when it is sent."""
+"""Placeholder for a stream's request, which is built when it is sent."""
 
 
 class Inbox:
-    """The state of the conversation, and what the cluster does to it.
+    """The state of the conversation, and the handling of what the cluster sends.
 
     Attributes:
         client: The id that the cluster gave this client; 0 before the first greeting.
         cluster: The id of the cluster; 0 before the first greeting.
         revision: The highest revision seen.
-        header: What the last frame said of its member.
-        greeted: Whether a connection stands and requests may be sent.
-        is_registered: Whether changes may be sent on it, once there is a leader.
-        is_forgotten: Whether the cluster has forgotten this client: it has to be greeted anew.
-        no_leader: Tells that there is no leader, and who was asked; None if there is one.
-        give_up: The same, but only once calls should not wait for a leader any longer.
-        told_endpoints: Where it said that the others are, until somebody takes note.
+        header: The header of the last frame.
+        greeted: Whether the greeting was answered on this connection, so that requests may be sent.
+        is_registered: Whether changes may be sent on this connection, once there is a leader.
+        is_forgotten: Whether the cluster has forgotten this client, which must then greet again.
+        no_leader: Returns the `NoLeader` error to report; None if there is a leader.
+        give_up: Like ``no_leader``, but None while calls should still wait for a leader.
+        announced_endpoints: Other members' endpoints from a closing notice, until they are learned.
         queue: Calls to be sent; `submit` appends.
-        is_cut: Whether requests wait for another frame, because they are large.
-        unproven: Calls that wait for the client to prove anew who it is.
+        is_batch_limited: Whether batches are kept small, because a recent one did not fit a frame.
+        reauth: Calls that wait for the client to authenticate again.
     """
 
     greeted: bool
@@ -69,34 +69,34 @@ class Inbox:
         self.greeted = self.is_registered = self.is_forgotten = False
         self.no_leader: Callable[[float], NoLeader | None] = lambda now: None
         self.give_up: Callable[[float], NoLeader | None] = lambda now: None
-        self.told_endpoints: list[str] = []
+        self.announced_endpoints: list[str] = []
         self.queue: deque[PendingCall] = deque()
-        self.is_cut: bool = False
-        self.unproven: Unproven = Unproven()
-        self.trouble: Exception | None = None
+        self.is_batch_limited: bool = False
+        self.reauth: PendingReauth = PendingReauth()
+        self.last_error: Exception | None = None
         self.window_max = self._window_granted = WINDOW_CHANGES_MAX
         self._policy = policy
         self._random = random
         self._greeted_at = 0.0
         self._next_id = self._taken_from = 1
-        """The next new id, and the first one that the last frame has used."""
+        """The next unused id, and the first new id of the last frame."""
         self._room = 1
-        """How many requests the next frame may have, while `is_cut`."""
+        """How many requests the next frame may have, while `is_batch_limited`."""
         self._calls: dict[int, PendingCall] = {}
-        """What was sent and has no answer, by id."""
+        """Calls that were sent and are not answered yet, by id."""
         self._streams: dict[int, ClientStream[Any]] = {}
         self._window: deque[int] = deque()
         """The ids of the changes that were sent since the oldest unanswered one."""
         self._blocked: deque[PendingCall] = deque()
         """Changes that wait for room in the window."""
         self._to_resend: list[PendingCall] = []
-        """Calls that leave with the next frame under the ids that they had before."""
+        """Calls to send in the next frame under their previous ids."""
         self._delayed: list[tuple[float, PendingCall]] = []
-        """Calls that the cluster wants to have later, and when."""
+        """Calls to retry later, each with its time."""
         self._parts: list[bytes] = []
-        """What has come of a large item."""
+        """The parts of a large item received so far."""
         self._idle_streams: dict[ClientStream[Any], None] = {}
-        """Streams to open again once a connection stands."""
+        """Streams to reopen on the next connection."""
 
     # ------------------------------------------------------------- what callers do
 
@@ -105,11 +105,11 @@ class Inbox:
         self.queue.append(call)
 
     def open(self, stream: ClientStream[Any], limit: float | None = None) -> None:
-        """Open a stream; it opens itself again after every broken connection."""
+        """Open a stream; it is reopened after every broken connection."""
         self.queue.append(self._opening(stream, limit))
 
     def close(self, stream: ClientStream[Any]) -> None:
-        """End a stream."""
+        """Close a stream."""
         self._idle_streams.pop(stream, None)
         stream.closed = True
         if stream.id:
@@ -119,7 +119,7 @@ class Inbox:
             stream.id = 0
 
     def grant(self, stream: ClientStream[Any], amount: int) -> None:
-        """Let the server send that many more items of a stream."""
+        """Let the server send ``amount`` more items of a stream."""
         if stream.id and self.greeted:
             self._notice(Credit(stream.id, amount))
 
@@ -132,18 +132,18 @@ class Inbox:
         return bool(self._streams or self._idle_streams)
 
     def wants_flush(self) -> bool:
-        """Whether `take` would give something."""
+        """Whether `take` may have something to send."""
         return bool(self.queue or self._to_resend or self._blocked)
 
     def refuse(self, id: int, error: CoordinatorError) -> None:
-        """Fail a request that was taken but could not be encoded."""
+        """Fail a request that already has an id, such as one that could not be encoded."""
         call = self._calls.pop(id, None)
         self._streams.pop(id, None)
         if call is not None:
-            call.fail(own_refusal(call, error))
+            call.fail(unknown_if_in_doubt(call, error))
 
     def _notice(self, body: Struct) -> None:
-        self.queue.append(PendingCall(body, nothing, NOTICE, NOBODY))
+        self.queue.append(PendingCall(body, decode_nothing, NOTICE, NOBODY))
 
     def _opening(self, stream: ClientStream[Any], limit: float | None) -> PendingCall:
         return PendingCall(_UNSENT, stream.decode, stream.mode, stream, stream, limit)
@@ -151,10 +151,10 @@ class Inbox:
     # ------------------------------------------------------------- receiving
 
     def receive(self, header: Header, items: Iterable[Item], now: float) -> None:
-        """Take in a frame.
+        """Handle a frame.
 
         Args:
-            header: Who sent it, and where it stood.
+            header: The member that sent it, and that member's state.
             items: Its items, in order.
             now: The time, in seconds.
         """
@@ -187,9 +187,9 @@ class Inbox:
                 self._parts.append(item.data)
                 if item.is_last:
                     whole, self._parts = b"".join(self._parts), []
-                    self.receive(header, [_ITEM(whole)], now)
+                    self.receive(header, [_decode_item(whole)], now)
             else:
-                self.told_endpoints = item.endpoints
+                self.announced_endpoints = item.endpoints
 
     def _stream_answered(self, stream: ClientStream[Any], item: Result, value: Any) -> None:
         if not stream.done():
@@ -211,7 +211,7 @@ class Inbox:
                 if stream.read is None:
                     stream.deliver(raw)
                 else:
-                    if read is not stream.read:  # A thousand watches of a key read it once.
+                    if read is not stream.read:  # A thousand watches of a key decode it once.
                         shared, read = stream.read(raw), stream.read
                     stream.take_in(shared)
             except (ValueError, RecursionError) as error:
@@ -220,27 +220,27 @@ class Inbox:
             if stream.closed or stream.error is not None:
                 streams.pop(id, None)
             elif stream.owed * 2 >= stream.credit and (due := stream.credit_due()):
-                self.grant(stream, due)  # for what was received before and dropped
+                self.grant(stream, due)  # for duplicates that were dropped
 
     def _failure(self, item: Failure, now: float) -> None:
-        error = self.unproven.advised(error_from_wire(item.code, item.message, item.details))
+        error = self.reauth.advised(error_from_wire(item.code, item.message, item.details))
         call = self._calls.get(item.id)
         if call is None:
             stream = self._streams.pop(item.id, None)
             if stream is not None and not stream.done():
                 self._stream_ended(stream, error, now)
             return
-        if self.unproven.holds(call, error):
+        if self.reauth.holds(call, error):
             return
         if call.mode == CHANGE and type(error) is OutcomeUnknown and "client" in error.details:
             self.is_forgotten, self.client, self.window_max = True, 0, 0
             call.refusal = error
             return
-        over = self.give_up(now) if type(error) is NoLeader and may_give_up(call) else None
-        if over is not None:
-            self.refuse(item.id, over)
+        no_leader = self.give_up(now) if type(error) is NoLeader and may_give_up(call) else None
+        if no_leader is not None:
+            self.refuse(item.id, no_leader)
             return
-        if call.goes_on(error) and call.mode in (READ, CHANGE) and not call.sink.done():
+        if call.should_retry(error) and call.mode in (READ, CHANGE) and not call.sink.done():
             call.attempts += 1
             call.refusal = error
             pause = self._policy.pause(call.attempts, self._random)
@@ -253,11 +253,11 @@ class Inbox:
                 self._stream_ended(call.stream, error, now)
         else:
             knows_retries = self.header.clock_ms > 0  # true of every member that sends its clock
-            call.fail(error if knows_retries else refused(call, error))
+            call.fail(error if knows_retries else refusal_error(call, error))
 
     def _stream_ended(self, stream: ClientStream[Any], error: CoordinatorError, now: float) -> None:
         stream.id = 0
-        if error.retryable or self.unproven.wants(error) or stream.survives(error):
+        if error.retryable or self.reauth.wants(error) or stream.survives(error):
             stream.attempts += 1
             pause = self._policy.pause(stream.attempts, self._random)
             self._delayed.append((now + pause, self._opening(stream, NEVER)))
@@ -266,5 +266,5 @@ class Inbox:
 
 
 def may_give_up(call: PendingCall) -> bool:
-    """Whether a call need not wait for a leader as long as its caller would."""
+    """Whether a call may fail early with `NoLeader`, instead of waiting for its timeout."""
     return call.limit is None and not call.in_doubt

@@ -1,7 +1,7 @@
-"""Find a member that has a leader, while the one at hand has none.
+"""Find a member that has a leader, while the current one has none.
 
-A member without a leader goes on answering `serializable` reads, so a client stays with it.
-Meanwhile it asks the other endpoints, and goes to the first that has a leader.
+A member without a leader still answers `serializable` reads, so the client stays with it. Meanwhile
+it polls the other endpoints, and moves to the first that has a leader.
 """
 
 from __future__ import annotations
@@ -22,23 +22,23 @@ if TYPE_CHECKING:
     from .tls import Trust
 
 ANSWER_SECONDS_MAX = 1.0
-"""How long another endpoint may take to tell whether it has a leader."""
+"""Timeout for asking another endpoint whether it has a leader."""
 
 PATIENCE_SECONDS = 5.0
-"""How long a cluster may be without a leader until new clients are told at once."""
+"""How long a cluster may lack a leader before the calls of new clients fail at once."""
 ELECTION_SECONDS = 0.5
-"""How long the member at hand is given to find a leader, before others are asked."""
-NONE = "has no leader"
-_QUESTION = b"GET /readyz HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n\r\n"
+"""How long the current member gets to find a leader before others are asked."""
+NO_LEADER = "has no leader"
+_READY_REQUEST = b"GET /readyz HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n\r\n"
 
 
 @dataclass(frozen=True, slots=True)
 class Leaderless:
-    """That no member which the client reaches has a leader.
+    """Describes a cluster in which no member that the client reaches has a leader.
 
     Attributes:
-        seconds: For how long the member at hand has had none; what it answers may be as old.
-        members: How each endpoint answered when it was asked last, by URL.
+        seconds: How long the current member has had none; its answers may be this stale.
+        members: The last answer of each endpoint, by URL.
     """
 
     seconds: float
@@ -46,19 +46,19 @@ class Leaderless:
 
 
 class LeaderSearch:
-    """Knows since when the member at hand has had no leader, and looks for one that has.
+    """Tracks how long the current member has had no leader, and looks for one that has.
 
     Args:
         rotation: The endpoints.
-        trust: How TLS is spoken.
-        policy: When calls are told.
-        pause: Gives the seconds between a round and the next one.
+        trust: The TLS settings.
+        policy: Its ``patience`` decides when calls fail early.
+        pause: Returns the seconds to wait after a round.
         go_to: Connects to another endpoint.
-        journal: Is told that there is no leader, and that there is one again.
+        journal: Receives the ``leaderless`` and ``leader_found`` events.
 
     Attributes:
-        since: When the member at hand last had a leader; 0 while it has one.
-        rounds: How often the others have been asked in vain.
+        since: When the current member last had a leader; 0 while it has one.
+        rounds: How many rounds have found no leader.
     """
 
     def __init__(
@@ -79,26 +79,26 @@ class LeaderSearch:
         self._journal = journal
         self._others: dict[str, str] = {}
         self.rounds = 0
-        self._has_met_leader = False
+        self._has_seen_leader = False
         self._task: asyncio.Task[None] | None = None
 
     def begin(self, leaderless_ms: int, at: float) -> None:
-        """Take note of what the member at hand has told; look for another one."""
+        """Record that the current member has no leader, and start the search."""
         self.since = at - leaderless_ms / 1000
         if self._task is None:
-            looking = self._look(max(0.0, ELECTION_SECONDS - leaderless_ms / 1000))
-            self._task = asyncio.get_running_loop().create_task(looking, name="find-leader")
+            search = self._search(max(0.0, ELECTION_SECONDS - leaderless_ms / 1000))
+            self._task = asyncio.get_running_loop().create_task(search, name="find-leader")
 
     def pause(self) -> None:
-        """Leave off looking: the connection is gone, and every endpoint is tried anyway."""
+        """Stop searching: the connection is gone, and every endpoint will be tried anyway."""
         self.since = 0.0
         if self._task is not None:
             self._task.cancel()
             self._task = None
 
     def end(self) -> None:
-        """There is a leader."""
-        self._has_met_leader = True
+        """Stop searching: the current member has a leader."""
+        self._has_seen_leader = True
         self.pause()
         if self.rounds:
             url = self._rotation.current().url
@@ -109,23 +109,23 @@ class LeaderSearch:
         self._others = {}
 
     def state(self, at: float) -> Leaderless | None:
-        """Tell how it stands; None if there is a leader."""
+        """Return the state of the search; None if there is a leader."""
         if not self.since:
             return None
-        members = {self._rotation.current().url: NONE, **self._others}
+        members = {self._rotation.current().url: NO_LEADER, **self._others}
         return Leaderless(max(0.0, at - self.since), members)
 
-    def error(self, at: float) -> NoLeader | None:
-        """Say why a call can't be served; None if there may be a leader soon."""
+    def give_up_error(self, at: float) -> NoLeader | None:
+        """Return the error for calls that should stop waiting; None while they should wait."""
         state, patience = self.state(at), self._policy.patience
         if patience is None:
-            patience = float("inf") if self._has_met_leader else PATIENCE_SECONDS
+            patience = float("inf") if self._has_seen_leader else PATIENCE_SECONDS
         if state is None or not self.rounds or state.seconds < patience:
             return None
-        return self.explained(at)
+        return self.no_leader_error(at)
 
-    def explained(self, at: float) -> NoLeader | None:
-        """Say that there is no leader, and who was asked; None if there is one."""
+    def no_leader_error(self, at: float) -> NoLeader | None:
+        """Return an error that lists each endpoint's answer; None if there is a leader."""
         state = self.state(at)
         if state is None:
             return None
@@ -136,23 +136,23 @@ class LeaderSearch:
             members=dict(state.members),
         )
 
-    async def _look(self, delay: float) -> None:
+    async def _search(self, delay: float) -> None:
         """Ask the other endpoints, round after round, until one has a leader."""
         await asyncio.sleep(delay)
         while True:
-            here = self._rotation.current()
-            others = [endpoint for endpoint in self._rotation.all if endpoint.url != here.url]
-            answers = await asyncio.gather(*map(self._ask, others))
+            current = self._rotation.current()
+            others = [endpoint for endpoint in self._rotation.all if endpoint.url != current.url]
+            answers = await asyncio.gather(*map(self._probe, others))
             if "" in answers:
                 self._task = None
                 self._go_to(others[answers.index("")])
                 return
             self._others = {
-                endpoint.url: what for endpoint, what in zip(others, answers, strict=True)
+                endpoint.url: answer for endpoint, answer in zip(others, answers, strict=True)
             }
             self.rounds += 1
             if self.rounds == 1:
-                members = {here.url: NONE, **self._others}
+                members = {current.url: NO_LEADER, **self._others}
                 self._journal.tell(
                     "leaderless",
                     f"no leader: {_listed(members)}. Watches stand still and changes wait; "
@@ -161,8 +161,8 @@ class LeaderSearch:
                 )
             await asyncio.sleep(self._pause(self.rounds))
 
-    async def _ask(self, endpoint: Endpoint) -> str:
-        """Ask an endpoint whether it has a leader; returns what is wrong, or nothing."""
+    async def _probe(self, endpoint: Endpoint) -> str:
+        """Ask an endpoint whether it has a leader; return what is wrong, or an empty string."""
         writer: asyncio.StreamWriter | None = None
         try:
             async with asyncio.timeout(ANSWER_SECONDS_MAX):
@@ -173,7 +173,7 @@ class LeaderSearch:
                     ssl=context,
                     server_hostname=self._trust.name(endpoint) if context else None,
                 )
-                writer.write(_QUESTION % endpoint.authority.encode())
+                writer.write(_READY_REQUEST % endpoint.authority.encode())
                 status = (await reader.readline()).split()
         except TimeoutError:
             return "does not answer"
@@ -185,8 +185,8 @@ class LeaderSearch:
             if writer is not None:
                 with contextlib.suppress(OSError):
                     writer.transport.abort()
-        return "" if status[1:2] == [b"200"] else NONE
+        return "" if status[1:2] == [b"200"] else NO_LEADER
 
 
 def _listed(members: Mapping[str, str]) -> str:
-    return "; ".join(f"{url} {what}" for url, what in members.items())
+    return "; ".join(f"{url} {answer}" for url, answer in members.items())

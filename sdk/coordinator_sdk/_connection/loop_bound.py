@@ -1,7 +1,7 @@
-"""Which event loop, and which process, a connection belongs to.
+"""Ties a connection to one event loop and one process.
 
-A connection cannot follow its client into another one. There the client begins a new connection by
-itself: in a process that was forked, and when the event loop of the former one has ended.
+A connection cannot move with its client. The client therefore starts a new one in a forked process,
+and when the event loop of the previous connection has ended.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ if TYPE_CHECKING:
 
 _begun: weakref.WeakSet[LoopBound] = weakref.WeakSet()
 _inherited: list[LoopBound] = []
-"""What a forked process has of its parent's connections. It is kept, because freeing it would
-unregister sockets from the selector that both share."""
+"""The parent's connections in a forked process. They are kept alive, because freeing them would
+unregister sockets from the selector that both processes share."""
 
 
 class LoopBound:
-    """A connection as part of an event loop.
+    """The part of a connection that knows its event loop.
 
     Attributes:
-        closing: Whether the client is being closed; what it holds is given back meanwhile.
-        closed: Whether it has been.
-        entered_by: The statement that connects this kind of client.
-        connects_itself: Whether it is begun by the first call, as its client was connected before.
-        make_successor: Makes the connection that takes the place of this one.
+        closing: Whether the client is being closed, and is releasing what it holds.
+        closed: Whether the client has been closed.
+        entered_by: The statement that connects this kind of client, for error messages.
+        connects_itself: Whether the first call starts it, because its client was connected before.
+        make_successor: Creates the connection that replaces this one.
     """
 
     entered_by = "async with"
@@ -46,15 +46,15 @@ class LoopBound:
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
-        """The event loop at hand.
+        """The running event loop.
 
         Raises:
-            ClientClosed: The client is not connected, or belongs to another one that runs.
+            ClientClosed: The client is not connected, or belongs to another running loop.
         """
         return self._here().own_loop
 
     def create_future(self) -> asyncio.Future[Any]:
-        """Make a future of the event loop at hand; see `loop`."""
+        """Create a future in the running event loop; see `loop`."""
         loop = self._loop
         if loop is None or self.closed or loop is not asyncio.get_running_loop():
             loop = self.loop
@@ -62,18 +62,18 @@ class LoopBound:
 
     @property
     def own_loop(self) -> asyncio.AbstractEventLoop:
-        """The event loop that it was begun in."""
+        """The event loop in which it was started."""
         if self._loop is None:
             raise self.not_connected()
         return self._loop
 
     @property
     def is_begun(self) -> bool:
-        """Whether it was begun, in whichever event loop."""
+        """Whether it was started, in any event loop."""
         return self._loop is not None
 
     def not_connected(self) -> ClientClosed:
-        """The error that says why nothing can be sent."""
+        """Return the error that says why nothing can be sent."""
         if self.closed or self.closing:
             return ClientClosed("the client has been closed")
         return ClientClosed(
@@ -81,18 +81,18 @@ class LoopBound:
         )
 
     def is_elsewhere(self) -> bool:
-        """Whether it was begun in another event loop than the one that runs here."""
+        """Whether it was started in an event loop other than the running one."""
         return self._loop is not None and self._loop is not asyncio.get_running_loop()
 
     def runs_elsewhere(self) -> bool:
-        """Whether its own event loop runs, and is not the one that runs here."""
+        """Whether it belongs to another event loop that is still running."""
         return self.is_elsewhere() and self.own_loop.is_running()
 
     def _here(self) -> Self:
-        """Give the connection to use in the event loop at hand.
+        """Return the connection to use in the running event loop: this one, or its successor.
 
         Raises:
-            ClientClosed: The client is not connected, or belongs to another one that runs.
+            ClientClosed: The client is not connected, or belongs to another running loop.
         """
         if self.closed:
             raise self.not_connected()
@@ -117,11 +117,11 @@ class LoopBound:
         return self
 
     def _begin(self) -> asyncio.Future[None]:
-        """Connect, in the background; returns what is done once that has happened."""
+        """Start connecting in the background; return a future for the first connection."""
         raise NotImplementedError
 
     def _sever(self, reason: str) -> None:
-        """Let go of the socket, without a word over it and without its event loop."""
+        """Abandon the socket, without writing to it or using its event loop."""
         raise NotImplementedError
 
     def _note_begun(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -130,12 +130,12 @@ class LoopBound:
 
 
 def begun_connections() -> list[LoopBound]:
-    """Give the connections of this process that were begun, the closed ones too."""
+    """Return the connections started in this process, including closed ones."""
     return list(_begun)
 
 
 def _forked() -> None:
-    """Leave the parent's connections to the parent."""
+    """In a forked child, abandon the parent's connections and prepare their successors."""
     for link in begun_connections():
         _inherited.append(link)
         if not link.closed and link._successor is None and link.make_successor is not None:

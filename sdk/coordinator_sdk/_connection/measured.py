@@ -1,4 +1,4 @@
-"""The connection of a client whose operations are measured."""
+"""The connection of a client with telemetry."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from ..protocol.requests import BaseRequest
     from .client_stream import ClientStream
 
-    Ends = Sequence[Callable[[BaseException | None], object]]
-    """What is to be called at the end of an operation, with its error."""
+    EndCallbacks = Sequence[Callable[[BaseException | None], object]]
+    """The callbacks for the end of an operation, which get its error."""
 
 T = TypeVar("T")
 
@@ -26,15 +26,15 @@ _log = logging.getLogger("coordinator_sdk")
 
 
 class MeasuredConnection(ClusterConnection):
-    """Measures what somebody waits for, with all retries; waiting for a lock is one operation.
+    """Measures each awaited operation, including retries; waiting for a lock counts as one.
 
-    Telemetry that fails is logged, and changes nothing for whoever waits.
+    An exception in telemetry is logged, and does not affect the caller.
     """
 
     def call(self, body: BaseRequest[T], limit: float | None = None) -> asyncio.Future[T]:
         ends = self._begin_operation(body)
         try:
-            # Not the method of `here`, which would measure once more.
+            # The base class's method: a successor's own would measure it again.
             answer = ClusterConnection.call(self._here(), body, limit)
         except BaseException as error:
             _end(ends, error)
@@ -53,7 +53,7 @@ class MeasuredConnection(ClusterConnection):
             stream.awaited.add_done_callback(partial(_answered, ends))
         super().open(stream, limit)
 
-    def _begin_operation(self, body: BaseRequest[Any]) -> Ends:
+    def _begin_operation(self, body: BaseRequest[Any]) -> EndCallbacks:
         operation = str(body.__struct_config__.tag)
         ends: list[Callable[[BaseException | None], object]] = []
         for telemetry in self.journal.telemetry:
@@ -64,7 +64,7 @@ class MeasuredConnection(ClusterConnection):
         return ends
 
 
-def _answered(ends: Ends, answer: asyncio.Future[Any]) -> None:
+def _answered(ends: EndCallbacks, answer: asyncio.Future[Any]) -> None:
     if answer.cancelled():
         _end(ends, asyncio.CancelledError())
         return
@@ -75,7 +75,7 @@ def _answered(ends: Ends, answer: asyncio.Future[Any]) -> None:
     _end(ends, error)
 
 
-def _end(ends: Ends, error: BaseException | None) -> None:
+def _end(ends: EndCallbacks, error: BaseException | None) -> None:
     for end in ends:
         try:
             end(error)

@@ -1,4 +1,4 @@
-"""Who this process is, as operators see it, and as told apart from its parent."""
+"""The identity of this process, and detection of forks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def process_facts() -> tuple[str, str, int]:
-    """Who this process is: application, host and process id."""
+    """Return the application name, host name and process id."""
     import __main__
 
     path = getattr(__main__, "__file__", None) or ""
@@ -26,30 +26,30 @@ def process_facts() -> tuple[str, str, int]:
 
 
 class Process:
-    """This process, as told apart from the one that it was forked from.
+    """Per-process state, which is reset after a fork.
 
     Attributes:
-        closes_at_exit: Whether what closes its clients at its end is registered.
+        closes_at_exit: Whether the exit handler that closes its clients is registered.
     """
 
     def __init__(self) -> None:
         self._pid = os.getpid()
         self._generation = 0
         self._fork_callbacks: list[Callable[[], None]] = []
-        self._begin()
+        self._reset()
 
     @property
     def generation(self) -> int:
-        """How many forks lie before it; uWSGI forks without a word to Python."""
+        """How many forks led to this process. Checks the pid: uWSGI forks behind Python's back."""
         if os.getpid() != self._pid:
             self.forked()
         return self._generation
 
     def after_fork(self, callback: Callable[[], None]) -> None:
-        """Have something done in every child, as soon as it is known to be one."""
+        """Register a callback to run in every child, as soon as the fork is detected."""
         self._fork_callbacks.append(callback)
 
-    def _begin(self) -> None:
+    def _reset(self) -> None:
         self.closes_at_exit = False
         self._lock = threading.RLock()
         self._locks: weakref.WeakKeyDictionary[object, threading.RLock] = (
@@ -57,24 +57,24 @@ class Process:
         )
 
     def forked(self) -> None:
-        """Begin anew in the child; locks may have been held by threads that it has not."""
-        with _noticing:
+        """Reset the state in the child: its locks may be held by threads that it does not have."""
+        with _fork_lock:
             if os.getpid() == self._pid:  # another thread was quicker
                 return
             self._pid = os.getpid()
-            self._begin()
+            self._reset()
             for callback in self._fork_callbacks:
                 callback()
             self._generation += 1
 
     def lock_of(self, portal: object) -> threading.RLock:
-        """The lock under which a portal starts its thread in this process."""
+        """Return the lock under which a portal starts its thread in this process."""
         with self._lock:
             return self._locks.setdefault(portal, threading.RLock())
 
 
-_noticing = threading.RLock()
-"""Taken in children alone, so that none inherits it taken."""
+_fork_lock = threading.RLock()
+"""Acquired only in children, so that none inherits it locked."""
 PROCESS = Process()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=PROCESS.forked)

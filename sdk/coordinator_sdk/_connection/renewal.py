@@ -1,8 +1,8 @@
-"""Keeping leases alive, and knowing when one can no longer be trusted.
+"""Keep leases alive, and know when one can no longer be trusted.
 
-Pure: time is an argument, in seconds of a clock that counts suspend. A lease is trusted until
-the *send* time of its last acknowledged renewal plus its TTL minus a margin: the cluster,
-which counts from the arrival of that renewal, cannot have given it away before.
+Pure: time is an argument, in seconds of a clock that includes suspend. A lease is trusted until the
+*send* time of its last acknowledged renewal, plus its TTL, minus a margin. The cluster counts from
+the arrival of that renewal, so it cannot have expired the lease earlier.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ LOST = "lost"
 
 MARGIN_SECONDS_MIN = 0.25
 RETRY_SECONDS_MAX = 0.5
-PAUSES_LEFT = 8
-"""How many pauses as long as the next one have room before the next lease ends."""
+ATTEMPTS_BEFORE_EXPIRY = 8
+"""Pauses between connection attempts are short enough for this many to fit before a lease ends."""
 PAUSE_SECONDS_MIN = 0.05
 
 
 def margin(ttl: float) -> float:
-    """Seconds by which a lease is given up early: 10 % of its TTL, at least 250 ms."""
+    """Return how early a lease is given up: 10 % of its TTL, at least 250 ms, at most half."""
     return min(max(0.1 * ttl, MARGIN_SECONDS_MIN), ttl / 2)
 
 
 class Renewal:
-    """One lease under renewal.
+    """One lease that is being kept alive.
 
     Attributes:
         lease: Its id.
@@ -59,12 +59,12 @@ class Renewal:
             self.on_change(self)
 
     def trusted(self, now: float) -> bool:
-        """Whether it is alive for certain; a lease whose time has passed is lost here."""
+        """Whether the lease is certainly alive; marks it as lost if its deadline has passed."""
         if self.state != LOST and now >= self.deadline:
             self.lose(f"no renewal was acknowledged within the TTL of {self.ttl:g} s")
         return self.state != LOST
 
-    def _become(self, state: str) -> None:
+    def _set_state(self, state: str) -> None:
         if self.state not in (state, LOST):
             self.state = state
             self.on_change(self)
@@ -74,9 +74,9 @@ class LeaseRenewals:
     """The leases of one client.
 
     Attributes:
-        is_failing: Whether the member at hand has failed to renew since it was greeted.
-        leaving: The TTLs of leases that are lost here, but may live in the cluster, where something
-            still hangs on them that moves to another one.
+        is_failing: Whether the last renewal on this connection failed.
+        leaving: The TTLs of leases that are lost here but may live on in the cluster, with
+            something still attached that is being moved to a new lease.
     """
 
     def __init__(self) -> None:
@@ -91,7 +91,7 @@ class LeaseRenewals:
     def add(
         self, lease: int, ttl: float, sent_at: float, on_change: Callable[[Renewal], None]
     ) -> Renewal:
-        """Begin to renew a lease.
+        """Start renewing a lease.
 
         Args:
             lease: Its id.
@@ -110,7 +110,7 @@ class LeaseRenewals:
         self._by_lease.pop(lease, None)
 
     def due(self, now: float) -> list[int]:
-        """The leases to renew now, as one batch; those due soon ride along."""
+        """Return the leases to renew now as one batch, including those that are due soon."""
         if not self._connected:
             return []
         values = self._by_lease.values()
@@ -124,7 +124,7 @@ class LeaseRenewals:
         return batch
 
     def answered(self, leases: Sequence[int], ttls_ms: Sequence[int], sent_at: float) -> None:
-        """Take in an answer.
+        """Handle the answer to a renewal.
 
         Args:
             leases: The batch that was sent.
@@ -144,7 +144,7 @@ class LeaseRenewals:
             renewal.deadline = max(renewal.deadline, deadline)
 
     def failed(self, leases: Iterable[int], now: float) -> None:
-        """A batch was refused or lost: try again soon."""
+        """Schedule an early retry of a batch that was refused or lost."""
         self.is_failing = True
         for lease in leases:
             renewal = self._by_lease.get(lease)
@@ -152,21 +152,21 @@ class LeaseRenewals:
                 renewal.next_at = now + min(renewal.ttl / 10, RETRY_SECONDS_MAX)
 
     def suspend(self) -> None:
-        """The connection is gone."""
+        """Mark all leases as suspended: the connection is gone."""
         self._connected = False
         for renewal in list(self._by_lease.values()):
-            renewal._become(SUSPENDED)
+            renewal._set_state(SUSPENDED)
 
     def resume(self, now: float) -> None:
-        """A connection stands: renew everything at once."""
+        """Mark all leases as connected, and due for renewal at once."""
         self._connected = True
         self.is_failing = False
         for renewal in list(self._by_lease.values()):
             renewal.next_at = now
-            renewal._become(CONNECTED)
+            renewal._set_state(CONNECTED)
 
     def expire(self, now: float) -> None:
-        """Lose the leases whose time has passed."""
+        """Drop the leases whose deadline has passed."""
         for renewal in list(self._by_lease.values()):
             if not renewal.trusted(now):
                 self._by_lease.pop(renewal.lease, None)
@@ -177,7 +177,7 @@ class LeaseRenewals:
             self._drop(renewal, reason)
 
     def next_at(self) -> float | None:
-        """When to look again; None if there is nothing to look after."""
+        """Return the time of the next renewal or deadline; None if there are no leases."""
         times = [
             min(renewal.deadline, renewal.next_at) if self._connected else renewal.deadline
             for renewal in self._by_lease.values()
@@ -185,16 +185,17 @@ class LeaseRenewals:
         return min(times, default=None)
 
     def longest_pause(self, now: float) -> float:
-        """Give the longest pause between two tries to connect, in seconds.
+        """Return the longest allowed pause between connection attempts, in seconds.
 
-        It shrinks as the next lease nears its end, so that a member that is back is found in time.
+        It shrinks as the next lease nears its end, so that a member that has come back is found in
+        time.
         """
         # After an outage the new leader gives every lease its full TTL: half of it is soon enough.
-        for_those_left = min(self.leaving.values(), default=float("inf")) / 2
+        leaving_pause = min(self.leaving.values(), default=float("inf")) / 2
         ends_at = min((renewal.deadline for renewal in self._by_lease.values()), default=None)
         if ends_at is None:
-            return for_those_left
-        return min(for_those_left, max((ends_at - now) / PAUSES_LEFT, PAUSE_SECONDS_MIN))
+            return leaving_pause
+        return min(leaving_pause, max((ends_at - now) / ATTEMPTS_BEFORE_EXPIRY, PAUSE_SECONDS_MIN))
 
     def shortest_ttl(self) -> float | None:
         """The shortest TTL under renewal, in seconds."""

@@ -1,4 +1,4 @@
-"""TLS on the client's side: the context, the files it came from, and what went wrong in words."""
+"""The client's TLS context, reloaded when its files change, and readable TLS errors."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 Stamp = tuple[tuple[int, int, int], ...]
 
 REPLACING_SECONDS = 2.0
-"""Replacing a certificate and its key takes less."""
+"""How long replacing a certificate and its key is assumed to take at most."""
 
 # The numbers are OpenSSL's verification codes, X509_V_ERR_*.
 _FLAWS = {9: "is not valid yet: is one of the clocks wrong?", 10: "has expired", 23: "was revoked"}
@@ -29,7 +29,7 @@ _NO_TLS = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE", "UNEX
 
 
 class Trust:
-    """Whom a client trusts: the context made of its `TLS`, again whenever a file has changed."""
+    """Builds the SSL context from a client's `TLS`, and again whenever a file has changed."""
 
     def __init__(self, tls: TLS | None) -> None:
         self._tls = tls or TLS()
@@ -37,14 +37,14 @@ class Trust:
         self._stamp: Stamp = ()
 
     def context(self, endpoint: Endpoint) -> ssl.SSLContext | None:
-        """Give the context for an endpoint; None if it speaks plain text.
+        """Return the context for an endpoint; None if it does not use TLS.
 
-        While files are being replaced, the context made of the former ones stays.
+        While the files are being replaced, the previous context stays in use.
 
         Raises:
-            InvalidRequest: A file can't be read, or is not what it should be.
-            ConnectFailed: It is not, but has just been written: others may follow, such as the key
-                of a new certificate. To be tried again.
+            InvalidRequest: A file is unreadable or invalid.
+            ConnectFailed: The files are invalid, but one has just been written, and others may
+                follow, such as the key of a new certificate. Retry.
         """
         if not endpoint.secure:
             return None
@@ -62,7 +62,7 @@ class Trust:
         return self._context
 
     def name(self, endpoint: Endpoint) -> str | None:
-        """Give the name that must stand in the certificate of an endpoint; None without TLS."""
+        """Return the name expected in the endpoint's certificate; None without TLS."""
         return (self._tls.server_name or endpoint.host) if endpoint.secure else None
 
     def _read_stamp(self) -> Stamp:
@@ -97,7 +97,7 @@ class Trust:
 
 
 def _unusable(tls: TLS, reason: str) -> InvalidRequest:
-    """Say which of the files for the client's certificate can't be used, and why."""
+    """Return an error that says which file of the client certificate is unusable, and why."""
     assert tls.cert is not None
     key = tls.cert if tls.key is None else tls.key
     with open(key, "rb") as file:
@@ -126,11 +126,11 @@ def _is_fresh(stamp: Stamp) -> bool:
     )
 
 
-def explained(error: Exception, endpoint: Endpoint) -> tuple[Exception, bool]:
-    """Give an error of TLS as one sentence that says what mends it, and others as they are.
+def explain_tls_error(error: Exception, endpoint: Endpoint) -> tuple[Exception, bool]:
+    """Turn a TLS error into one that says how to fix it; return other errors unchanged.
 
     Returns:
-        The error, and whether it is certain that it will come again.
+        The error, and whether it is certain to recur.
     """
     if isinstance(error, ssl.SSLError):
         return _connect_error(f"{endpoint.url} {_why(error, endpoint)}", error, endpoint), True
@@ -149,8 +149,8 @@ def _connect_error(text: str, error: Exception, endpoint: Endpoint) -> ConnectFa
     return failure
 
 
-def silence(endpoint: Endpoint) -> str:
-    """Say what may be wrong where a connection is closed before there was an answer on it."""
+def explain_silence(endpoint: Endpoint) -> str:
+    """Explain a connection that was closed before anything was received on it."""
     reply = f"{endpoint.url} closed the connection without an answer"
     if endpoint.secure:
         return f"{reply}; it may want a certificate of the client, tls=TLS(cert=..., key=...)"

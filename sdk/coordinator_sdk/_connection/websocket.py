@@ -1,8 +1,8 @@
 """One WebSocket connection, as an asyncio protocol.
 
-Handshake, closing and control frames are websockets' sans-I/O core's. What makes up nearly
-all traffic, whole binary messages in one frame, is read from the buffer and written to the
-transport here directly; everything else goes through the core, frame by frame.
+The sans-I/O core of websockets handles the handshake, closing and control frames. Nearly all
+traffic is unfragmented binary messages, which this module reads and writes directly; everything
+else goes through the core, frame by frame.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from websockets.uri import parse_uri
 from ..errors import ConnectionLost
 from ..protocol.frames import SUBPROTOCOL_MSGPACK, WEBSOCKET_PATH
 from ..reaching import connect
-from .tls import silence
+from .tls import explain_silence
 
 try:
     from websockets.speedups import apply_mask
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from .endpoints import Endpoint
 
 MESSAGE_BYTES_MAX = 2 * 1024 * 1024 * 1024
-"""Members that know parts never send as much in one message; others do if they are asked for it."""
+"""Members that support parts never send this much in one message; older ones may, on request."""
 _HEAD_BYTES_MAX = 65_536
 _BINARY_FINAL = 0x82
 _TLS_ALERT = 0x15
@@ -46,8 +46,8 @@ class WebSocket(asyncio.Protocol):
     """A connection to one endpoint.
 
     Attributes:
-        opened: Done when the handshake has succeeded; its exception tells why it has not.
-        can_send: Whether the transport takes more at the moment.
+        opened: Done when the handshake has ended; has an exception if it failed.
+        can_send: Whether the transport accepts more data right now.
     """
 
     def __init__(
@@ -76,11 +76,11 @@ class WebSocket(asyncio.Protocol):
         self.opened: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def dial(self, context: ssl.SSLContext | None, name: str | None) -> None:
-        """Connect; returns after the handshake.
+        """Connect, and return after the handshake.
 
         Args:
-            context: TLS, for an endpoint that speaks it.
-            name: What must stand in its certificate then.
+            context: The SSL context; None for plain text.
+            name: The name expected in the server's certificate.
         """
         connection = await connect(self._endpoint.host, self._endpoint.port)
         loop = asyncio.get_running_loop()
@@ -99,7 +99,7 @@ class WebSocket(asyncio.Protocol):
         self._write_core()
 
     def data_received(self, data: bytes) -> None:
-        """Take in bytes."""
+        """Handle received bytes."""
         if not self._is_open:
             self._handshake(data)
             return
@@ -117,25 +117,25 @@ class WebSocket(asyncio.Protocol):
         self._core.receive_eof()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell the owner, once."""
+        """Notify the owner, once."""
         error = self._error or exc
         if not self._is_open and not self._partial and not isinstance(error, SSLError):
-            error = self._error or ConnectionLost(silence(self._endpoint))
+            error = self._error or ConnectionLost(explain_silence(self._endpoint))
         if error is None:
             code, reason = self._core.close_code, self._core.close_reason
             error = ConnectionLost(f"the server closed the connection ({code}) {reason}".rstrip())
         if not self.opened.done():
             self.opened.set_exception(error)
-            self.opened.exception()  # whoever waits sees it; nobody waiting is fine as well
+            self.opened.exception()  # retrieved, so that asyncio does not log it if nobody waits
         on_lost, self._on_lost = self._on_lost, _ignore
         on_lost(error)
 
     def pause_writing(self) -> None:
-        """Hold frames back."""
+        """Stop sending frames."""
         self.can_send = False
 
     def resume_writing(self) -> None:
-        """Let frames go."""
+        """Resume sending frames."""
         self.can_send = True
         self._on_writable()
 
@@ -143,7 +143,7 @@ class WebSocket(asyncio.Protocol):
 
     @property
     def own_address(self) -> str:
-        """The address of this host on the way to the member; empty without a connection."""
+        """The local address of the socket; empty without a connection."""
         name = None if self._transport is None else self._transport.get_extra_info("sockname")
         return str(name[0]) if isinstance(name, tuple) else ""
 
@@ -169,7 +169,7 @@ class WebSocket(asyncio.Protocol):
             self.abort(ConnectionLost("the connection was closed"))
 
     def abort(self, error: Exception) -> None:
-        """Drop the connection without ceremony."""
+        """Drop the connection without a closing handshake."""
         self._error = self._error or error
         if self._transport is not None:
             self._transport.abort()
@@ -177,14 +177,15 @@ class WebSocket(asyncio.Protocol):
     def sever(self) -> None:
         """Close this process's end of the socket, and nothing else.
 
-        Neither the event loop nor the peer is spoken to: the loop may have ended, or both may be a
-        parent process's. Whoever still uses the descriptor reads and writes nothing.
+        It touches neither the event loop nor the peer: the loop may have ended, or both may belong
+        to a parent process. The descriptor is redirected to the null device, in case it is still
+        used.
         """
         socket = None if self._transport is None else self._transport.get_extra_info("socket")
         if socket is not None and socket.fileno() >= 0:
-            nothing = os.open(os.devnull, os.O_RDWR)
-            os.dup2(nothing, socket.fileno(), inheritable=False)
-            os.close(nothing)
+            devnull = os.open(os.devnull, os.O_RDWR)
+            os.dup2(devnull, socket.fileno(), inheritable=False)
+            os.close(devnull)
 
     # ------------------------------------------------------------- inside
 
@@ -205,7 +206,7 @@ class WebSocket(asyncio.Protocol):
             self._partial.clear()
             self._core.receive_data(rest)
             self._core.receive_eof()
-            self._refused()
+            self._fail_handshake()
             return
         self._core.events_received()
         self._partial.clear()
@@ -215,7 +216,7 @@ class WebSocket(asyncio.Protocol):
         if rest:
             self.data_received(rest)
 
-    def _refused(self) -> None:
+    def _fail_handshake(self) -> None:
         error: Exception | None = self._core.handshake_exc
         for event in self._core.events_received():
             if isinstance(event, Response) and isinstance(error, InvalidStatus):
@@ -233,7 +234,7 @@ class WebSocket(asyncio.Protocol):
         self.abort(error)
 
     def _read(self, data: bytes | bytearray, copy: bool) -> int:
-        """Handle the whole frames at the start of ``data``; returns their length."""
+        """Handle the complete frames at the start of ``data``; return their total length."""
         at, end = 0, len(data)
         view = None if copy else memoryview(data)
         while end - at >= 2:
@@ -289,4 +290,4 @@ class WebSocket(asyncio.Protocol):
 
 
 def _ignore(error: Exception) -> None:
-    """The owner has been told."""
+    """Replaces ``on_lost`` after its first call."""

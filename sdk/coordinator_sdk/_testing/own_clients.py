@@ -1,4 +1,4 @@
-"""What tests do to the clients of their own process: links are cut, sessions end, time passes."""
+"""Faults for the clients in the test's own process: partitions, expired sessions, time jumps."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from ..client import Client
 
 WAIT_SECONDS = 5.0
-"""How long a client may take to hear of something: its program may keep its event loop busy."""
+"""How long to wait for a client's event loop, which its program may keep busy."""
 
 _cut_off: weakref.WeakSet[ClusterConnection] = weakref.WeakSet()
 
 
 def connections_to(urls: Collection[str]) -> list[ClusterConnection]:
-    """Give the connections of this process that lead to any of these endpoints."""
+    """Return the open connections of this process to any of these endpoints."""
     return [
         link
         for link in begun_connections()
@@ -39,7 +39,7 @@ def connections_to(urls: Collection[str]) -> list[ClusterConnection]:
 
 
 def renewed_leases(urls: Collection[str]) -> list[int]:
-    """Give the leases that clients of this process keep alive, but for those that are cut off."""
+    """Return the leases that clients in this process keep alive, unless they are cut off."""
     return [
         lease
         for link in connections_to(urls)
@@ -49,35 +49,35 @@ def renewed_leases(urls: Collection[str]) -> list[int]:
 
 
 def end_leases(urls: Collection[str], leases: Sequence[int]) -> None:
-    """Have the clients that renew these leases hear that they have ended."""
+    """Notify the clients that renew these leases that they have ended."""
     for link in connections_to(urls):
         own = [lease for lease in leases if lease in link.renewals._by_lease]
         if own and link not in _cut_off:
-            _do(link, partial(link.renewals.answered, own, [0] * len(own), now()))
+            _run_in_loop(link, partial(link.renewals.answered, own, [0] * len(own), now()))
 
 
 def pass_time(urls: Collection[str], seconds: float) -> None:
-    """Let time pass for the clients that are cut off: they trust their leases for less longer."""
+    """Advance time for the clients that are cut off, by moving their lease deadlines closer."""
 
     def shorten(link: ClusterConnection) -> None:
         for renewal in link.renewals._by_lease.values():
             renewal.deadline -= seconds
-        link.look_after()
+        link.run_due()
 
     for link in connections_to(urls):
         if link in _cut_off:
-            _do(link, partial(shorten, link))
+            _run_in_loop(link, partial(shorten, link))
 
 
 @contextlib.contextmanager
 def cut_off(client: Client | sync.Client) -> Iterator[None]:
-    """Have a client reach nobody for the length of a ``with``, as if its network was down."""
+    """Cut a client off for the duration of a ``with``, as if its network were down."""
     inner: Client = bare(client)
     link = inner._link
     healed = asyncio.Event()
     attempt: Any = link._attempt
 
-    async def attempt_in_vain() -> None:
+    async def attempt_after_healing() -> None:
         await healed.wait()
         await attempt()
 
@@ -85,19 +85,19 @@ def cut_off(client: Client | sync.Client) -> Iterator[None]:
         if link._socket is not None:
             link._socket.abort(ConnectionLost("no answer comes any more"))
 
-    link._attempt = attempt_in_vain  # type: ignore[method-assign]
+    link._attempt = attempt_after_healing  # type: ignore[method-assign]
     _cut_off.add(link)
-    _do(link, cut)
+    _run_in_loop(link, cut)
     try:
         yield
     finally:
         _cut_off.discard(link)
         del link._attempt
-        _do(link, healed.set)
+        _run_in_loop(link, healed.set)
 
 
-def _do(link: ClusterConnection, work: Callable[[], object]) -> None:
-    """Do something in the event loop of a client, and wait for it."""
+def _run_in_loop(link: ClusterConnection, work: Callable[[], object]) -> None:
+    """Call a function in the event loop of a client, and wait for it."""
     if not link.is_begun or link.own_loop.is_closed():
         return
     if not link.own_loop.is_running() or _running_loop() is link.own_loop:
