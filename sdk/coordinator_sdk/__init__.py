@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from ._version import __version__
 from .errors import *
 
-del error_from_wire  # it is no error
+del error_from_wire  # not an exception class
 
 if TYPE_CHECKING:
     from . import ops
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from .signals import Listener, Question, Questions
     from .topics import Subscription
 
-_HOMES = {
+_MODULES = {
     "ApiKey": ".credentials",
     "Budget": ".limits",
     "Cache": ".cache",
@@ -109,15 +109,15 @@ _HOMES = {
     "TopicSignal": ".protocol.signals",
     "ops": ".ops",
 }
-"""Where a name lives. It is imported when it is first used: whoever needs the errors or the
-protocol only, as servers do, does not load the client."""
+"""The module of each public name, imported on first use: a server, which needs only the errors and
+the protocol, does not load the client."""
 
 
 def __getattr__(name: str) -> Any:
     """Import a public name on first use (PEP 562)."""
-    if name not in _HOMES:
+    if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    module = import_module(_HOMES[name], __name__)
+    module = import_module(_MODULES[name], __name__)
     value = module if name == "ops" else getattr(module, name)
     globals()[name] = value
     return value

@@ -1,8 +1,7 @@
 """A copy of keys and services at one revision, fed by several watches.
 
-Pure, but for the lock that lets threads read it. Each watch knows up to where it has everything;
-the copy is that of the least of these revisions, and what other watches have beyond it waits in
-them.
+Pure, except for the lock that lets threads read it. Each watch knows up to which revision it is
+complete. The copy is at the lowest of these revisions; later events stay buffered in their watches.
 """
 
 from __future__ import annotations
@@ -23,14 +22,14 @@ Instances = dict[str, Instance]
 
 
 class CopyScope(NamedTuple):
-    """What a copy has: the ranges of keys, the services and their namespace."""
+    """What a copy covers: key ranges, and services of one namespace."""
 
     ranges: tuple[tuple[bytes, bytes], ...]
     namespace: str
     services: tuple[str, ...]
 
     def reads(self, revision: int, *, serializable: bool) -> list[Range | ServiceDiscover]:
-        """The requests that read all of it at a revision; 0 for now."""
+        """Return the requests that read the whole scope at a revision; 0 for the latest."""
         return [
             *(
                 Range(*bounds, revision=revision, serializable=serializable)
@@ -49,7 +48,7 @@ class CopyScope(NamedTuple):
         ]
 
     def streams(self, revision: int) -> list[EventStream | ServiceStream]:
-        """The watches that go on behind a revision."""
+        """Return the watches for all changes after a revision."""
         return [
             *(EventStream(Watch(*bounds, revision + 1)) for bounds in self.ranges),
             *(ServiceStream(self.namespace, service, revision) for service in self.services),
@@ -60,12 +59,12 @@ class LocalCopy:
     """Keys and instances, all as they were at ``revision``.
 
     Attributes:
-        revision: The revision; 0 while there is nothing.
+        revision: The revision; 0 while the copy is empty.
         keys: The records, by key.
         services: The instances, by service.
-        lock: Held while it changes, and to read more than one thing of it.
+        lock: Held during changes, and for reads of more than one item.
         streams: The watches that feed it.
-        on_change: Called whenever it is that of another revision.
+        on_change: Called after each replacement or advance.
     """
 
     def __init__(self) -> None:
@@ -79,15 +78,15 @@ class LocalCopy:
     def replace(
         self, revision: int, records: Iterable[KeyValue], instances: dict[str, list[Instance]]
     ) -> None:
-        """Take over a whole state."""
+        """Replace all contents."""
         keys = {record.key: record for record in records}
         services = {
-            service: {instance.instance: instance for instance in several}
-            for service, several in instances.items()
+            service: {instance.instance: instance for instance in listed}
+            for service, listed in instances.items()
         }
         with self.lock:
             self.revision, self.keys, self.services = revision, keys, services
-        self._tell()
+        self._notify()
 
     def take(
         self,
@@ -95,7 +94,7 @@ class LocalCopy:
         scope: CopyScope,
         results: Sequence[RangeResult | ServiceDiscoverResult],
     ) -> None:
-        """Take over what the reads of a scope have given."""
+        """Replace all contents by the results of `CopyScope.reads`."""
         records: list[KeyValue] = []
         lists: list[list[Instance]] = []
         for result in results:
@@ -106,38 +105,38 @@ class LocalCopy:
         self.replace(revision, records, dict(zip(scope.services, lists, strict=True)))
 
     def advance(self) -> bool:
-        """Go on to the last revision that all watches have; returns whether some have more."""
-        upto = min((stream.next_revision for stream in self.streams), default=0) - 1
-        if upto > self.revision:
+        """Advance to the last revision that all watches have; return whether some are ahead."""
+        revision_max = min((stream.next_revision for stream in self.streams), default=0) - 1
+        if revision_max > self.revision:
             with self.lock:
                 for stream in self.streams:
                     if isinstance(stream, EventStream):
-                        self._take_keys(stream, upto)
+                        self._apply_keys(stream, revision_max)
                     else:
-                        self._take_instances(stream, upto)
-                self.revision = upto
-            self._tell()
+                        self._apply_instances(stream, revision_max)
+                self.revision = revision_max
+            self._notify()
         return any(stream.items for stream in self.streams)
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         if self.on_change is not None:
             self.on_change()
 
-    def _take_keys(self, stream: EventStream, upto: int) -> None:
-        while stream.items and stream.items[0].revision <= upto:
+    def _apply_keys(self, stream: EventStream, revision_max: int) -> None:
+        while stream.items and stream.items[0].revision <= revision_max:
             event = stream.take()
             if event.is_put:
                 self.keys[event.key] = event.kv
             else:
                 self.keys.pop(event.key, None)
 
-    def _take_instances(self, stream: ServiceStream, upto: int) -> None:
-        if not stream.items or stream.items[0].revision > upto:
+    def _apply_instances(self, stream: ServiceStream, revision_max: int) -> None:
+        if not stream.items or stream.items[0].revision > revision_max:
             return
-        # Whoever has the mapping sees by another one that something has changed. Threads look at it
-        # without the lock, so it is whole before they can see it.
+        # Pickers detect a change by getting a new mapping. Threads read it without the lock, so it
+        # must be complete before it is published.
         instances = {**self.services.get(stream.service, {})}
-        while stream.items and stream.items[0].revision <= upto:
+        while stream.items and stream.items[0].revision <= revision_max:
             change = stream.take()
             for instance in change.changed:
                 instances[instance.instance] = instance

@@ -1,7 +1,7 @@
-"""A local copy on disk, so that a process that starts in an outage has it.
+"""A local copy on disk, for processes that start during an outage.
 
-One file for each scope of a copy. It is replaced as a whole, so that processes may share it, and
-has a digest: what is damaged, or of another format, counts as none and is replaced by the next.
+Each scope has one file. It is replaced atomically, so that processes may share it, and has a
+digest: a file that is damaged or has another format is ignored, and replaced by the next write.
 """
 
 from __future__ import annotations
@@ -25,23 +25,23 @@ if TYPE_CHECKING:
     from ._copy import CopyScope
 
 COPY_BYTES_MAX: Final = 64 << 20
-"""What is larger is not kept on disk."""
-LEFT_SECONDS: Final = 3600.0
-"""So old is what a process left behind that was killed while it wrote."""
+"""A larger copy is not written to disk."""
+ORPHAN_SECONDS: Final = 3600.0
+"""Age from which a temporary file counts as left behind by a killed process."""
 _HEAD: Final = b"coordinator copy 1\n"
 _DIGEST_BYTES: Final = 32
-_BOOT: Final = "/proc/sys/kernel/random/boot_id"
+_BOOT_ID_PATH: Final = "/proc/sys/kernel/random/boot_id"
 
 
 class StoredCopy(msgspec.Struct, array_like=True):
-    """A copy as it lies on disk.
+    """The on-disk form of a copy.
 
     Attributes:
-        cluster: The cluster that it is from.
-        revision: The revision of all of it.
-        boot: The boot of the machine that `confirmed_at` counts from.
+        cluster: Id of the cluster that it comes from.
+        revision: The revision of its contents.
+        boot: Id of the machine's boot from which `confirmed_at` counts.
         confirmed_at: When the cluster last confirmed it, on the clock of that boot.
-        confirmed_time: The same as the time of day.
+        confirmed_time: The same moment as Unix time.
         keys: The records.
         services: The instances, by service.
     """
@@ -55,12 +55,12 @@ class StoredCopy(msgspec.Struct, array_like=True):
     services: dict[str, list[Instance]]
 
     def age(self, boot: str, at: float, time_of_day: float) -> float:
-        """Seconds since the cluster confirmed it; infinite if no clock can tell.
+        """Return the seconds since the cluster confirmed it; infinite if no clock can tell.
 
         Args:
-            boot: The boot of the machine; empty if the system does not tell.
-            at: The clock that counts from it.
-            time_of_day: For a copy from before it, or of another machine.
+            boot: Id of the current boot; empty if unknown.
+            at: The time on the clock of the current boot.
+            time_of_day: Unix time, used for a copy from an earlier boot or another machine.
         """
         if boot and boot == self.boot:
             return at - self.confirmed_at
@@ -73,9 +73,9 @@ _decode = msgspec.msgpack.Decoder(StoredCopy).decode
 
 
 def boot_id() -> str:
-    """Which boot of the machine this is; empty if the system does not tell."""
+    """Return the id of the machine's current boot; empty if the system has none."""
     try:
-        return Path(_BOOT).read_text().strip()
+        return Path(_BOOT_ID_PATH).read_text().strip()
     except OSError:
         return ""
 
@@ -84,9 +84,9 @@ class CopyFile:
     """The file of a copy.
 
     Args:
-        folder: Where it lies; made if need be.
-        scope: What the copy has.
-        endpoints: The endpoints of its client: another cluster has another file.
+        folder: The folder of the file; created if necessary.
+        scope: What the copy covers.
+        endpoints: The client's endpoints, so that each cluster has its own file.
     """
 
     def __init__(self, folder: str | os.PathLike[str], scope: CopyScope, endpoints: list[str]):
@@ -94,7 +94,7 @@ class CopyFile:
             self._folder = Path(folder)
         except TypeError:
             raise InvalidRequest(f"disk: expected a folder, got {folder!r}", field="disk") from None
-        # Unlike the methods of `Path`, these don't raise where the folder can't be looked at.
+        # Unlike the methods of `Path`, these don't raise if the folder is inaccessible.
         if os.path.exists(self._folder) and not os.path.isdir(self._folder):
             raise InvalidRequest(f"disk: {folder} is no folder", field="disk")
         name = sha256(_encode([scope, sorted(endpoints)])).hexdigest()[:16]
@@ -104,7 +104,7 @@ class CopyFile:
         """Read the copy, and its age in seconds; None if there is none.
 
         Raises:
-            ValueError: The file is damaged, or no copy.
+            ValueError: The file is damaged, or is not a copy.
             OSError: It can't be read.
         """
         try:
@@ -120,7 +120,7 @@ class CopyFile:
         return copy, max(0.0, copy.age(boot_id(), now(), time.time()))
 
     def write(self, copy: StoredCopy) -> None:
-        """Replace the copy; takes as long as the disk does.
+        """Replace the file; blocks until it is synced.
 
         Raises:
             ValueError: It is too large.
@@ -130,22 +130,22 @@ class CopyFile:
         if len(body) > COPY_BYTES_MAX - len(_HEAD) - _DIGEST_BYTES:
             raise ValueError(f"it is larger than {COPY_BYTES_MAX >> 20} MiB")
         self._folder.mkdir(parents=True, exist_ok=True)
-        beside = self.path.with_suffix(f".{secrets.token_hex(4)}")
+        temporary = self.path.with_suffix(f".{secrets.token_hex(4)}")
         try:
-            descriptor = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+            descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
             with open(descriptor, "wb") as file:
                 file.write(_HEAD + sha256(body).digest() + body)
                 file.flush()
                 os.fsync(file.fileno())
-            beside.replace(self.path)
+            temporary.replace(self.path)
         except BaseException:
-            beside.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
             raise
         self._clean_up()
 
     def _clean_up(self) -> None:
-        """Remove what processes left behind that were killed while they wrote."""
+        """Remove the temporary files of processes that were killed while writing."""
         with contextlib.suppress(OSError):
-            for left in self._folder.glob(f"{self.path.stem}.*"):
-                if left != self.path and time.time() - left.stat().st_mtime > LEFT_SECONDS:
-                    left.unlink(missing_ok=True)
+            for orphan in self._folder.glob(f"{self.path.stem}.*"):
+                if orphan != self.path and time.time() - orphan.stat().st_mtime > ORPHAN_SECONDS:
+                    orphan.unlink(missing_ok=True)

@@ -1,8 +1,8 @@
-"""Documents that configure programs, as they lie in keys.
+"""How configuration documents are stored in keys.
 
-The document itself is plain JSON in a key of its own, for every client of etcd. What else there is
-to say lies in a key beside it, which exists only if there is something: why it was changed, and
-what a share of the instances try out. One range has both keys and no other one.
+The document is plain JSON under its own key, readable by any etcd client. A second key, which
+exists only when needed, holds the reason for the change and the trial version. One range covers
+exactly these two keys.
 
 Pure.
 """
@@ -23,27 +23,27 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 ROOT: Final = "config/"
-_BESIDE: Final = "#change"
-_KEPT: Final = "#kept"
-_BEYOND: Final = "$"
-"""Comes directly after ``#``: where the range of a document ends."""
-_NOT_IN_NAMES: Final = ' !"#'
-"""Would lie between the two keys."""
+_CHANGE_SUFFIX: Final = "#change"
+_KEPT_SUFFIX: Final = "#kept"
+_END_SUFFIX: Final = "$"
+"""The character after ``#``, which ends the range of a document."""
+_FORBIDDEN_IN_NAMES: Final = ' !"#'
+"""With these, a longer name would sort into the range of a shorter one."""
 
 
 class ConfigVersion(msgspec.Struct):
-    """A document of the configuration, as it is or was; made by `Configuration.get` and others.
+    """One version of a configuration document, as returned by `Configuration.get` and others.
 
     Attributes:
         name: Its name.
         revision: The revision that wrote it.
-        value: The document for all instances, as JSON has it.
-        trial: The one that some of the instances have instead; None if there is none.
-        share: How many have it, in per cent.
-        instances: Instances that have it besides, by name.
+        value: The document for all instances, as plain JSON values.
+        trial: The document that some instances get instead; None if there is no trial.
+        share: Percentage of the instances that get the trial.
+        instances: Names of further instances that get the trial.
         reason: Why it was changed.
-        error: Why this is no document, if something else lies there.
-        user: Who changed it, where `Configuration.history` may tell.
+        error: Why the stored value is not a document; empty if it is one.
+        user: Who changed it; set by `Configuration.history`, if the client may see that.
         origin: The address that the change came from.
         changed_ms: Unix time of the change in milliseconds; 0 if it is not known.
     """
@@ -65,14 +65,14 @@ class ConfigVersion(msgspec.Struct):
 
     @property
     def on_trial(self) -> str:
-        """Who has the document on trial, for people."""
+        """A human-readable description of the instances that get the trial."""
         share = [f"{self.share:g} %"] if self.share else []
         return " and ".join([*share, *([", ".join(self.instances)] if self.instances else [])])
 
     def has_trial(self, instance: str) -> bool:
-        """Tell whether an instance has the document on trial.
+        """Return whether an instance gets the trial.
 
-        Whoever belongs to a share belongs to every larger one.
+        An instance that is in a share is in every larger share, too.
         """
         digest = sha256(f"{self.name}\0{instance}".encode()).digest()
         is_in_share = int.from_bytes(digest[:8], "big") * 100 < self.share * 2**64
@@ -80,7 +80,7 @@ class ConfigVersion(msgspec.Struct):
 
 
 class _Change(msgspec.Struct, omit_defaults=True):
-    """What lies beside a document."""
+    """The contents of a document's change key."""
 
     reason: str = ""
     trial: dict[str, Any] | None = None
@@ -89,10 +89,10 @@ class _Change(msgspec.Struct, omit_defaults=True):
 
 
 class DocumentKeys(NamedTuple):
-    """Where a document lies: its own key, and the one beside it.
+    """The keys of a document: its own, and its change key.
 
     Attributes:
-        kept: The key, in local copies alone, of the last document that a program could read.
+        kept: The key of the last valid version; it exists only in local copies.
     """
 
     name: str
@@ -102,16 +102,16 @@ class DocumentKeys(NamedTuple):
 
     @property
     def range(self) -> tuple[bytes, bytes]:
-        """The bounds of both keys."""
-        return self.document, self.document + _BEYOND.encode()
+        """The bounds of the range with both keys."""
+        return self.document, self.document + _END_SUFFIX.encode()
 
     def read(self, records: Iterable[KeyValue]) -> ConfigVersion | None:
-        """Read what lies in the two keys; None if there is no document.
+        """Decode the records of the two keys; None if there is no document.
 
-        What is there, but no document, has an ``error``.
+        A value that is not a JSON object yields a version with an ``error``.
         """
         by_key = {record.key: record for record in records}
-        document, beside = by_key.get(self.document), by_key.get(self.change)
+        document, change_record = by_key.get(self.document), by_key.get(self.change)
         if document is None:
             return None
         version = ConfigVersion(self.name, document.mod_revision)
@@ -119,50 +119,50 @@ class DocumentKeys(NamedTuple):
             version.value = msgspec.json.decode(text_of(document.value), type=dict[str, Any])
         except (ValueError, RecursionError):
             version.error = "is no JSON object"
-        if beside is not None and beside.mod_revision >= document.create_revision:
+        if change_record is not None and change_record.mod_revision >= document.create_revision:
             change = _Change()
             with suppress(ValueError, RecursionError):
-                change = msgspec.json.decode(beside.value, type=_Change)
+                change = msgspec.json.decode(change_record.value, type=_Change)
             version.trial, version.share = change.trial, change.share
             version.instances = change.instances
-            if beside.mod_revision >= document.mod_revision:
-                version.revision, version.reason = beside.mod_revision, change.reason
+            if change_record.mod_revision >= document.mod_revision:
+                version.revision, version.reason = change_record.mod_revision, change.reason
         return version
 
     def keep(self, revision: int, document: dict[str, Any]) -> KeyValue:
-        """Make the record of the last document that a program could read, for its own disk."""
+        """Build the record of the last valid version, for the copy on disk."""
         return KeyValue(self.kept, revision, revision, value=msgspec.json.encode(document))
 
     def read_kept(self, record: KeyValue) -> ConfigVersion:
-        """Read such a record."""
+        """Decode a record built by `keep`."""
         return ConfigVersion(self.name, record.mod_revision, msgspec.json.decode(record.value))
 
 
 def folder_of(namespace: str) -> str:
-    """Where the documents of a namespace lie; it ends with the second slash."""
+    """Return the key prefix of a namespace's documents, which ends with its second slash."""
     return f"{ROOT}{namespace.replace('%', '%25').replace('/', '%2F')}/"
 
 
 def keys_of(namespace: str, name: Any) -> DocumentKeys:
-    """Tell where a document lies.
+    """Return the keys of a document.
 
     Raises:
-        InvalidRequest: Documents can't have this name.
+        InvalidRequest: The name is invalid.
     """
-    if not one_line(name, "name") or any(letter in name for letter in _NOT_IN_NAMES):
+    if not one_line(name, "name") or any(letter in name for letter in _FORBIDDEN_IN_NAMES):
         raise InvalidRequest(
             f"name: expected one without spaces, '!', '\"' and '#', got {name!r}", field="name"
         )
     key = (folder_of(namespace) + name).encode()
-    return DocumentKeys(name, key, key + _BESIDE.encode(), key + _KEPT.encode())
+    return DocumentKeys(name, key, key + _CHANGE_SUFFIX.encode(), key + _KEPT_SUFFIX.encode())
 
 
 def documents_of(namespace: str, records: Iterable[KeyValue]) -> list[ConfigVersion]:
-    """Read the documents of a namespace out of its keys, in their order."""
+    """Decode the documents among the records of a namespace, in their order."""
     folder, by_key = folder_of(namespace).encode(), {record.key: record for record in records}
     versions = []
     for key in by_key:
-        with suppress(UnicodeDecodeError, InvalidRequest):  # What else lies there is no document.
+        with suppress(UnicodeDecodeError, InvalidRequest):  # Skip keys that are not documents.
             keys = keys_of(namespace, key.removeprefix(folder).decode())
             both = [by_key[each] for each in (keys.document, keys.change) if each in by_key]
             if version := keys.read(both):
@@ -171,18 +171,18 @@ def documents_of(namespace: str, records: Iterable[KeyValue]) -> list[ConfigVers
 
 
 def body_of(version: ConfigVersion) -> bytes:
-    """Give a document as it is stored."""
+    """Encode the value of the document's own key."""
     return msgspec.json.encode(version.value)
 
 
 def change_of(version: ConfigVersion) -> bytes:
-    """Give what is stored beside a document; nothing if there is nothing to say."""
+    """Encode the value of the change key; empty if that key is not needed."""
     change = _Change(version.reason, version.trial, version.share, version.instances)
     return b"" if change == _Change() else msgspec.json.encode(change)
 
 
 def changed_fields(before: dict[str, Any], after: dict[str, Any]) -> list[str]:
-    """Name the fields in which two documents differ."""
+    """Return the names of the fields in which two documents differ."""
     absent = object()
     return sorted(
         name
@@ -192,10 +192,10 @@ def changed_fields(before: dict[str, Any], after: dict[str, Any]) -> list[str]:
 
 
 def one_line(value: Any, field: str) -> str:
-    """Take a text in one line.
+    """Return ``value`` if it is a single line of printable text.
 
     Raises:
-        InvalidRequest: It is something else.
+        InvalidRequest: It is not.
     """
     if not isinstance(value, str) or not value.isprintable():
         raise InvalidRequest(f"{field}: expected a text in one line, got {value!r}", field=field)

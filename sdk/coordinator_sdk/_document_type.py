@@ -1,7 +1,7 @@
-"""How a program's own type reads documents, and writes them.
+"""Convert between configuration documents and the program's own types.
 
-Pure. What is said of a document names its fields and what is wrong with them, never their values:
-there may be secrets among them, and messages end up in logs.
+Pure. Error messages name fields and what is wrong with them, but never their values, which may be
+secrets and would end up in logs.
 """
 
 from __future__ import annotations
@@ -21,30 +21,30 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-NAMED_MAX: Final = 5
-"""How many mistakes a message names."""
+LISTED_MAX: Final = 5
+"""How many validation errors a message lists."""
 _OTHER_TYPE: Final = "Expected `"
 _WITHOUT_VALUES: Final = (
     _OTHER_TYPE,
     "Object missing required field `",
     "Object contains unknown field `",
 )
-"""How the messages of msgspec begin that have no value in them."""
+"""Prefixes of the msgspec messages that contain no value."""
 
 
 class DocumentType(Generic[T]):
     """Turns documents into a type of the program, and back.
 
     Args:
-        model: A dataclass, a pydantic model, a `msgspec.Struct`, or whatever else msgspec reads
-            out of a JSON object.
-        field: What messages call the argument that it came with.
+        model: A dataclass, a pydantic model, a `msgspec.Struct`, or any other type that msgspec
+            decodes from a JSON object.
+        field: The name of the caller's argument, for error messages.
 
     Attributes:
-        name: What people call it.
+        name: The name of the model.
 
     Raises:
-        InvalidRequest: It is none of these.
+        InvalidRequest: ``model`` is none of these.
     """
 
     def __init__(self, model: type[T], field: str) -> None:
@@ -60,7 +60,7 @@ class DocumentType(Generic[T]):
             )
             return
         try:
-            self._decode = msgspec.json.Decoder(model, dec_hook=_of_text).decode
+            self._decode = msgspec.json.Decoder(model, dec_hook=_from_text).decode
         except (TypeError, NameError) as error:
             raise InvalidRequest(
                 f"{field}: {self.name} can't be read out of JSON: {error}", field=field
@@ -74,44 +74,44 @@ class DocumentType(Generic[T]):
         )
 
     def read(self, document: dict[str, Any]) -> T:
-        """Make one of a document.
+        """Convert a document to an instance of the model.
 
         Raises:
-            ValueError: It does not fit; the message has no values.
+            ValueError: The document does not match; the message contains no values.
         """
         try:
             return self._decode(msgspec.json.encode(document))
         except Exception as error:
-            mistakes = "; ".join(_mistakes(error))
-        raise ValueError(mistakes)  # Out here, so that it does not carry the other one along.
+            problems = "; ".join(_describe_errors(error))
+        raise ValueError(problems)  # Outside `except`, so that the original error is not chained.
 
     def default(self) -> T | None:
-        """Make one without a document; None if some field has no default."""
+        """Return an instance with all defaults; None if some field has none."""
         try:
             return self.read({})
         except ValueError:
             return None
 
     def write(self, value: T) -> dict[str, Any]:
-        """Give the document of a value that can be read again.
+        """Convert a value to a document, and check that it reads back the same.
 
         Raises:
-            InvalidRequest: There is none: a field is of the wrong type, or JSON can't hold it.
+            InvalidRequest: A field has the wrong type, or can't be written as JSON.
         """
         try:
-            if isinstance(value, dict):  # of which msgspec would make null
+            if isinstance(value, dict):  # msgspec would silently write NaN as null
                 json.dumps(value, allow_nan=False, default=lambda _: None)
             document = msgspec.json.decode(self._encode(value))
         except Exception as error:
-            mistakes = f"JSON can't hold all of it ({type(error).__name__})"
+            problems = f"JSON can't hold all of it ({type(error).__name__})"
         else:
-            mistakes = self._difference(value, document)
-            if not mistakes:
+            problems = self._difference(value, document)
+            if not problems:
                 return document  # type: ignore[no-any-return]
-        raise InvalidRequest(f"{self._field}: {mistakes}", field=self._field)
+        raise InvalidRequest(f"{self._field}: {problems}", field=self._field)
 
     def differing_fields(self, before: object, after: object) -> list[str]:
-        """Name the fields in which two values differ; defaults count as if they were written."""
+        """Return the names of the fields in which two values differ, defaults included."""
         return [
             name
             for name in _fields_of(type(after))
@@ -119,14 +119,14 @@ class DocumentType(Generic[T]):
         ]
 
     def _difference(self, value: T, document: Any) -> str:
-        """Say why a document does not stand for a value; nothing if it does."""
+        """Return why a document does not read back as ``value``; empty if it does."""
         if not isinstance(document, dict):
             return f"{self.name} has no fields"
         try:
-            same = self.read(document)
+            read_back = self.read(document)
         except ValueError as error:
             return str(error)
-        lost = self.differing_fields(same, value)
+        lost = self.differing_fields(read_back, value)
         if not lost:
             return ""
         return (
@@ -135,12 +135,12 @@ class DocumentType(Generic[T]):
 
 
 def _is_text(kind: Any) -> bool:
-    """Tell whether JSON has values of a type as text, though msgspec does not know it."""
+    """Whether this is a path or IP address type: a string in JSON, but unknown to msgspec."""
     is_address = getattr(kind, "__module__", "") == "ipaddress"
     return is_address or (isinstance(kind, type) and issubclass(kind, PurePath))
 
 
-def _of_text(kind: Any, value: object) -> object:
+def _from_text(kind: Any, value: object) -> object:
     return kind(value) if _is_text(kind) and isinstance(value, str) else value
 
 
@@ -153,17 +153,17 @@ def _to_text(value: object) -> str:
 def _differ(before: object, after: object) -> bool:
     try:
         return bool(before != after)
-    except Exception:  # of the values' own code: arrays compare element by element
+    except Exception:  # from the values' own code: arrays compare element by element
         return repr(before) != repr(after)
 
 
 def _reads_objects(decode: Callable[[bytes], Any]) -> bool:
-    """Tell whether a type is made of JSON objects, by what it says of an empty one."""
+    """Whether a type is decoded from JSON objects, judging by its reaction to an empty one."""
     try:
         decode(b"{}")
     except msgspec.ValidationError as error:
         return not str(error).startswith(_OTHER_TYPE) or " - at " in str(error)
-    except Exception:  # of the type's own code, which wants more than nothing
+    except Exception:  # from the type's own validation, which rejects an empty object
         return True
     return True
 
@@ -175,13 +175,13 @@ def _fields_of(model: type[Any]) -> Iterable[str]:
     return []
 
 
-def _mistakes(error: Exception) -> list[str]:
-    """Say which fields are wrong, and how, without any value."""
+def _describe_errors(error: Exception) -> list[str]:
+    """Describe which fields are wrong, and how, without their values."""
     errors = getattr(error, "errors", None)
-    if callable(errors):  # of pydantic
+    if callable(errors):  # a pydantic error
         return [
             f"{'.'.join(map(str, each['loc'])) or 'all of it'}: {each['type'].replace('_', ' ')}"
-            for each in errors()[:NAMED_MAX]
+            for each in errors()[:LISTED_MAX]
         ]
     what, _, path = str(error).partition(" - at `$")
     if not isinstance(error, msgspec.ValidationError):

@@ -1,4 +1,4 @@
-"""A local copy of keys and services, which is read without ``await`` and tells its age."""
+"""A local copy of keys and services, which is read without ``await`` and knows its age."""
 
 from __future__ import annotations
 
@@ -42,29 +42,30 @@ if TYPE_CHECKING:
 __all__ = ["Cache"]
 
 CONFIRM_SECONDS: Final = 2.0
-"""How often the cluster is asked whether the copy has everything."""
+"""How often the cluster is asked to confirm that the copy is up to date."""
 STALENESS_MS: Final = 500
-"""How old the answer may be: so members ask the leader twice a second, however many clients ask."""
+"""How stale a confirmation may be. Members therefore ask the leader twice a second, however many
+clients poll them."""
 OPEN_SECONDS: Final = 5.0
-"""How long the cluster has to answer a copy that begins with nothing."""
+"""How long `Cache.open` waits for the cluster if there is no copy on disk."""
 DISK_OPEN_SECONDS: Final = 1.0
-"""The same for one that has a copy on disk."""
+"""How long `Cache.open` waits for the cluster if there is a copy on disk."""
 STORE_SECONDS: Final = 30.0
-"""How often a copy that does not change is written again, for its age."""
-TORN_SECONDS: Final = 0.2
-"""While one watch after the other has news, so often are the others asked at most."""
-ASK_AGAIN_SECONDS: Final = 0.02
-"""The first pause after the watches could not tell how far they are; doubled up to the next."""
-ASK_AGAIN_SECONDS_MAX: Final = 0.5
+"""How often an unchanged copy is written to disk again, to refresh its age."""
+CATCH_UP_SECONDS: Final = 0.2
+"""Shortest interval between progress polls while some watches are ahead of the others."""
+RETRY_SECONDS: Final = 0.02
+"""First pause after a failed progress poll; doubled up to `RETRY_SECONDS_MAX`."""
+RETRY_SECONDS_MAX: Final = 0.5
 
 _PHASE: Final = random.random()
-"""All copies of a process ask at once, in one frame; processes do not."""
+"""Offset of the polls: the copies of one process poll in one frame, while processes spread out."""
 _FIRST_REVISION: Final = 1
-_NOBODY: Final[dict[str, Instance]] = {}
+_NO_INSTANCES: Final[dict[str, Instance]] = {}
 
 
-class _Awaited(NamedTuple):
-    """Somebody who waits for a revision."""
+class _RevisionWaiter(NamedTuple):
+    """A pending call of `Cache.reached`."""
 
     revision: int
     since: float
@@ -75,13 +76,13 @@ _log = logging.getLogger("coordinator_sdk")
 
 
 class Cache(Unused):
-    """A local copy of keys and instances, always as they were at one revision.
+    """A local copy of keys and instances, always consistent at one revision.
 
-    Made by `Client.cache`; used in ``async with``. Reading takes no ``await``, and goes on while
-    the cluster is away.
+    Create it with `Client.cache`, and use it in ``async with``. Reads are served from memory, and
+    keep working while the cluster is unreachable.
 
     Attributes:
-        restarts: How often the copy began anew with another cluster, as after a restore.
+        restarts: How often the copy was reloaded from a different cluster, as after a restore.
     """
 
     def __init__(
@@ -92,7 +93,7 @@ class Cache(Unused):
         disk: str | os.PathLike[str] | None,
         ranges: Sequence[tuple[bytes, bytes]] = (),
     ) -> None:
-        """See `Client.cache`; ``ranges`` are bounds of more keys, for the SDK's own copies."""
+        """See `Client.cache`; ``ranges`` are further key ranges, for the SDK's own use."""
         self._client = client
         self._prefixes = tuple(dict.fromkeys(to_bytes(prefix, "prefixes") for prefix in prefixes))
         names = tuple(dict.fromkeys(texts(services, "services")))
@@ -109,35 +110,35 @@ class Cache(Unused):
         self._own_link: ClusterConnection | None = None
         self._confirmed_at = float("-inf")
         self._is_confirmed = self._is_from_disk = False
-        self._news = asyncio.Event()
-        self._awaited: list[_Awaited] = []
+        self._wakeup = asyncio.Event()
+        self._waiters: list[_RevisionWaiter] = []
         self._task: asyncio.Task[None] | None = None
-        self._storing: asyncio.Task[None] | None = None
+        self._store_task: asyncio.Task[None] | None = None
         self._stored = (0, 0.0)
-        self._is_told = False
+        self._has_warned = False
         self.restarts: int = 0
 
     # ------------------------------------------------------------- reading
 
     @property
     def revision(self) -> int:
-        """The revision that everything in the copy is of."""
+        """The revision of everything in the copy."""
         return self._copy.revision
 
     @property
     def age(self) -> float:
-        """Seconds since the cluster last confirmed that the copy lacks nothing.
+        """Seconds since the cluster last confirmed that the copy is up to date.
 
-        Below 3 while all is well; infinite if it is not known.
+        Below 3 in normal operation; infinite if unknown.
         """
         return max(0.0, now() - self._confirmed_at)
 
     @property
     def source(self) -> Literal["live", "memory", "disk"]:
-        """Where the copy stands.
+        """Where the data comes from.
 
-        ``live`` while the cluster confirms it; ``memory`` when it does not; ``disk`` if it has not
-        answered since the start.
+        ``live`` while the cluster confirms the copy, ``memory`` when it has stopped doing so, and
+        ``disk`` if it has not answered since the copy was opened.
         """
         if self._is_from_disk:
             return "disk"
@@ -147,15 +148,15 @@ class Cache(Unused):
         """Read one key.
 
         Args:
-            key: The key; it begins with one of the copy's prefixes.
-            max_age: How old the copy may be, in seconds; None for any age.
+            key: The key; it must start with one of the copy's prefixes.
+            max_age: Maximum age of the copy, in seconds; None for any age.
 
         Returns:
             The record, or None if the key does not exist.
 
         Raises:
-            Stale: The copy is older.
-            InvalidRequest: The copy does not have such keys.
+            Stale: The copy is older than ``max_age``.
+            InvalidRequest: The copy does not cover this key.
         """
         wanted = to_bytes(key, "key")
         self._check_prefix(wanted, "key")
@@ -163,15 +164,15 @@ class Cache(Unused):
         return self._copy.keys.get(wanted)
 
     def range(self, *, prefix: Bytes, max_age: float | None = None) -> list[KeyValue]:
-        """Read all keys that begin with a prefix, in their order.
+        """Read all keys that start with a prefix, in key order.
 
         Args:
-            prefix: The prefix; it begins with one of the copy's.
+            prefix: The prefix; it must start with one of the copy's prefixes.
             max_age: See `get`.
 
         Raises:
-            Stale: The copy is older.
-            InvalidRequest: The copy does not have such keys.
+            Stale: The copy is older than ``max_age``.
+            InvalidRequest: The copy does not cover this prefix.
         """
         start = to_bytes(prefix, "prefix")
         self._check_prefix(start, "prefix")
@@ -190,54 +191,55 @@ class Cache(Unused):
         """Read the instances of a service.
 
         Args:
-            service: Name of the service; one of the copy's.
-            statuses: Only instances in one of them; ``["*"]`` for all.
+            service: Name of the service; one that the copy covers.
+            statuses: Only instances with one of these statuses; ``["*"]`` for all.
             max_age: See `get`.
 
         Raises:
-            Stale: The copy is older.
-            InvalidRequest: The copy does not have the service.
+            Stale: The copy is older than ``max_age``.
+            InvalidRequest: The copy does not cover the service.
         """
         self._check_service(service)
         wanted = texts(statuses, "statuses")
         self._check_age(max_age)
         with self._copy.lock:
-            several = sorted(self._copy.services.get(service, {}).items())
-        return [instance for _, instance in several if "*" in wanted or instance.status in wanted]
+            by_id = sorted(self._copy.services.get(service, {}).items())
+        return [instance for _, instance in by_id if "*" in wanted or instance.status in wanted]
 
     def picker(self, service: str, *, zone: str = "") -> Picker:
-        """Choose among the instances of a service, for one call after the other.
+        """Return a load balancer over the instances of a service.
 
-        By weight, the less busy of two. An instance that has failed five times in a row is put
-        aside for 30 s, but never more than half of them.
+        For each call it draws two instances by weight, and takes the less busy one. An instance
+        that fails five times in a row is ejected for 30 s, but never more than half of the
+        instances are.
 
         Args:
-            service: Name of the service; one of the copy's.
-            zone: Where this process runs: instances there come first.
+            service: Name of the service; one that the copy covers.
+            zone: The zone of this process; instances in it are preferred.
 
         Raises:
-            InvalidRequest: The copy does not have the service.
+            InvalidRequest: The copy does not cover the service.
         """
         self._check_service(service)
 
         def find() -> dict[str, Instance]:
             self._check_age(None)
-            return self._copy.services.get(service, _NOBODY)
+            return self._copy.services.get(service, _NO_INSTANCES)
 
         return Picker(service, find, zone=zone)
 
     def _check_service(self, service: str) -> None:
         if service not in self._scope.services:
-            has = ", ".join(self._scope.services) or "none"
+            covered = ", ".join(self._scope.services) or "none"
             raise InvalidRequest(
-                f"service: this copy does not have {service!r}; it has {has}", field="service"
+                f"service: this copy does not have {service!r}; it has {covered}", field="service"
             )
 
     def _check_prefix(self, key: bytes, field: str) -> None:
         if not key.startswith(self._prefixes):
-            has = ", ".join(repr(prefix.decode(errors="replace")) for prefix in self._prefixes)
+            covered = ", ".join(repr(prefix.decode(errors="replace")) for prefix in self._prefixes)
             raise InvalidRequest(
-                f"{field}: this copy has keys that begin with {has or 'nothing'}", field=field
+                f"{field}: this copy has keys that begin with {covered or 'nothing'}", field=field
             )
 
     def _check_age(self, max_age: float | None) -> None:
@@ -254,17 +256,17 @@ class Cache(Unused):
         return ClientClosed(f"the copy is not open: use it in `{self._link.entered_by}`")
 
     async def reached(self, revision: int, *, timeout: float | None = None) -> None:
-        """Wait until the copy has a write, whoever made it.
+        """Wait until the copy includes a write, from this or any other client.
 
         Args:
-            revision: The revision of the write: ``revision`` of what `KV.put` and the like return.
-            timeout: Seconds to wait at most; None for as long as it takes.
+            revision: The ``revision`` in the result of `KV.put` or another write.
+            timeout: Seconds to wait at most; None for no limit.
 
         Raises:
-            Stale: The time has passed.
-            FutureRevision: The cluster has no such revision.
+            Stale: The timeout has expired.
+            FutureRevision: The cluster has not reached this revision.
             ClientClosed: The copy or its client was closed.
-            InvalidRequest: It is no revision.
+            InvalidRequest: ``revision`` is not an integer.
         """
         if not isinstance(revision, int):
             raise InvalidRequest(
@@ -275,12 +277,12 @@ class Cache(Unused):
             return
         if self._task is None or self._task.done():
             raise self._not_open()
-        place = _Awaited(revision, now(), asyncio.get_running_loop().create_future())
-        self._awaited.append(place)
-        self._news.set()
+        waiter = _RevisionWaiter(revision, now(), asyncio.get_running_loop().create_future())
+        self._waiters.append(waiter)
+        self._wakeup.set()
         try:
             async with asyncio.timeout(timeout):
-                await place.future
+                await waiter.future
         except TimeoutError:
             raise Stale(
                 f"the local copy is at revision {self.revision}, not yet at {revision}",
@@ -288,18 +290,19 @@ class Cache(Unused):
             ) from None
         finally:
             with contextlib.suppress(ValueError):
-                self._awaited.remove(place)
+                self._waiters.remove(waiter)
 
-    # ------------------------------------------------------------- beginning and end
+    # ------------------------------------------------------------- opening and closing
 
     async def open(self, *, may_be_empty: bool = False) -> Self:
-        """Get the copy: from the cluster or, if it does not answer, from disk.
+        """Load the copy from the cluster or, if that does not answer, from disk.
 
         Args:
-            may_be_empty: Whether to begin without it, if it is not there either.
+            may_be_empty: Whether to succeed without any data if neither has it.
 
         Raises:
-            CoordinatorError: The cluster refuses it, or does not answer and there is none on disk.
+            CoordinatorError: The cluster refuses the read, or does not answer and there is no copy
+                on disk.
         """
         self._made_at = None
         if self._task is not None:
@@ -310,8 +313,8 @@ class Cache(Unused):
         try:
             await self._load(DISK_OPEN_SECONDS if has_copy else OPEN_SECONDS)
         except CoordinatorError as error:
-            is_away = error.retryable or isinstance(error, ClusterMismatch)
-            if not is_away or not (has_copy or may_be_empty):
+            is_unreachable = error.retryable or isinstance(error, ClusterMismatch)
+            if not is_unreachable or not (has_copy or may_be_empty):
                 raise
             if has_copy:
                 _log.warning(
@@ -322,13 +325,13 @@ class Cache(Unused):
         return self
 
     async def close(self) -> None:
-        """End it; what it has can still be read."""
+        """Stop updating the copy; it can still be read."""
         task = self._task
         if task is not None:
             task.cancel()
             await asyncio.wait([task])
-        if self._storing is not None:
-            await asyncio.wait([self._storing])
+        if self._store_task is not None:
+            await asyncio.wait([self._store_task])
         if self._own_link is not None:
             await self._own_link.stop()
 
@@ -351,7 +354,7 @@ class Cache(Unused):
         return self._own_link or self._client._link
 
     async def _follow(self) -> None:
-        """Keep the copy up to date, whatever happens."""
+        """Keep the copy up to date, reloading it after every error."""
         failures = 0
         try:
             while True:
@@ -359,31 +362,31 @@ class Cache(Unused):
                     if self._is_from_disk or failures or not self._copy.revision:
                         await self._load()
                     failures = 0
-                    await self._keep_up()
+                    await self._watch()
                 except ClientClosed:
                     return
                 except ClusterMismatch:
-                    await self._go_over()
+                    await self._switch_cluster()
                 except CoordinatorError as error:
                     if not (error.retryable or isinstance(error, Compacted)):
-                        self._tell(error)
+                        self._warn_once(error)
                 self._is_confirmed = False
                 failures += 1
                 await asyncio.sleep(self._link.policy.pause(failures, random.random))
         finally:
             self._is_confirmed = False
-            for place in self._awaited:
-                if not place.future.done():
-                    place.future.set_exception(ClientClosed("the local copy was closed"))
+            for waiter in self._waiters:
+                if not waiter.future.done():
+                    waiter.future.set_exception(ClientClosed("the local copy was closed"))
 
-    def _tell(self, error: CoordinatorError) -> None:
-        """Say once why the copy is not confirmed any more."""
-        if not self._is_told:
-            self._is_told = True
+    def _warn_once(self, error: CoordinatorError) -> None:
+        """Log why the copy is no longer confirmed, once per outage."""
+        if not self._has_warned:
+            self._has_warned = True
             _log.warning("the local copy stays as it is, at revision %d: %s", self.revision, error)
 
-    async def _go_over(self) -> None:
-        """Connect to the cluster that has taken the place of the former one."""
+    async def _switch_cluster(self) -> None:
+        """Connect to the cluster that has replaced the previous one."""
         former, self._own_link = self._own_link, self._client._new_link()
         self._own_link.connects_itself = True
         self._own_link.make_successor = None
@@ -393,11 +396,11 @@ class Cache(Unused):
     async def _load(self, limit: float | None = None) -> None:
         """Read everything, at one revision."""
         link, copy, scope = self._link, self._copy, self._scope
-        # Only whoever has nothing better takes what a member without a leader has.
-        is_alone = link.leaderless is not None and (self._is_from_disk or not copy.revision)
+        # Read from a leaderless member only if the copy is empty or comes from disk.
+        is_leaderless = link.leaderless is not None and (self._is_from_disk or not copy.revision)
         revision, at = 0, now()
         while True:
-            requests = scope.reads(revision, serializable=is_alone)
+            requests = scope.reads(revision, serializable=is_leaderless)
             results = await asyncio.gather(*(link.call(request, limit) for request in requests))
             latest = max(result.revision for result in results)
             if revision or all(result.revision == latest for result in results):
@@ -405,10 +408,10 @@ class Cache(Unused):
             revision = latest
         revision = revision or latest
         cluster = link.conversation.cluster
-        is_other = self._cluster not in (0, cluster)
-        if is_alone and revision <= (_FIRST_REVISION if is_other else copy.revision):
+        is_new_cluster = self._cluster not in (0, cluster)
+        if is_leaderless and revision <= (_FIRST_REVISION if is_new_cluster else copy.revision):
             raise NoLeader("the member at hand has no leader, and nothing newer than the copy")
-        if is_other:
+        if is_new_cluster:
             self.restarts += 1
             _log.warning(
                 "another cluster has taken the place of the former one, as after a restore: the "
@@ -417,57 +420,57 @@ class Cache(Unused):
             )
         copy.take(revision, scope, results)
         self._cluster, self._is_from_disk = cluster, False
-        if not is_alone:
+        if not is_leaderless:
             self._confirm(at)
 
-    async def _keep_up(self) -> None:
-        """Take in changes, until history is gone or a watch is refused."""
-        link, copy, news = self._link, self._copy, self._news
+    async def _watch(self) -> None:
+        """Apply changes until history is compacted or a watch is refused."""
+        link, copy, wakeup = self._link, self._copy, self._wakeup
         copy.streams = self._scope.streams(copy.revision)
         for stream in copy.streams:
-            stream.wake = news.set
+            stream.wake = wakeup.set
             link.open(stream)
         due_at = _next_due() if self._is_confirmed else 0.0
-        asked_at, pause = 0.0, ASK_AGAIN_SECONDS
+        asked_at, pause = 0.0, RETRY_SECONDS
         try:
             while True:
-                news.clear()
+                wakeup.clear()
                 has_more = copy.advance()
                 for stream in copy.streams:
                     if stream.error is not None:
                         raise stream.error
                     if credit := stream.credit_due():
                         link.grant(stream, credit)
-                self._settle()
-                is_awaited = any(not place.future.done() for place in self._awaited)
-                is_due = is_awaited or now() >= due_at
-                ask_at = min(due_at, asked_at + TORN_SECONDS) if has_more else due_at
+                self._wake_waiters()
+                has_waiters = any(not waiter.future.done() for waiter in self._waiters)
+                is_due = has_waiters or now() >= due_at
+                ask_at = min(due_at, asked_at + CATCH_UP_SECONDS) if has_more else due_at
                 if is_due or now() >= ask_at:
                     asked_at = now()
-                    if not await self._ask(is_due):
+                    if not await self._poll_progress(is_due):
                         self._is_confirmed = False
                         await asyncio.sleep(pause)
-                        pause = min(2 * pause, ASK_AGAIN_SECONDS_MAX)
+                        pause = min(2 * pause, RETRY_SECONDS_MAX)
                         continue
-                    pause = ASK_AGAIN_SECONDS
+                    pause = RETRY_SECONDS
                     if is_due:
                         due_at = _next_due()
                 else:
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(ask_at - now()):
-                            await news.wait()
+                            await wakeup.wait()
         finally:
             for stream in copy.streams:
                 link.close_stream(stream)
 
-    async def _ask(self, is_due: bool) -> bool:
-        """Ask how far all watches have come; returns whether they have told.
+    async def _poll_progress(self, is_due: bool) -> bool:
+        """Ask every watch for its progress; return whether all answered.
 
         Args:
-            is_due: Whether the cluster shall confirm that they lack nothing.
+            is_due: Whether to have the cluster confirm that the watches are up to date.
         """
         link, copy, at = self._link, self._copy, now()
-        staleness_ms = (1 if self._awaited else STALENESS_MS) if is_due else 0
+        staleness_ms = (1 if self._waiters else STALENESS_MS) if is_due else 0
         try:
             self._check_member()
             await asyncio.gather(
@@ -480,29 +483,29 @@ class Cache(Unused):
             raise
         except CoordinatorError as error:
             if isinstance(error, UpgradeNeeded):
-                self._tell(error)
+                self._warn_once(error)
             return False
         copy.advance()
         if is_due:
             self._confirm(at - staleness_ms / 1000)
-            self._settle()
-            for place in self._awaited:
-                # Whatever was written before somebody began to wait is in the copy by now.
-                if place.since < at - 2 * staleness_ms / 1000 and not place.future.done():
-                    place.future.set_exception(
+            self._wake_waiters()
+            for waiter in self._waiters:
+                # Every write from before this waiter started is in the copy by now.
+                if waiter.since < at - 2 * staleness_ms / 1000 and not waiter.future.done():
+                    waiter.future.set_exception(
                         FutureRevision(
-                            f"revision {place.revision} is still to come: the cluster is at "
+                            f"revision {waiter.revision} is still to come: the cluster is at "
                             f"{copy.revision}"
                         )
                     )
         return True
 
     def _check_member(self) -> None:
-        """See that the member at hand can tell how far the watches have come.
+        """Check that the current member can report the progress of the watches.
 
         Raises:
-            ConnectionLost: There is none, or not all watches are open there.
-            UpgradeNeeded: It runs a release that can't.
+            ConnectionLost: There is no connection, or not all watches are open yet.
+            UpgradeNeeded: The member's release can't report progress.
         """
         hello = self._link.hello
         if hello is None or not all(stream.id for stream in self._copy.streams):
@@ -514,19 +517,19 @@ class Cache(Unused):
             )
 
     def _confirm(self, at: float) -> None:
-        """Note that the copy lacked nothing at that time."""
+        """Record that the copy was up to date at time ``at``, and store it if that is due."""
         self._confirmed_at = max(self._confirmed_at, at)
-        self._is_confirmed, self._is_told = True, False
+        self._is_confirmed, self._has_warned = True, False
         revision, stored_at = self._stored
-        if self._file is not None and self._storing is None:
+        if self._file is not None and self._store_task is None:
             if revision != self.revision or now() - stored_at >= STORE_SECONDS:
-                self._storing = asyncio.create_task(self._store())
+                self._store_task = asyncio.create_task(self._store())
 
-    def _settle(self) -> None:
-        """Tell those who wait for a revision that the copy has."""
-        for place in self._awaited:
-            if place.revision <= self._copy.revision and not place.future.done():
-                place.future.set_result(None)
+    def _wake_waiters(self) -> None:
+        """Wake the callers of `reached` whose revision has arrived."""
+        for waiter in self._waiters:
+            if waiter.revision <= self._copy.revision and not waiter.future.done():
+                waiter.future.set_result(None)
 
     # ------------------------------------------------------------- the copy on disk
 
@@ -545,7 +548,7 @@ class Cache(Unused):
             self._confirmed_at = now() - age
 
     async def _store(self) -> None:
-        """Write the copy, in a thread."""
+        """Write the copy to disk, in a thread."""
         assert self._file is not None
         copy, at = self._copy, now()
         with copy.lock:
@@ -556,16 +559,16 @@ class Cache(Unused):
                 self._confirmed_at,
                 time.time() - (at - self._confirmed_at),
                 list(copy.keys.values()),
-                {service: list(several.values()) for service, several in copy.services.items()},
+                {service: list(by_id.values()) for service, by_id in copy.services.items()},
             )
         try:
             await asyncio.to_thread(self._file.write, stored)
         except (OSError, ValueError) as error:
             if not self._stored[1]:
                 _log.warning("the local copy can't be kept in %s: %s", self._file.path, error)
-        self._stored, self._storing = (stored.revision, at), None
+        self._stored, self._store_task = (stored.revision, at), None
 
 
 def _next_due() -> float:
-    """When the cluster is to confirm the copies of this process the next time."""
+    """Return when the copies of this process are next to be confirmed."""
     return (math.floor(now() / CONFIRM_SECONDS - _PHASE) + 1 + _PHASE) * CONFIRM_SECONDS

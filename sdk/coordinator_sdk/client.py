@@ -1,4 +1,4 @@
-"""The client: one connection to the cluster, and what can be done over it."""
+"""The asyncio client: one connection to the cluster, and the APIs that use it."""
 
 from __future__ import annotations
 
@@ -53,14 +53,14 @@ __all__ = ["Client"]
 
 ENDPOINTS_VARIABLE = "COORDINATOR_ENDPOINTS"
 CLOSE_SECONDS = 0.4
-"""How long closing waits for the cluster to end the client's sessions."""
+"""How long `Client.close` waits for the cluster to end the client's sessions."""
 
 
 def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
-    """The endpoints to use: those given, else the environment's, else the local one.
+    """Parse the given endpoints; default to the environment's, then to the local one.
 
     Raises:
-        InvalidRequest: One of them is none.
+        InvalidRequest: An endpoint is not a valid URL.
     """
     for entry in given:
         if not isinstance(entry, str):
@@ -85,25 +85,25 @@ class Client:
         async with Client("http://127.0.0.1:2379") as client:
             await client.kv.put("greeting", "hello")
 
-    One client serves any number of tasks of one event loop over one connection. It connects
-    again by itself, for ever, to any of its endpoints; meanwhile calls wait.
+    One client serves any number of tasks of one event loop over one connection. If the connection
+    breaks, it keeps reconnecting to any of its endpoints, and calls wait meanwhile.
 
     Attributes:
         kv: Keys: put, get, range, delete, transactions, watches.
-        leases: Leases: keys that go when nobody renews them.
-        sessions: Sessions: what locks, leaderships and registrations hang on.
+        leases: Leases, whose keys are deleted unless the lease is renewed.
+        sessions: Sessions, to which locks, leaderships and registrations are attached.
         services: Register, discover and follow instances of services.
         locks: Exclusive, fair, fenced locks; permits of semaphores.
         consumers: Consumer groups, which share the messages of topics, and their dead letters.
-        semaphores: Who has permits of semaphores; other limits for them.
-        elections: One leader out of many candidates.
-        jobs: Work that one process of many does, once.
+        semaphores: Inspect and resize semaphores.
+        elections: Elect one leader among many candidates.
+        jobs: Work that only one of many processes does, once.
         groups: Members with ranks, which wait for each other at barriers; latches.
-        latches: Who has arrived at latches.
+        latches: Inspect latches and their arrivals.
         topics: Durable publish and subscribe.
-        config: Typed documents that programs follow, and that change while they run.
-        discovery: Tokens for clusters to be.
-        limits: Budgets that all clients share.
+        config: Typed configuration documents that can change while programs run.
+        discovery: Tokens by which the members of a new cluster find each other.
+        limits: Rate limits shared by all clients.
         schedules: Functions that one process of the fleet runs at each planned time.
         cluster: Members and their state.
         auth: Users, roles, permissions and API keys.
@@ -140,32 +140,31 @@ class Client:
         on_event: Callable[[ClientEvent], object] | None = None,
         telemetry: Sequence[Telemetry] = (),
     ) -> None:
-        """Prepare a client; nothing is sent yet.
+        """Create a client; nothing is sent yet.
 
         Args:
-            endpoints: URLs of members, such as ``http://127.0.0.1:2379`` or
-                ``https://db1:2379``; tried in this order. Without any, those of the
-                environment's ``COORDINATOR_ENDPOINTS``, joined by commas, or else
-                ``http://127.0.0.1:2379``.
-            tls: Whom to trust and what to show at ``https`` endpoints. Unless given, the files
-                that the environment names in ``COORDINATOR_CACERT``, ``COORDINATOR_CERT`` and
-                ``COORDINATOR_KEY``, or else the certificates that the system trusts.
-            auth: Who this client is. Unless given, the environment's ``COORDINATOR_API_KEY``,
-                ``COORDINATOR_TOKEN``, or ``COORDINATOR_USER`` with ``COORDINATOR_PASSWORD``, or
-                else nobody.
-            connect_timeout: Seconds that `connect` may take; 0 to go on at once, also without the
-                cluster: the client connects in the background, and calls wait for that.
-            timeout: Seconds after which a call gives up, including all its retries; None for
-                never.
-            namespace: Where services, locks, elections, jobs and topics live.
-            retry: How calls are tried again; its deadline is ``timeout`` unless given.
-            on_event: Called whenever something becomes of the client: see `ClientEvent`. An
-                ordinary function runs in a thread of its own, an asynchronous one in the client's
-                event loop.
-            telemetry: What measures the client: see `coordinator_sdk.telemetry`.
+            endpoints: URLs of members, such as ``http://127.0.0.1:2379`` or ``https://db1:2379``,
+                tried in this order. Defaults to the comma-separated ``COORDINATOR_ENDPOINTS``, then
+                to ``http://127.0.0.1:2379``.
+            tls: Trusted authorities and client certificate for ``https`` endpoints. Defaults to the
+                files named by ``COORDINATOR_CACERT``, ``COORDINATOR_CERT`` and ``COORDINATOR_KEY``,
+                then to the system's trust store.
+            auth: The client's credential. Defaults to ``COORDINATOR_API_KEY``,
+                ``COORDINATOR_TOKEN``, or ``COORDINATOR_USER`` with ``COORDINATOR_PASSWORD``;
+                without any of them the client is anonymous.
+            connect_timeout: Seconds that `connect` may take. With 0 it returns at once, even if the
+                cluster is unreachable: the client connects in the background, and calls wait for
+                it.
+            timeout: Seconds after which a call fails, including all its retries; None for no limit.
+            namespace: The namespace of services, locks, elections, jobs and topics.
+            retry: The retry policy; by default one whose deadline is ``timeout``.
+            on_event: Called with each `ClientEvent`, such as a disconnect or a lost session. An
+                ordinary function runs in its own thread, an asynchronous one in the client's event
+                loop.
+            telemetry: Collectors of traces and metrics; see `coordinator_sdk.telemetry`.
 
         Raises:
-            InvalidRequest: An endpoint, a number or a credential is not acceptable.
+            InvalidRequest: An endpoint, a number or a credential is invalid.
         """
         to_milliseconds(connect_timeout, "connect_timeout")
         if timeout is not None:
@@ -179,13 +178,13 @@ class Client:
         self._journal = Journal(on_event, telemetry)
         self._link = link = self._new_link()
         self._served: ClusterConnection | None = None
-        """The connection over which functions are called."""
+        """The connection on which handlers of schedules and messages have been started."""
         self.sessions = Sessions(link)
         self.kv = self._make_part(KV)
         self.leases = self._make_part(Leases)
 
     def _make_part(self, kind: type[PartT]) -> PartT:
-        """Make a part of this client; `LazyPart` does when it is first used."""
+        """Create a part of this client; `LazyPart` calls this on first use."""
         part: Any = kind(self._link, self.sessions, self._namespace)
         part._client = partial(_dereference, weakref.ref(self))
         if self._served is self._link and hasattr(part, "_begin_serving"):
@@ -193,7 +192,7 @@ class Client:
         return part  # type: ignore[no-any-return]
 
     def _begin_serving(self) -> None:
-        """Stand ready for all schedules and messages, also for functions that come later."""
+        """Start the handlers of schedules and messages, including those registered later."""
         self._served = self._link
         if "schedules" in vars(self):
             self.schedules._begin_serving()
@@ -211,11 +210,11 @@ class Client:
             self._endpoints, self._policy, self._connect_timeout, self._trust, prover, self._journal
         )
         client = weakref.ref(self)
-        link.make_successor = lambda: _dereference(client)._begin_anew()
+        link.make_successor = lambda: _dereference(client)._replace_link()
         return link
 
-    def _begin_anew(self) -> ClusterConnection:
-        """Go on with a new connection, in a forked process or in another event loop."""
+    def _replace_link(self) -> ClusterConnection:
+        """Switch to a new connection, in a forked process or in another event loop."""
         former, self._link = self._link, self._new_link()
         self._link.connects_itself = True
         self._link.entered_by = former.entered_by
@@ -226,13 +225,13 @@ class Client:
         return self._link
 
     async def connect(self) -> Self:
-        """Connect; does nothing if that has happened already.
+        """Connect to the cluster; does nothing if already connected.
 
         Raises:
             ConnectFailed: No endpoint answered within ``connect_timeout``, or none can be trusted.
             Unauthenticated: The cluster does not accept ``auth``.
-            InvalidRequest: A file of ``tls`` is not what it should be.
-            ClusterMismatch: The endpoints belong to another cluster than before.
+            InvalidRequest: A file named in ``tls`` is unreadable or invalid.
+            ClusterMismatch: The endpoints now belong to a different cluster.
             ClientClosed: The client has been closed.
         """
         await self._link.start()
@@ -247,7 +246,7 @@ class Client:
             self._begin_serving()
 
     async def close(self) -> None:
-        """End the client's sessions and connections; takes a second at most."""
+        """End the client's sessions and close its connections; takes at most a second."""
         if self._link.runs_elsewhere():
             there = asyncio.run_coroutine_threadsafe(self.close(), self._link.own_loop)
             await asyncio.wrap_future(there)
@@ -259,7 +258,7 @@ class Client:
                 if "topics" in vars(self):
                     await self.topics._end_serving(CLOSE_SECONDS)
                 if "limits" in vars(self):
-                    self.limits._give_back()  # before the session goes
+                    self.limits._give_back()  # before the session ends
                 await self.sessions.close(CLOSE_SECONDS)
             finally:
                 await self._link.stop()
@@ -271,7 +270,7 @@ class Client:
         services: Sequence[str] = (),
         disk: str | os.PathLike[str] | None = None,
     ) -> Cache:
-        """Keep a copy of keys and services in this process, which is read without ``await``.
+        """Keep a local copy of keys and services, which is read without ``await``.
 
         Example::
 
@@ -280,16 +279,16 @@ class Client:
                 instances = near.instances("payments")
 
         Args:
-            prefixes: The copy has all keys that begin with one of them.
-            services: Names of the services whose instances it has.
-            disk: A folder in which it is kept as well: a process that starts while the cluster is
-                away has it from there. Processes may share the folder.
+            prefixes: Copy all keys that start with one of these.
+            services: Copy the instances of these services.
+            disk: A folder in which to store the copy too, so that a process can start while the
+                cluster is unreachable. Processes may share the folder.
 
         Returns:
             The copy, for ``async with``.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
         from .cache import Cache
 
@@ -297,7 +296,7 @@ class Client:
 
     @property
     def connected(self) -> bool:
-        """Whether there is a connection at this moment."""
+        """Whether the client is connected right now."""
         return self._link.connected
 
     @property
@@ -312,18 +311,18 @@ class Client:
 
     @property
     def leaderless(self) -> Leaderless | None:
-        """That the cluster has no leader, as far as this client can reach it; None if it has one.
+        """Details if no member that this client reaches has a leader; otherwise None.
 
-        Reads with ``serializable=True`` are answered all the same.
+        Reads with ``serializable=True`` are still answered.
         """
         return self._link.leaderless
 
     @property
     def age(self) -> float:
-        """How old, in seconds, what the member at hand answers to ``serializable`` reads may be.
+        """How stale ``serializable`` reads from the current member may be, in seconds.
 
-        That is for how long it has had no leader; 0 while it has one, and is behind by no more than
-        the others have not told it yet.
+        This is how long the member has been without a leader. It is 0 while the member has one, and
+        lags only by the replication delay.
         """
         state = self._link.leaderless
         return 0.0 if state is None else state.seconds
@@ -335,7 +334,7 @@ class Client:
 
     @property
     def namespace(self) -> str:
-        """Where services, locks, elections, jobs and topics live."""
+        """The namespace of services, locks, elections, jobs and topics."""
         return self._namespace
 
     async def __aenter__(self) -> Self:
@@ -345,7 +344,7 @@ class Client:
         await self.close()
 
     def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
-        link = getattr(self, "_link", None)  # There is none if an argument was refused.
+        link = getattr(self, "_link", None)  # Missing if `__init__` raised.
         if link is not None and link.is_begun and not link.closed:
             warn(f"unclosed {self!r}: use it in `async with`, or close() it", ResourceWarning, 2)
 

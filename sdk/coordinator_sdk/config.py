@@ -1,4 +1,4 @@
-"""Configuration: typed documents that programs follow, and that change while they run."""
+"""Configuration: typed documents that can change while programs run."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ T = TypeVar("T")
 __all__ = ["ConfigVersion", "Configuration", "LiveConfig"]
 
 VERSIONS_MAX: Final = 100
-"""How far back documents are looked for: one that a program can read, another one to go back to."""
+"""How many past versions are searched for a readable one, or for one to roll back to."""
 
 
 class Configuration(ClientPart):
-    """Documents that programs are configured with; `Client.config`.
+    """Configuration documents; available as `Client.config`.
 
-    Each is a JSON object in the key ``config/NAMESPACE/NAME``, for every client of etcd to see.
+    Each is a JSON object under the key ``config/NAMESPACE/NAME``, readable by any etcd client.
     """
 
     _client: Callable[[], Client]
@@ -50,26 +50,26 @@ class Configuration(ClientPart):
         instance: str = "",
         on_change: Callable[[T], object] | None = None,
     ) -> Opening[LiveConfig[T]]:
-        """Get a document as a type of the program, now and whenever it changes.
+        """Read a document as an instance of ``model``, and keep it up to date.
 
         Example::
 
             config = await client.config.follow("checkout", Checkout, disk="/var/cache/app")
             config.value.max_items
 
-        While there is no document, the defaults of ``model`` count. One that does not fit it is
-        told in the log and in ``error``, and the last one that does stays.
+        While the document does not exist, the defaults of ``model`` apply. A version that does not
+        match ``model`` is logged and reported in ``error``, and the last valid one stays in effect.
 
         Args:
             name: Name of the document.
             model: A dataclass, a pydantic model, a `msgspec.Struct`, or ``dict``.
-            disk: A folder in which the document is kept as well, for a start while the cluster is
-                away. Processes may share it.
-            defaults: Whether the defaults of ``model`` also count if the cluster is away and there
-                is nothing on disk, or if no document can be read.
-            instance: What this instance is called, best the same after a restart: by that it
-                belongs to a share of all instances or does not. The name of the host unless given.
-            on_change: Called with each newer value: an ordinary function in a thread of its own, an
+            disk: A folder in which to store the document too, so that the process can start while
+                the cluster is unreachable. Processes may share it.
+            defaults: Whether to fall back to the defaults of ``model`` also if the cluster is
+                unreachable and nothing is on disk, or if no version is valid.
+            instance: Name of this instance, which decides whether it takes part in a trial; best
+                kept stable across restarts. Defaults to the host name.
+            on_change: Called with each new value. An ordinary function runs in its own thread, an
                 asynchronous one in the client's event loop.
 
         Returns:
@@ -77,9 +77,9 @@ class Configuration(ClientPart):
 
         Raises:
             NotFound: There is no document, and a field of ``model`` has no default.
-            UnreadableConfig: The document does not fit ``model``, and none before it does.
-            ConnectFailed: The cluster does not answer, and there is none on disk.
-            InvalidRequest: One of the arguments is not acceptable.
+            UnreadableConfig: Neither the document nor any earlier version matches ``model``.
+            ConnectFailed: The cluster does not answer, and there is no copy on disk.
+            InvalidRequest: An argument is invalid.
         """
         keys, kind = keys_of(self._namespace, name), DocumentType(model, "model")
         own_name = one_line(instance, "instance") or process_facts()[1]
@@ -104,7 +104,7 @@ class Configuration(ClientPart):
         reason: str = "",
         if_revision: int | None = None,
     ) -> ConfigVersion:
-        """Write a document, for all instances or for some of them first.
+        """Write a document for all instances, or as a trial for some of them.
 
         Example::
 
@@ -113,95 +113,96 @@ class Configuration(ClientPart):
         Args:
             name: Name of the document.
             value: A dataclass, a pydantic model, a `msgspec.Struct`, or a dict.
-            share: How many instances get it, in per cent; the others keep what they have until
-                `promote` or `rollback`. Unless given, all get it, and a trial ends.
-            instances: Names of instances that get it, besides the share or instead of it.
-            reason: Why, for `history`.
-            if_revision: Only if the document is still that of this revision; 0 if it does not
-                exist.
+            share: Percentage of the instances that get it; the others keep the current document
+                until `promote` or `rollback`. By default all get it, which ends any trial.
+            instances: Names of instances that get it, in addition to the share or instead of it.
+            reason: Why it was changed; shown by `history`.
+            if_revision: Write only if the document still has this revision; 0 if it must not exist.
 
         Returns:
-            What is stored now, with its ``revision``.
+            The stored version, with its ``revision``.
 
         Raises:
-            Conflict: Somebody else has changed it since ``if_revision``.
-            InvalidRequest: The value does not fit its own type, or JSON can't hold it.
-            NotFound: There is no document that the other instances could keep.
+            Conflict: The document's revision is not ``if_revision``.
+            InvalidRequest: The value does not match its own type, or can't be written as JSON.
+            NotFound: This is a trial, and there is no document for the other instances.
         """
         kind = DocumentType(dict if isinstance(value, dict) else type(value), "value")
         document, percent, named = kind.write(value), _percent(share), texts(instances, "instances")
         for instance in named:
             one_line(instance, "instances")
 
-        async def written(now: ConfigVersion | None) -> ConfigVersion:
+        async def decide(latest: ConfigVersion | None) -> ConfigVersion:
             if not percent and not named:
                 return ConfigVersion(name, value=document)
-            if now is None and (isinstance(value, dict) or kind.default() is None):
+            if latest is None and (isinstance(value, dict) or kind.default() is None):
                 raise NotFound(f"config {name!r} does not exist: put one for all instances first")
-            others = {} if now is None else _readable(now).value
+            others = {} if latest is None else _readable(latest).value
             return ConfigVersion(name, value=others, trial=document, share=percent, instances=named)
 
-        return await self._change(name, written, reason, if_revision)
+        return await self._change(name, decide, reason, if_revision)
 
     async def promote(
         self, name: str, *, reason: str = "", if_revision: int | None = None
     ) -> ConfigVersion:
-        """Give all instances the document that is on trial.
+        """Roll the document that is on trial out to all instances.
 
         Args:
             name: Name of the document.
-            reason: Why, for `history`.
+            reason: Why it was promoted; shown by `history`.
             if_revision: See `put`.
 
         Raises:
-            NotFound: None is.
-            Conflict: Somebody else has changed it since ``if_revision``.
+            NotFound: No document is on trial.
+            Conflict: The document's revision is not ``if_revision``.
         """
 
-        async def promoted(now: ConfigVersion | None) -> ConfigVersion:
-            if now is None or now.trial is None:
+        async def decide(latest: ConfigVersion | None) -> ConfigVersion:
+            if latest is None or latest.trial is None:
                 raise NotFound(f"config {name!r} has nothing on trial")
-            return ConfigVersion(name, value=now.trial, reason=f"promoted from {now.on_trial}")
+            return ConfigVersion(
+                name, value=latest.trial, reason=f"promoted from {latest.on_trial}"
+            )
 
-        return await self._change(name, promoted, reason, if_revision)
+        return await self._change(name, decide, reason, if_revision)
 
     async def rollback(
         self, name: str, *, revision: int = 0, reason: str = "", if_revision: int | None = None
     ) -> ConfigVersion:
-        """End a trial; or, where there is none, go back to the document before.
+        """End a trial or, if there is none, restore the previous document.
 
         Args:
             name: Name of the document.
-            revision: Go back to the document of this revision, whatever is on trial.
-            reason: Why, for `history`.
+            revision: Restore the document of this revision, whether or not there is a trial.
+            reason: Why it was rolled back; shown by `history`.
             if_revision: See `put`.
 
         Raises:
             NotFound: The history has no other document.
-            Compacted: It does not reach back to ``revision``.
-            Conflict: Somebody else has changed it since ``if_revision``.
+            Compacted: The history does not reach back to ``revision``.
+            Conflict: The document's revision is not ``if_revision``.
         """
 
-        async def former(now: ConfigVersion | None) -> ConfigVersion:
-            if not revision and now is not None and now.trial is not None:
-                why = f"ended the trial of {now.on_trial}"
-                return ConfigVersion(name, value=_readable(now).value, reason=why)
+        async def decide(latest: ConfigVersion | None) -> ConfigVersion:
+            if not revision and latest is not None and latest.trial is not None:
+                why = f"ended the trial of {latest.on_trial}"
+                return ConfigVersion(name, value=_readable(latest).value, reason=why)
             if revision:
                 version = _readable(await self.get(name, revision=revision))
             else:
-                version = await self._before(name, now)
+                version = await self._before(name, latest)
             why = f"went back to revision {version.revision}"
             return ConfigVersion(name, value=version.value, reason=why)
 
-        return await self._change(name, former, reason, if_revision)
+        return await self._change(name, decide, reason, if_revision)
 
     async def delete(self, name: str) -> None:
         """Delete a document; `rollback` brings it back.
 
-        Programs that follow it keep what they have.
+        Programs that follow it keep their current value.
 
         Raises:
-            NotFound: There is none.
+            NotFound: The document does not exist.
         """
         start, end = keys_of(self._namespace, name).range
         if not (await self._client().kv.delete(start, range_end=end)).deleted:
@@ -212,10 +213,10 @@ class Configuration(ClientPart):
 
         Args:
             name: Name of the document.
-            revision: As it was at this revision; 0 for now.
+            revision: Read it as of this revision; 0 for the latest.
 
         Raises:
-            NotFound: There is none.
+            NotFound: The document does not exist.
         """
         version = await self._read(keys_of(self._namespace, name), revision)
         if version is None:
@@ -223,15 +224,15 @@ class Configuration(ClientPart):
         return version
 
     async def history(self, name: str, *, limit: int = 20) -> list[ConfigVersion]:
-        """Read what a document has been, the newest first, and who changed it.
+        """Read the versions of a document and who wrote them, newest first.
 
         Args:
             name: Name of the document.
-            limit: At most so many versions.
+            limit: Maximum number of versions.
 
         Returns:
-            The versions since it was created, as far as the history reaches back. Who changed it,
-            and when, is left out for clients that may not know.
+            The versions since the document was created, as far as the history reaches back. Author
+            and time are left out if the client lacks the permission to see them.
         """
         check_whole(limit, "limit")
         versions = [version async for version in self._versions(name, limit=limit)]
@@ -243,11 +244,11 @@ class Configuration(ClientPart):
         return versions
 
     async def list(self, prefix: str = "", *, revision: int = 0) -> list[ConfigVersion]:
-        """List the documents whose names begin with a prefix.
+        """List the documents whose names start with a prefix.
 
         Args:
             prefix: The prefix; empty for all.
-            revision: As it was at this revision; 0 for now.
+            revision: List them as of this revision; 0 for the latest.
         """
         beginning = folder_of(self._namespace) + one_line(prefix, "prefix")
         result = await self._client().kv.range(prefix=beginning, revision=revision)
@@ -267,43 +268,43 @@ class Configuration(ClientPart):
         reason: str,
         if_revision: int | None,
     ) -> ConfigVersion:
-        """Replace a document by what is decided of it, unless somebody else does so meanwhile."""
+        """Replace a document by the result of ``decide``, retrying after concurrent writes."""
         keys, why = keys_of(self._namespace, name), one_line(reason, "reason")
         if if_revision is not None:
             check_whole(if_revision, "if_revision")
         start, end = keys.range
         while True:
             result = await self._client().kv.range(start, range_end=end)
-            now = keys.read(result.kvs)
-            current = 0 if now is None else now.revision
+            latest = keys.read(result.kvs)
+            current = 0 if latest is None else latest.revision
             if if_revision is not None and if_revision != current:
                 raise Conflict(
                     f"config {name!r} is of revision {current} by now, not of {if_revision}: "
                     "read it again",
                     revision=current,
                 )
-            version = await decide(now)
+            version = await decide(latest)
             version.reason = why or version.reason
             written = {record.key: record.mod_revision for record in result.kvs}
-            both = keys.document, keys.change
-            beside = change_of(version)
+            both_keys = keys.document, keys.change
+            change_record = change_of(version)
             writes: list[ops.Op] = []
-            if now is None or now.error or now.value != version.value or not beside:
+            if latest is None or latest.error or latest.value != version.value or not change_record:
                 writes.append(ops.put(keys.document, body_of(version)))
-            if beside:
-                writes.append(ops.put(keys.change, beside))
+            if change_record:
+                writes.append(ops.put(keys.change, change_record))
             elif keys.change in written:
                 writes.append(ops.delete(keys.change))
-            compare = [ops.mod_revision(key) == written.get(key, 0) for key in both]
-            done = await self._client().kv.txn(compare, writes)
-            if done.succeeded:
-                version.revision = done.revision
+            compare = [ops.mod_revision(key) == written.get(key, 0) for key in both_keys]
+            outcome = await self._client().kv.txn(compare, writes)
+            if outcome.succeeded:
+                version.revision = outcome.revision
                 return version
 
     async def _versions(
         self, name: str, revision: int = 0, *, limit: int = VERSIONS_MAX
     ) -> AsyncIterator[ConfigVersion]:
-        """Read what a document was at a revision, and before; also if it has been deleted."""
+        """Yield the versions up to a revision, newest first, even of a deleted document."""
         keys = keys_of(self._namespace, name)
         if not limit:
             return
@@ -320,20 +321,20 @@ class Configuration(ClientPart):
         except Compacted:
             return
 
-    async def _before(self, name: str, now: ConfigVersion | None) -> ConfigVersion:
-        """Find the newest document that was another one than that of now."""
+    async def _before(self, name: str, latest: ConfigVersion | None) -> ConfigVersion:
+        """Find the newest valid version whose value differs from the current one."""
         async for version in self._versions(name):
-            is_other = now is None or now.error or version.value != now.value
+            is_other = latest is None or latest.error or version.value != latest.value
             if is_other and not version.error:
                 return version
         raise NotFound(f"config {name!r} has no other document in its history")
 
     async def _blame(self, name: str, limit: int) -> Sequence[BlameLine]:
-        """Ask who changed a document, the newest first; nobody for clients that may not know."""
+        """Return the changes of a document, newest first; none without the permission."""
         keys, blame = keys_of(self._namespace, name), self._client().cluster.blame
-        both = (blame(key, limit=limit) for key in (keys.document, keys.change))
+        both_keys = (blame(key, limit=limit) for key in (keys.document, keys.change))
         try:
-            lines = [line for result in await asyncio.gather(*both) for line in result.lines]
+            lines = [line for result in await asyncio.gather(*both_keys) for line in result.lines]
         except PermissionDenied:
             return []
         return sorted(lines, key=lambda line: line.revision, reverse=True)

@@ -1,4 +1,4 @@
-"""Who the client is, and whom it trusts. No secret stands in a ``repr``, a pickle or an error."""
+"""Credentials and TLS settings. No secret appears in a ``repr``, a pickle or an error."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ CERT_VARIABLE = "COORDINATOR_CERT"
 KEY_VARIABLE = "COORDINATOR_KEY"
 
 
-class _Unpickled:
-    """Keeps a secret from being written where nobody looks for one."""
+class _Unpicklable:
+    """Refuses pickling, which would write a secret where nobody expects one."""
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
         raise TypeError(
@@ -40,17 +40,17 @@ class _Unpickled:
 
 
 @dataclass(frozen=True)
-class Password(_Unpickled):
+class Password(_Unpicklable):
     """A user with a password.
 
-    The client logs in once, goes on with the token that it gets, and renews that in time.
+    The client logs in once, uses the token that it gets, and renews it before it expires.
 
     Attributes:
         user: Name of the user.
-        password: Never shown.
+        password: The password; hidden from ``repr``.
 
     Raises:
-        InvalidRequest: The user has no name, or one of the two is no text.
+        InvalidRequest: The user name is empty, or an argument is not a string.
     """
 
     user: str
@@ -63,16 +63,16 @@ class Password(_Unpickled):
 
 
 @dataclass(frozen=True)
-class Token(_Unpickled):
+class Token(_Unpicklable):
     """A bearer token, such as a JWT.
 
     Attributes:
-        token: The token; or a function, ``async`` or not, that gives a fresh one. It is called
-            when the client connects, well before the last one expires, and when that was refused;
-            one that is not ``async`` runs in a thread. Never shown.
+        token: The token, or a function (``async`` or not) that returns a fresh one. The function is
+            called when the client connects, well before the current token expires, and after a
+            token is refused; if it is not ``async``, it runs in a thread. Hidden from ``repr``.
 
     Raises:
-        InvalidRequest: It is neither, or empty.
+        InvalidRequest: ``token`` is neither a function nor a non-empty string.
     """
 
     token: str | Callable[[], str | Awaitable[str]] = field(repr=False)
@@ -83,14 +83,14 @@ class Token(_Unpickled):
 
 
 @dataclass(frozen=True)
-class ApiKey(_Unpickled):
-    """A long-lived key of a program, as ``coordctl api-key create`` prints it.
+class ApiKey(_Unpicklable):
+    """A long-lived key for a program, as printed by ``coordctl api-key create``.
 
     Attributes:
-        key: Never shown.
+        key: The key; hidden from ``repr``.
 
     Raises:
-        InvalidRequest: It is no text, or empty.
+        InvalidRequest: ``key`` is not a string, or is empty.
     """
 
     key: str = field(repr=False)
@@ -109,19 +109,19 @@ def _check_text(name: str, text: object) -> None:
 
 
 @dataclass(frozen=True)
-class TLS(_Unpickled):
-    """How to speak TLS with ``https`` endpoints.
+class TLS(_Unpicklable):
+    """TLS settings for ``https`` endpoints.
 
-    The files are read again when they have changed, at the next connection: certificates may be
-    renewed under a client that runs.
+    Changed files are read again at the next connection, so certificates can be renewed while the
+    client runs.
 
     Attributes:
-        ca: File with the certificates to trust; None for those of the system.
-        cert: File with the client's own certificate chain, where the server asks for one.
+        ca: File with the trusted certificates; None for the system's trust store.
+        cert: File with the client's certificate chain, for servers that require one.
         key: File with the private key of ``cert``; None if ``cert`` contains it.
-        server_name: The name that must stand in the server's certificate, where it is not the
-            host of the endpoint; None for that host.
-        password: Of the private key; never shown.
+        server_name: The name expected in the server's certificate; None for the host of the
+            endpoint.
+        password: Password of the private key; hidden from ``repr``.
         verify: Whether to check the server's certificate and name. Leave it on.
 
     Raises:
@@ -145,17 +145,17 @@ class TLS(_Unpickled):
         return object.__reduce_ex__(self, protocol)
 
     def context(self) -> ssl.SSLContext:
-        """Build the context, reading the files.
+        """Read the files, and build the SSL context.
 
         Raises:
             OSError: A file cannot be read.
-            ssl.SSLError: A file is not what it should be.
+            ssl.SSLError: A file has invalid contents.
         """
         context = dialling_context(self.ca)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         if self.cert is not None:
             with readable_pem(self.cert) as cert, readable_pem(self.key or self.cert) as key:
-                # Without a password, a key that has one is an error, and no question.
+                # Without a password, an encrypted key fails instead of prompting.
                 context.load_cert_chain(cert, key, self.password or (lambda: ""))
         if not self.verify:
             context.check_hostname = False
@@ -164,12 +164,12 @@ class TLS(_Unpickled):
 
 
 def credential_of(environment: Mapping[str, str]) -> Credential | None:
-    """Give who the environment says that this client is; None if it says nothing.
+    """Return the credential in the environment; None if there is none.
 
     Args:
-        environment: ``COORDINATOR_API_KEY``, else ``COORDINATOR_TOKEN``, else
-            ``COORDINATOR_USER``, which may be ``name:password``, with ``COORDINATOR_PASSWORD``.
-            With ``_FILE`` behind their names the secrets are those in a file.
+        environment: ``COORDINATOR_API_KEY``, else ``COORDINATOR_TOKEN``, else ``COORDINATOR_USER``,
+            which may be ``name:password``, with ``COORDINATOR_PASSWORD``. With the suffix
+            ``_FILE``, a variable names a file that holds the secret.
 
     Raises:
         InvalidRequest: There is a user without a password, or a file can't be read.
@@ -179,7 +179,7 @@ def credential_of(environment: Mapping[str, str]) -> Credential | None:
     if token := secret_of(environment, TOKEN_VARIABLE).strip():
         is_given = environment.get(TOKEN_VARIABLE, "").strip()
         path = environment.get(f"{TOKEN_VARIABLE}_FILE", "")
-        # Whoever issues tokens into a file replaces them there in time.
+        # The issuer rotates the token in the file, so read it again each time.
         return Token(token if is_given else partial(read_secret, path))
     if not (user := environment.get(USER_VARIABLE, "").strip("\r\n")):
         return None
@@ -195,9 +195,9 @@ def credential_of(environment: Mapping[str, str]) -> Credential | None:
 
 
 def secret_of(environment: Mapping[str, str], variable: str) -> str:
-    """Give a secret out of a variable, or out of the file that ``<variable>_FILE`` names.
+    """Read a secret from a variable, or from the file named by ``<variable>_FILE``.
 
-    The end of its line, which shells and editors add, is no part of it.
+    The trailing newline that shells and editors add is removed.
 
     Raises:
         InvalidRequest: The file can't be read.
@@ -214,10 +214,11 @@ def secret_of(environment: Mapping[str, str], variable: str) -> str:
 
 
 def tls_of(environment: Mapping[str, str]) -> TLS | None:
-    """Give what the environment says about TLS; None if it says nothing.
+    """Return the TLS settings in the environment; None if there are none.
 
     Args:
-        environment: ``COORDINATOR_CACERT``, ``COORDINATOR_CERT`` and ``COORDINATOR_KEY``, files.
+        environment: ``COORDINATOR_CACERT``, ``COORDINATOR_CERT`` and ``COORDINATOR_KEY`` name the
+            files.
 
     Raises:
         InvalidRequest: There is a key without a certificate.

@@ -1,6 +1,6 @@
-"""Text as people's editors and shells save it: with a byte-order mark, in UTF-16, with CRLF.
+"""Read text as editors and shells save it: with a byte-order mark, in UTF-16, with CRLF.
 
-Everything that reads a text file or lines of standard input reads it through here.
+All text files and lines of standard input are read through this module.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ _MARKS: Final = (
 
 
 def encoding_of(data: bytes | bytearray) -> tuple[str, int]:
-    """Tell the encoding of text by its first bytes, and how many of them only mark it.
+    """Detect the encoding from the first bytes; return it and the length of its byte-order mark.
 
-    Text has no NUL: one beside its first character is half of a character of UTF-16.
+    Text contains no NUL, so a zero among the first two bytes is half of a UTF-16 character.
     """
     for mark, encoding in _MARKS:
         if data.startswith(mark):
@@ -59,7 +59,7 @@ def read_text(path: str | os.PathLike[str]) -> str:
 
 
 def read_secret(path: str | os.PathLike[str]) -> str:
-    """Read a file that holds a secret and nothing else; the end of its line is no part of it.
+    """Read a file that holds only a secret, without the trailing newline.
 
     Raises:
         OSError: It can't be read.
@@ -72,16 +72,16 @@ def read_secret(path: str | os.PathLike[str]) -> str:
 
 
 def ends_line(data: bytes | bytearray) -> bool:
-    """Whether bytes that came one by one end with the end of their line."""
+    """Whether the bytes read so far end with a newline in their encoding."""
     encoding, mark_bytes = encoding_of(data)
     end = "\n".encode(encoding)
     return (len(data) - mark_bytes) % len(end) == 0 and data.endswith(end)
 
 
 class LineDecoder:
-    """Lines out of bytes that come piece by piece.
+    """Decodes lines incrementally from chunks of bytes.
 
-    What is not UTF-8 passes as surrogates, as in the arguments of a command line.
+    Invalid UTF-8 is passed on as surrogates, as in command-line arguments.
     """
 
     def __init__(self) -> None:
@@ -89,7 +89,7 @@ class LineDecoder:
         self._rest = ""
 
     def feed(self, data: bytes, *, is_last: bool = False) -> list[str]:
-        """Take bytes; give the lines that are complete with them, without their ends."""
+        """Add bytes; return the lines that they complete, without line endings."""
         if self._decoder is None:
             encoding, mark_bytes = encoding_of(data)
             errors = "surrogateescape" if encoding == "utf-8" else "replace"
@@ -103,7 +103,7 @@ class LineDecoder:
 
 
 def lines_of(file: BinaryIO) -> Iterator[str]:
-    """Give the lines of a file as they come, without their ends."""
+    """Yield the lines of a file as they arrive, without line endings."""
     decoder = LineDecoder()
     while data := file.readline():
         yield from decoder.feed(data)

@@ -1,4 +1,4 @@
-"""A document of the configuration that a program follows while it runs."""
+"""A configuration document that is kept up to date while the program runs."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ _log: Final = logging.getLogger("coordinator_sdk")
 
 
 class LiveConfig(Generic[T]):
-    """A document of the configuration, as this process has it; made by `Configuration.follow`.
+    """The current value of a configuration document; created by `Configuration.follow`.
 
     Attributes:
-        value: The document, as the type that it was asked for with. It is replaced as a whole:
-            what belongs together is read from one ``value``.
-        revision: The revision that wrote it; 0 for the defaults of the type.
-        on_trial: Whether it is the one that only some of the instances have.
-        error: Why ``value`` is not the newest document; None if it is.
+        value: The document, as an instance of the model. Each change replaces the whole object, so
+            read related fields from the same ``value``.
+        revision: The revision that wrote it; 0 for the model's defaults.
+        on_trial: Whether it is a trial version, which only some instances have.
+        error: Why ``value`` is not the latest version; None if it is.
     """
 
     value: T
@@ -50,7 +50,7 @@ class LiveConfig(Generic[T]):
         disk: str | os.PathLike[str] | None,
         versions: Callable[[str, int], AsyncIterator[ConfigVersion]],
     ) -> None:
-        """See `Configuration.follow`; ``versions`` gives what a document was up to a revision."""
+        """See `Configuration.follow`; ``versions`` yields past versions up to a revision."""
         self.revision: int = 0
         self.on_trial: bool = False
         self.error: CoordinatorError | None = None
@@ -61,64 +61,64 @@ class LiveConfig(Generic[T]):
         self._versions = versions
         self._document: dict[str, Any] | None = None
         self._records: tuple[KeyValue, ...] | None = None
-        self._is_open = self._is_over = False
-        self._changes = 1
+        self._is_open = self._is_closed = False
+        self._change_count = 1
         self._changed = asyncio.Event()
-        self._calling: asyncio.Task[None] | None = None
+        self._callback_task: asyncio.Task[None] | None = None
         self._cache = Cache(client, (), (), disk, [keys.range])
-        self._cache._copy.on_change = self._look
+        self._cache._copy.on_change = self._on_copy_change
 
     @property
     def age(self) -> float:
-        """Seconds since the cluster last confirmed that there is nothing newer.
+        """Seconds since the cluster last confirmed that there is no newer version.
 
-        Below 3 while all is well; infinite if it is not known.
+        Below 3 in normal operation; infinite if unknown.
         """
         return self._cache.age
 
     @property
     def source(self) -> Literal["live", "memory", "disk", "defaults"]:
-        """Where ``value`` is from.
+        """Where ``value`` comes from.
 
-        ``live`` while the cluster confirms it; ``memory`` when it does not; ``disk`` if it has not
-        answered since the start; ``defaults`` if there was no document.
+        ``live`` while the cluster confirms it, ``memory`` when it has stopped doing so, ``disk`` if
+        it has not answered since the start, and ``defaults`` if there was no document.
         """
         return self._cache.source if self.revision else "defaults"
 
     async def changes(self) -> AsyncIterator[T]:
-        """Give the value, and then each newer one.
+        """Yield the current value, and then each new one.
 
         Example::
 
             async for checkout in config.changes():
                 resize(checkout.max_items)
 
-        Whoever is slow gets the newest, without those in between. It ends when the document is
-        followed no longer.
+        A slow reader skips to the latest value. The iteration ends when the document is no longer
+        followed.
         """
         async for value in self._changes_after(0):
             yield value
 
     async def reached(self, revision: int, *, timeout: float | None = None) -> None:
-        """Wait until a change has arrived here.
+        """Wait until a change has arrived in this process.
 
         Args:
-            revision: Its revision, as `Configuration.put` returns it.
-            timeout: Seconds to wait at most; None for as long as it takes.
+            revision: The revision of the change, as returned by `Configuration.put`.
+            timeout: Seconds to wait at most; None for no limit.
 
         Raises:
-            Stale: The time has passed.
-            FutureRevision: The cluster has no such revision.
-            ClientClosed: The document is followed no longer.
+            Stale: The timeout has expired.
+            FutureRevision: The cluster has not reached this revision.
+            ClientClosed: The document is no longer followed.
         """
         await self._cache.reached(revision, timeout=timeout)
 
     async def close(self) -> None:
-        """Follow it no longer; ``value`` stays."""
+        """Stop following the document; ``value`` keeps its last value."""
         self._end()
-        if self._calling is not None and self._calling is not asyncio.current_task():
-            self._calling.cancel()
-            await asyncio.wait([self._calling])
+        if self._callback_task is not None and self._callback_task is not asyncio.current_task():
+            self._callback_task.cancel()
+            await asyncio.wait([self._callback_task])
         await self._cache.close()
 
     async def __aenter__(self) -> Self:
@@ -130,10 +130,10 @@ class LiveConfig(Generic[T]):
     def __repr__(self) -> str:
         return f"<LiveConfig {self._keys.name!r} of revision {self.revision}, {self.source}>"
 
-    # ------------------------------------------------------------- beginning
+    # ------------------------------------------------------------- opening
 
     async def _open(self, on_change: Callable[[T], object] | None, *, defaults: bool) -> Self:
-        """Get the document, or what stands for it.
+        """Load the document, or a fallback for it.
 
         Raises:
             CoordinatorError: There is neither.
@@ -141,27 +141,29 @@ class LiveConfig(Generic[T]):
         await self._cache.open(may_be_empty=defaults and self._model.default() is not None)
         try:
             if self._document is None:
-                await self._begin(defaults=defaults)
+                await self._fall_back(defaults=defaults)
         except BaseException:
             await self._cache.close()
             raise
         self._is_open = True
         if self.error is not None:
-            self._tell_refusal(self.error)
+            self._report_refusal(self.error)
         following = self._cache._task
         assert following is not None
         following.add_done_callback(lambda _: self._end())
         if on_change is not None:
-            self._calling = asyncio.create_task(self._call(on_change, self._changes))
+            self._callback_task = asyncio.create_task(
+                self._run_callback(on_change, self._change_count)
+            )
         return self
 
-    async def _begin(self, *, defaults: bool) -> None:
-        """Find something for a document that does not exist, or can't be read."""
+    async def _fall_back(self, *, defaults: bool) -> None:
+        """Use an earlier version or the defaults for a missing or invalid document."""
         name, error = self._keys.name, self.error
         why = f"config {name!r} does not exist"
         if error is not None:
             if self._cache.source != "disk":
-                await self._look_back()
+                await self._search_history()
             if self._document is not None:
                 return
             if not defaults:
@@ -179,63 +181,63 @@ class LiveConfig(Generic[T]):
             "config_defaults", f"{why}: the defaults of {self._model.name} count", config=name
         )
 
-    async def _look_back(self) -> None:
-        """Take over the newest document that can be read."""
+    async def _search_history(self) -> None:
+        """Apply the newest valid version in the history."""
         newest = max(record.mod_revision for record in self._records or ())
         async for version in self._versions(self._keys.name, newest - 1):
             if self._document is None:
-                self._take(version)
+                self._apply(version)
             if self._document is not None:
-                self._keep()
+                self._keep_last_valid()
                 return
 
-    # ------------------------------------------------------------- taking over documents
+    # ------------------------------------------------------------- applying versions
 
-    def _look(self) -> None:
-        """See whether the document has changed."""
+    def _on_copy_change(self) -> None:
+        """Apply the document if its keys have changed."""
         copy, kept = self._cache._copy.keys, self._keys.kept
         records = tuple(record for key, record in copy.items() if key != kept)
         if records != self._records:
             self._records = records
             if self._document is None and kept in copy:
-                self._take(self._keys.read_kept(copy[kept]))
-            self._take_over()
-        self._keep()
+                self._apply(self._keys.read_kept(copy[kept]))
+            self._apply_latest()
+        self._keep_last_valid()
 
-    def _keep(self) -> None:
-        """Have the document on disk as well, where the newest does not fit."""
+    def _keep_last_valid(self) -> None:
+        """While the latest version is invalid, keep the one in use in the copy on disk."""
         if self.error is not None and self._document is not None:
             record = self._keys.keep(self.revision, self._document)
             self._cache._copy.keys[self._keys.kept] = record
 
-    def _take_over(self) -> None:
-        """Go over to what is the newest, if possible."""
+    def _apply_latest(self) -> None:
+        """Switch to the latest version if it is valid, and report the outcome."""
         version, before = self._keys.read(self._records or ()), self._document
         former, was_refused = getattr(self, "value", None), self.error is not None
         if version is not None:
-            self.error = self._take(version)
+            self.error = self._apply(version)
         elif self.revision:
             self.error = NotFound(f"config {self._keys.name!r} does not exist any more")
         if not self._is_open:
             return
         if before != self._document:
-            self._changes += 1
+            self._change_count += 1
             self._wake()
             fields = self._model.differing_fields(former, self.value)
-            self._tell_change(fields or changed_fields(before or {}, self._document or {}))
+            self._report_change(fields or changed_fields(before or {}, self._document or {}))
         elif was_refused and self.error is None:
-            self._tell_change([])
+            self._report_change([])
         if self.error is not None:
-            self._tell_refusal(self.error)
+            self._report_refusal(self.error)
 
-    def _take(self, version: ConfigVersion) -> UnreadableConfig | None:
-        """Take over a document, if it can be read; returns what is wrong with the newest."""
+    def _apply(self, version: ConfigVersion) -> UnreadableConfig | None:
+        """Use the first valid document of a version; return what was wrong, if anything."""
         error = unreadable(version, version.error) if version.error else None
         for document, is_trial in self._documents(version):
             try:
                 value = self._model.read(document)
-            except ValueError as mistakes:
-                why = f"does not fit {self._model.name}: {mistakes}"
+            except ValueError as problems:
+                why = f"does not fit {self._model.name}: {problems}"
                 error = error or unreadable(version, why)
             else:
                 self.value, self._document = value, document
@@ -244,17 +246,17 @@ class LiveConfig(Generic[T]):
         return error
 
     def _documents(self, version: ConfigVersion) -> Iterator[tuple[dict[str, Any], bool]]:
-        """The documents that are meant for this instance, the best first; and whether on trial."""
+        """Yield this instance's documents, preferred first, and whether each is on trial."""
         if version.trial is not None and version.has_trial(self._instance):
             yield version.trial, True
         if not version.error:
             yield version.value, False
 
-    # ------------------------------------------------------------- telling
+    # ------------------------------------------------------------- notifying
 
     def _end(self) -> None:
-        """Nothing newer will come."""
-        self._is_over = True
+        """End the iterators of `changes`."""
+        self._is_closed = True
         self._wake()
 
     def _wake(self) -> None:
@@ -263,22 +265,22 @@ class LiveConfig(Generic[T]):
 
     async def _changes_after(self, seen: int) -> AsyncIterator[T]:
         while True:
-            while seen == self._changes:
-                if self._is_over:
+            while seen == self._change_count:
+                if self._is_closed:
                     return
                 await self._changed.wait()
-            seen = self._changes
+            seen = self._change_count
             yield self.value
 
-    async def _call(self, function: Callable[[T], object], seen: int) -> None:
-        """Call the program's function with each newer value."""
+    async def _run_callback(self, function: Callable[[T], object], seen: int) -> None:
+        """Call ``on_change`` with each new value."""
         async for value in self._changes_after(seen):
             try:
                 await call_function(partial(function, value), "coordinator-on-change")
             except Exception:
                 _log.exception("on_change of config %r has failed", self._keys.name)
 
-    def _tell_change(self, fields: list[str]) -> None:
+    def _report_change(self, fields: list[str]) -> None:
         trial = ", on trial" if self.on_trial else ""
         what = f"{', '.join(fields)} changed" if fields else "the newest fits again"
         self._journal.tell(
@@ -289,7 +291,7 @@ class LiveConfig(Generic[T]):
             fields=fields,
         )
 
-    def _tell_refusal(self, error: CoordinatorError) -> None:
+    def _report_refusal(self, error: CoordinatorError) -> None:
         kept = f"that of revision {self.revision}" if self.revision else "the defaults"
         self._journal.tell(
             "config_refused",
@@ -300,5 +302,5 @@ class LiveConfig(Generic[T]):
 
 
 def unreadable(version: ConfigVersion, why: str) -> UnreadableConfig:
-    """Make the error of a document that can't be read."""
+    """Build the error for an invalid version of a document."""
     return UnreadableConfig(f"config {version.name!r} of revision {version.revision} {why}")

@@ -1,7 +1,7 @@
-"""Choose an instance of a service for each call.
+"""Client-side load balancing: choose an instance of a service for each call.
 
-By weight, the less busy of two, in one's own zone first; instances that fail are put aside for a
-while.
+Two instances are drawn by weight, from the caller's zone if possible, and the less busy one is
+taken. Instances that keep failing are ejected for a while.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
 __all__ = ["Pick", "Picker"]
 
 ERRORS_MAX: Final = 5
-"""So many errors in a row, and an instance is put aside."""
-ASIDE_SECONDS: Final = 30.0
+"""Consecutive errors after which an instance is ejected."""
+EJECT_SECONDS: Final = 30.0
 LISTED_MAX: Final = 10
-"""How many instances an error names."""
+"""How many instances an error message lists."""
 
 
 def host_of(instance: Instance) -> str:
-    """Where an instance listens, as ``host:port``; the host alone if it names no port."""
+    """Return the ``host:port`` of an instance; only the host if it has no port."""
     host = instance.address
     if host.count(":") > 1 and not host.startswith("["):
         host = f"[{host}]"
@@ -40,25 +40,25 @@ def host_of(instance: Instance) -> str:
 
 @dataclass(slots=True)
 class _Load:
-    """What a picker has seen of an instance.
+    """A picker's statistics for one instance.
 
     Attributes:
         session: The session of its registration.
-        calls: How many calls are under way.
-        errors: How many have failed since the last one that did not.
-        aside_until: Until when it is put aside.
+        calls: Calls in flight.
+        errors: Consecutive failed calls.
+        ejected_until: When its ejection ends.
     """
 
     session: int
     calls: int = 0
     errors: int = 0
-    aside_until: float = 0.0
+    ejected_until: float = 0.0
 
 
 class Picker:
-    """Chooses an instance for each call; made by `Cache.picker`, or `of_hosts` for plain hosts.
+    """Chooses an instance for each call; created by `Cache.picker`, or `of_hosts` for plain hosts.
 
-    Threads may share it.
+    It is thread-safe.
 
     Example::
 
@@ -76,25 +76,25 @@ class Picker:
         now: Callable[[], float] = _now,
         random: Callable[[], float] = _random.random,
     ) -> None:
-        """Choose among instances.
+        """Create a picker.
 
         Args:
             service: Name of the service.
-            find: Gives all its instances, by id; another mapping whenever one has changed.
-            zone: Where the caller runs: instances there come first.
-            now: Gives the time, in seconds.
-            random: Gives a number from 0 to 1.
+            find: Returns all its instances by id; must return a new mapping after every change.
+            zone: The caller's zone; instances in it are preferred.
+            now: Returns the time, in seconds.
+            random: Returns a number from 0 to 1.
         """
         self._service, self._find, self._zone = service, find, zone
         self._now, self._random = now, random
-        self._lock = RLock()  # A call may be given up by the garbage collector, wherever that runs.
+        self._lock = RLock()  # Reentrant: the garbage collector may end a `Pick` at any point.
         self._loads: dict[str, _Load] = {}
         self._seen: Mapping[str, Instance] | None = None
         self._serving: list[Instance] = []
 
     @classmethod
     def of_hosts(cls, hosts: Sequence[str], *, name: str = "hosts") -> Picker:
-        """Choose among hosts that nobody registers, such as the replicas of a database.
+        """Create a picker for a fixed list of hosts, such as the replicas of a database.
 
         Example::
 
@@ -104,10 +104,10 @@ class Picker:
 
         Args:
             hosts: The hosts, with or without a port.
-            name: What errors call them.
+            name: What error messages call the hosts.
 
         Raises:
-            InvalidRequest: One of them is no host.
+            InvalidRequest: One of the hosts is invalid.
         """
         instances = {host: _instance_at(host, name) for host in texts(hosts, "hosts")}
         return cls(name, lambda: instances)
@@ -116,64 +116,67 @@ class Picker:
         """Choose an instance for a call.
 
         Args:
-            avoid: Ids of instances that are not wanted, such as those that the call was tried at.
+            avoid: Ids of instances to skip, such as those already tried for this call.
 
         Returns:
-            The choice, for ``with``, which gives the instance.
+            A context manager that yields the instance.
 
         Raises:
-            NoInstance: None takes calls.
+            NoInstance: No instance can take the call.
         """
         return self._pick_again(dict.fromkeys(avoid, "is not wanted"))
 
     def _pick_again(self, tried: Mapping[str, str]) -> Pick:
-        """Choose another instance than those that were tried, by id, with what became of it."""
+        """Choose an instance not in ``tried``, which maps ids to the reason for skipping them."""
         with self._lock:
-            able = [instance for instance in self._able() if instance.instance not in tried]
-            # Who was put aside is better than nobody.
-            able = able or [
+            pool = [instance for instance in self._available() if instance.instance not in tried]
+            # An ejected instance is better than none.
+            pool = pool or [
                 instance for instance in self._serving if instance.instance not in tried
             ]
-            near = [instance for instance in able if self._zone and instance.zone == self._zone]
-            chosen = self._choose(near or able)
+            in_zone = [instance for instance in pool if self._zone and instance.zone == self._zone]
+            chosen = self._choose(in_zone or pool)
             if chosen is None:
-                raise NoInstance(self._explained(tried), service=self._service)
+                raise NoInstance(self._why_none(tried), service=self._service)
             load = self._loads.setdefault(chosen.instance, _Load(chosen.session))
             load.calls += 1
             return Pick(self, chosen, load)
 
     def hosts(self) -> list[str]:
-        """Where the instances listen that take calls, as ``host:port``, own zone first.
+        """Return the ``host:port`` of every available instance, those in the own zone first.
 
-        For drivers that choose for themselves among a list of hosts.
+        This is for drivers that do their own balancing over a list of hosts.
         """
         with self._lock:
-            able = sorted(self._able(), key=lambda instance: instance.instance)
+            available = sorted(self._available(), key=lambda instance: instance.instance)
             if self._zone:
-                able.sort(key=lambda instance: instance.zone != self._zone)
-            return [host_of(instance) for instance in able]
+                available.sort(key=lambda instance: instance.zone != self._zone)
+            return [host_of(instance) for instance in available]
 
-    def _able(self) -> list[Instance]:
-        """The instances that take calls and are not put aside."""
+    def _available(self) -> list[Instance]:
+        """Return the instances that take calls and are not ejected."""
         instances = self._find()
         if instances is not self._seen:
             self._seen = instances
-            self._serving = [instance for instance in instances.values() if not _unfit(instance)]
-            # An instance that was registered anew is another process.
+            self._serving = [
+                instance for instance in instances.values() if not _why_unusable(instance)
+            ]
+            # An instance with a new session is a new process: forget its statistics.
             self._loads = {
                 id: load
                 for id, load in self._loads.items()
                 if id in instances and instances[id].session == load.session
             }
         serving, at = self._serving, self._now()
-        aside = [
-            (load.aside_until, id) for id, load in self._loads.items() if load.aside_until > at
+        ejected = [
+            (load.ejected_until, id) for id, load in self._loads.items() if load.ejected_until > at
         ]
-        if not aside:
+        if not ejected:
             return serving
-        # Never more than half of them: those that failed last.
-        fit = {instance.instance for instance in serving}
-        ids = [id for _, id in sorted(aside, reverse=True) if id in fit][: len(serving) // 2]
+        # Eject at most half of the instances: those that failed last.
+        serving_ids = {instance.instance for instance in serving}
+        newest_first = [id for _, id in sorted(ejected, reverse=True) if id in serving_ids]
+        ids = newest_first[: len(serving) // 2]
         return [instance for instance in serving if instance.instance not in ids]
 
     def _choose(self, pool: list[Instance]) -> Instance | None:
@@ -196,24 +199,24 @@ class Picker:
         load = self._loads.get(instance.instance)
         return load.calls / instance.weight if load else 0.0
 
-    def _ended(self, load: _Load, is_error: bool | None) -> None:
+    def _record_end(self, load: _Load, is_error: bool | None) -> None:
         with self._lock:
             load.calls -= 1
             if is_error:
                 load.errors += 1
                 if load.errors >= ERRORS_MAX:
-                    load.aside_until = self._now() + ASIDE_SECONDS
+                    load.ejected_until = self._now() + EJECT_SECONDS
             elif is_error is not None:
-                load.errors, load.aside_until = 0, 0.0
+                load.errors, load.ejected_until = 0, 0.0
 
-    def _explained(self, tried: Mapping[str, str]) -> str:
-        """Say why there is none to choose."""
+    def _why_none(self, tried: Mapping[str, str]) -> str:
+        """Explain why no instance can be chosen."""
         instances = sorted((self._seen or {}).values(), key=lambda instance: instance.instance)
         if not instances:
             return f"no instance of service {self._service!r} is registered"
         reasons = [
             f"{instance.instance}{f' at {host_of(instance)}' if instance.address else ''} "
-            + (tried.get(instance.instance) or _unfit(instance))
+            + (tried.get(instance.instance) or _why_unusable(instance))
             for instance in instances[:LISTED_MAX]
         ]
         if len(instances) > LISTED_MAX:
@@ -222,20 +225,20 @@ class Picker:
 
 
 def _instance_at(host: str, service: str) -> Instance:
-    """Make an instance of a plain host."""
+    """Build an `Instance` for a plain host."""
     try:
-        place = urlsplit(f"//{host}")
-        if place.netloc != host or place.hostname is None or "@" in host:
+        parts = urlsplit(f"//{host}")
+        if parts.netloc != host or parts.hostname is None or "@" in host:
             raise ValueError(host)
-        return Instance("", service, host, 0, place.hostname, place.port or 0)
+        return Instance("", service, host, 0, parts.hostname, parts.port or 0)
     except ValueError:
         raise InvalidRequest(
             f"hosts: expected hosts such as 'db1:5432', got {host!r}", field="hosts"
         ) from None
 
 
-def _unfit(instance: Instance) -> str:
-    """Why an instance takes no calls; empty if it does."""
+def _why_unusable(instance: Instance) -> str:
+    """Return why an instance takes no calls; empty if it does."""
     if instance.status not in (PASSING, WARNING):
         reason = f" ({instance.status_reason})" if instance.status_reason else ""
         return f"is {instance.status}{reason}"
@@ -245,10 +248,10 @@ def _unfit(instance: Instance) -> str:
 
 
 class Pick:
-    """One call at an instance, until the end of its ``with``; made by `Picker.pick`.
+    """One call to an instance, which lasts until its ``with`` ends; created by `Picker.pick`.
 
     Attributes:
-        instance: The instance.
+        instance: The chosen instance.
     """
 
     def __init__(self, picker: Picker, instance: Instance, load: _Load) -> None:
@@ -258,18 +261,18 @@ class Pick:
 
     @property
     def host(self) -> str:
-        """Where it listens, as ``host:port``."""
+        """The instance's ``host:port``."""
         return host_of(self.instance)
 
     def end(self, *, is_error: bool | None = False) -> None:
-        """The call is over; does nothing the second time.
+        """Record the end of the call; later calls of this method do nothing.
 
         Args:
-            is_error: Whether the instance has failed; None if that can't be told.
+            is_error: Whether the instance failed; None if unknown.
         """
         if not self._has_ended:
             self._has_ended = True
-            self._picker._ended(self._load, is_error)
+            self._picker._record_end(self._load, is_error)
 
     def __enter__(self) -> Instance:
         return self.instance
@@ -282,7 +285,7 @@ class Pick:
     ) -> None:
         if error is None:
             self.end()
-        else:  # Whoever was cancelled does not know.
+        else:  # A cancellation says nothing about the instance.
             self.end(is_error=isinstance(error, Exception) or None)
 
     def __del__(self) -> None:

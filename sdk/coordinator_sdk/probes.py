@@ -1,4 +1,4 @@
-"""Health checks that the cluster makes itself, of what can't run the client.
+"""Health checks that the cluster runs itself, for services that can't run the client.
 
 Example::
 
@@ -21,12 +21,12 @@ __all__ = ["Grpc", "Http", "Tcp"]
 
 @dataclass(frozen=True)
 class Http:
-    """Passes if a page is answered with a status from 200 to 299; redirects are not followed.
+    """Passes if a page answers with a status from 200 to 299; redirects are not followed.
 
     Attributes:
-        path: The page.
-        every: Seconds from one time to the next, at least 1. It fails after half of that, too.
-        failures: How often in a row it has to fail.
+        path: Path of the page.
+        every: Seconds between probes, at least 1. A probe times out after half of that.
+        failures: Consecutive failures after which the instance is ``critical``.
     """
 
     path: str = "/"
@@ -36,11 +36,11 @@ class Http:
 
 @dataclass(frozen=True)
 class Tcp:
-    """Passes if the port takes connections.
+    """Passes if the port accepts connections.
 
     Attributes:
-        every: Seconds from one time to the next, at least 1. It fails after half of that, too.
-        failures: How often in a row it has to fail.
+        every: Seconds between probes, at least 1. A probe times out after half of that.
+        failures: Consecutive failures after which the instance is ``critical``.
     """
 
     every: float = field(default=10.0, kw_only=True)
@@ -49,12 +49,12 @@ class Tcp:
 
 @dataclass(frozen=True)
 class Grpc:
-    """Passes if ``grpc.health.v1.Health`` says that a service is serving.
+    """Passes if ``grpc.health.v1.Health`` reports the service as serving.
 
     Attributes:
-        service: Its name, such as ``shop.Orders``; empty for the whole server.
-        every: Seconds from one time to the next, at least 1. It fails after half of that, too.
-        failures: How often in a row it has to fail.
+        service: Name of the gRPC service, such as ``shop.Orders``; empty for the whole server.
+        every: Seconds between probes, at least 1. A probe times out after half of that.
+        failures: Consecutive failures after which the instance is ``critical``.
     """
 
     service: str = ""
@@ -63,10 +63,10 @@ class Grpc:
 
 
 def request_of(probe: Any) -> Probe:
-    """Say to the cluster what a probe is.
+    """Convert a probe to its wire form.
 
     Raises:
-        InvalidRequest: It is none.
+        InvalidRequest: ``probe`` is not a valid probe.
     """
     if isinstance(probe, Http):
         kind, target = HTTP, probe.path

@@ -1,6 +1,6 @@
-"""Fixtures for tests against a coordinator of their own; pytest finds them by itself.
+"""Fixtures that give each test its own coordinator; pytest discovers them automatically.
 
-Nothing of the client or the server is imported before a test asks for one of them.
+Neither the client nor the server is imported until a test uses one of them.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
-    """Fail a test that ends and still holds what it has taken."""
+    """Fail a test that ends while it still holds something that it acquired."""
     holdings = item.stash.get(_HOLDINGS, None)
     if holdings is None:
         return (yield)
@@ -43,13 +43,15 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
     item.stash[_HAS_FAILED] = True  # unless the end is reached
     result = yield
     held = holdings.held()
-    _refuse(item, {dependent: held[dependent] for dependent in held if dependent not in before})
+    _fail_on_leaks(
+        item, {dependent: held[dependent] for dependent in held if dependent not in before}
+    )
     item.stash[_HAS_FAILED] = False
     return result
 
 
-def _refuse(item: pytest.Item, held: Mapping[Dependent, str]) -> None:
-    """Fail if something is held that may not be."""
+def _fail_on_leaks(item: pytest.Item, held: Mapping[Dependent, str]) -> None:
+    """Fail if anything is held that the test's markers do not allow."""
     allowed = [mark.args for mark in item.iter_markers(MAY_HOLD)]
     names = {name for args in allowed for name in args}
     leaks = [text for dependent, text in held.items() if names.isdisjoint(_names(dependent))]
@@ -58,22 +60,22 @@ def _refuse(item: pytest.Item, held: Mapping[Dependent, str]) -> None:
 
 
 def _names(held: Dependent) -> set[str]:
-    """Give the names by which a marker allows what is held."""
+    """Return the names under which a marker can allow a held object."""
     names = getattr(held, "_names", None) or [getattr(held, "name", getattr(held, "service", ""))]
     return set(names)
 
 
 @pytest.fixture
 def coordinator_options() -> list[str]:
-    """Further options of ``coordinator serve``; override this fixture to give some."""
+    """Extra options for ``coordinator serve``; override this fixture to set some."""
     return []
 
 
 @contextlib.contextmanager
-def _noted(
+def _tracking(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, url: str
 ) -> Iterator[None]:
-    """Have clients without an endpoint come here, as nobody, and note what they take."""
+    """Point default clients at ``url``, without credentials, and track what they acquire."""
     from . import credentials
     from ._testing.holdings import Holdings
     from .client import ENDPOINTS_VARIABLE
@@ -84,7 +86,7 @@ def _noted(
         monkeypatch.delenv(variable, raising=False)
         monkeypatch.delenv(f"{variable}_FILE", raising=False)
     stash = request.node.stash
-    if _HOLDINGS in stash:  # another fixture of this test does that
+    if _HOLDINGS in stash:  # another fixture of this test is tracking already
         yield
         return
     with Holdings() as holdings:
@@ -99,9 +101,9 @@ def _noted(
 def _check_fixtures(
     request: pytest.FixtureRequest, client: Client | sync.Client | None = None
 ) -> None:
-    """Fail if fixtures have ended that still hold something; the test itself was looked at."""
+    """Fail if finished fixtures still hold something, unless the test has failed already."""
     if not request.node.stash.get(_HAS_FAILED, True):
-        _refuse(request.node, request.node.stash[_HOLDINGS].held(client))
+        _fail_on_leaks(request.node, request.node.stash[_HOLDINGS].held(client))
 
 
 @pytest.fixture
@@ -110,11 +112,11 @@ def coordinator_server(
     monkeypatch: pytest.MonkeyPatch,
     coordinator_options: list[str],
 ) -> Iterator[EmbeddedCoordinator]:
-    """A coordinator of this test's own, in this process; ``Client()`` finds it."""
+    """An in-process coordinator for this test alone; ``Client()`` connects to it."""
     from ._testing.embedded import embedded
 
     with embedded(options=coordinator_options) as server:
-        with _noted(request, monkeypatch, server.url):
+        with _tracking(request, monkeypatch, server.url):
             yield server
 
 
@@ -124,17 +126,17 @@ def coordinator_cluster(
     monkeypatch: pytest.MonkeyPatch,
     coordinator_options: list[str],
 ) -> Iterator[EmbeddedCluster]:
-    """Three members of this test's own, in this process; ``Client()`` finds them."""
+    """An in-process cluster of three for this test alone; ``Client()`` connects to it."""
     from ._testing.embedded import embedded_cluster
 
     with embedded_cluster(options=coordinator_options) as cluster:
-        with _noted(request, monkeypatch, cluster.url):
+        with _tracking(request, monkeypatch, cluster.url):
             yield cluster
 
 
 @pytest.fixture
 def coordinator_client(request: pytest.FixtureRequest) -> Iterator[Client]:
-    """An asynchronous client of the test's coordinator, or cluster; its first call connects it."""
+    """An asyncio client of the test's coordinator or cluster; it connects on first use."""
     from ._testing.loop_client import LoopClient
 
     client = LoopClient(_url(request))
@@ -147,7 +149,7 @@ def coordinator_client(request: pytest.FixtureRequest) -> Iterator[Client]:
 
 @pytest.fixture
 def coordinator_sync_client(request: pytest.FixtureRequest) -> Iterator[sync.Client]:
-    """A connected client without ``await``, of the test's coordinator, or cluster."""
+    """A connected synchronous client of the test's coordinator or cluster."""
     from .sync import Client
 
     with Client(_url(request)) as client:
@@ -156,7 +158,7 @@ def coordinator_sync_client(request: pytest.FixtureRequest) -> Iterator[sync.Cli
 
 
 def _url(request: pytest.FixtureRequest) -> str:
-    """Give the endpoints of the cluster, if the test uses that, or else of the lone coordinator."""
+    """Return the cluster's endpoints if the test uses one, else the single coordinator's."""
     has_cluster = "coordinator_cluster" in request.fixturenames
     name = "coordinator_cluster" if has_cluster else "coordinator_server"
     url: str = request.getfixturevalue(name).url

@@ -1,6 +1,6 @@
-"""Connecting to a host with several addresses, of which some may swallow every packet.
+"""Connect to a host with several addresses, some of which may drop every packet.
 
-As RFC 8305 ("Happy Eyeballs") has it: nobody waits for one address before trying the next.
+Follows RFC 8305 ("Happy Eyeballs"): a slow address does not hold up the next one.
 """
 
 from __future__ import annotations
@@ -15,27 +15,27 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 DELAY_S: Final = 0.25
-"""How long an address may say nothing until the next one is tried beside it."""
+"""How long to wait for an address before trying the next one in parallel."""
 
 T = TypeVar("T")
 Address = tuple[socket.AddressFamily, tuple[Any, ...]]
 
 
 async def addresses_of(host: str, port: int) -> list[Address]:
-    """Look a host up; its IPv6 and IPv4 addresses take turns.
+    """Resolve a host; its IPv6 and IPv4 addresses alternate in the result.
 
     Raises:
         OSError: There is no such host.
     """
-    # Text would have a codec imported, and a child that is forked meanwhile could never do that.
+    # A str would import the IDNA codec, which a child forked during that import could never do.
     name: Any = host.encode() if host.isascii() else host
     look_up = partial(socket.getaddrinfo, name, port, type=socket.SOCK_STREAM)
     try:
-        resolved = look_up(flags=socket.AI_NUMERICHOST)  # An address stands for itself, at once.
+        resolved = look_up(flags=socket.AI_NUMERICHOST)  # A literal address needs no DNS.
     except OSError:
         loop = asyncio.get_running_loop()
         resolved = await loop.getaddrinfo(name, port, type=socket.SOCK_STREAM)
-    addresses: list[Address] = [(family, place) for family, _, _, _, place in resolved]
+    addresses: list[Address] = [(family, sockaddr) for family, _, _, _, sockaddr in resolved]
     first = [address for address in addresses if address[0] == addresses[0][0]]
     others = [address for address in addresses if address[0] != addresses[0][0]]
     return [
@@ -50,27 +50,27 @@ async def first_of(
     discard: Callable[[T], None],
     delay_s: float = DELAY_S,
 ) -> T:
-    """Give the first success; each attempt begins when the last one has failed, or is slow.
+    """Return the first success, starting each attempt when the previous one fails or is slow.
 
     Args:
         attempts: What to try, in this order.
-        discard: Ends what has come second.
-        delay_s: After so many seconds an attempt is slow.
+        discard: Cleans up a result that succeeded, but not first.
+        delay_s: Seconds after which an attempt counts as slow.
 
     Raises:
-        OSError: All have failed; its type is theirs, if that is the same.
+        OSError: All attempts failed; it has their type if they share one.
     """
-    left = list(attempts)
-    if len(left) == 1:
-        return await left[0]()
+    pending = list(attempts)
+    if len(pending) == 1:
+        return await pending[0]()
     running: set[asyncio.Future[T]] = set()
-    problems: list[OSError] = []
+    errors: list[OSError] = []
     try:
-        while left or running:
-            if left:
-                running.add(asyncio.ensure_future(left.pop(0)()))
+        while pending or running:
+            if pending:
+                running.add(asyncio.ensure_future(pending.pop(0)()))
             done, running = await asyncio.wait(
-                running, timeout=delay_s if left else None, return_when=asyncio.FIRST_COMPLETED
+                running, timeout=delay_s if pending else None, return_when=asyncio.FIRST_COMPLETED
             )
             failed = {attempt: attempt.exception() for attempt in done}
             successes = [attempt.result() for attempt in done if failed[attempt] is None]
@@ -81,36 +81,36 @@ async def first_of(
             for error in failed.values():
                 if not isinstance(error, OSError):
                     raise error or RuntimeError("an attempt has neither failed nor succeeded")
-                problems.append(error)
+                errors.append(error)
     finally:
         for attempt in running:
             attempt.cancel()
-    raise _summary(problems)
+    raise _summary(errors)
 
 
-def _summary(problems: Sequence[OSError]) -> OSError:
-    if len({str(problem) for problem in problems}) == 1:
-        return problems[0]
-    kind = type(problems[0]) if len({type(problem) for problem in problems}) == 1 else OSError
-    return kind("; ".join(map(str, problems)) or "no such host")
+def _summary(errors: Sequence[OSError]) -> OSError:
+    if len({str(error) for error in errors}) == 1:
+        return errors[0]
+    kind = type(errors[0]) if len({type(error) for error in errors}) == 1 else OSError
+    return kind("; ".join(map(str, errors)) or "no such host")
 
 
 async def connect(host: str, port: int) -> socket.socket:
-    """Give a socket that is connected to whichever address of a host answers first.
+    """Return a socket connected to whichever address of a host answers first.
 
     Raises:
-        OSError: None does.
+        OSError: No address answers.
     """
     addresses = await addresses_of(host, port)
     return await first_of([partial(_open, *address) for address in addresses], socket.socket.close)
 
 
-async def _open(family: socket.AddressFamily, place: tuple[Any, ...]) -> socket.socket:
+async def _open(family: socket.AddressFamily, sockaddr: tuple[Any, ...]) -> socket.socket:
     connection = socket.socket(family, socket.SOCK_STREAM)
     try:
         connection.setblocking(False)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        await asyncio.get_running_loop().sock_connect(connection, place)
+        await asyncio.get_running_loop().sock_connect(connection, sockaddr)
     except BaseException:
         connection.close()
         raise

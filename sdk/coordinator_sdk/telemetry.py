@@ -1,4 +1,4 @@
-"""Measures what a client does, for OpenTelemetry and for Prometheus.
+"""Client traces and metrics for OpenTelemetry and Prometheus.
 
 Example::
 
@@ -7,7 +7,7 @@ Example::
 
     client = Client(telemetry=[OpenTelemetry()])
 
-They need ``opentelemetry-api`` and ``prometheus-client``. A program can bring its own; see
+The two classes need ``opentelemetry-api`` and ``prometheus-client``. For another system, implement
 `Telemetry`.
 """
 
@@ -32,14 +32,14 @@ if TYPE_CHECKING:
 
 __all__ = ["OpenTelemetry", "Prometheus", "Telemetry"]
 
-SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Bounds of the buckets for durations: calls take milliseconds, waits for locks any time."""
+BUCKET_SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+"""Bucket bounds for durations: calls take milliseconds, while waits for locks can be long."""
 
 
 class OpenTelemetry:
-    """A span for each operation, its duration, and a counter of what becomes of clients.
+    """Records a span and a duration for each operation, and counts client events.
 
-    Spans belong to the caller's current one. The metrics are called
+    Spans are children of the caller's current span. The metrics are named
     ``coordinator.client.operation.duration`` and ``coordinator.client.events``.
     """
 
@@ -49,21 +49,21 @@ class OpenTelemetry:
         tracer_provider: TracerProvider | None = None,
         meter_provider: MeterProvider | None = None,
     ) -> None:
-        """Prepare to measure.
+        """Create the tracer and the instruments.
 
         Args:
-            tracer_provider: Where spans go; the global one unless given.
-            meter_provider: Where metrics go; the global one unless given.
+            tracer_provider: Receives the spans; the global provider by default.
+            meter_provider: Receives the metrics; the global provider by default.
         """
-        self._trace = _module("opentelemetry.trace", "opentelemetry-api")
-        metrics = _module("opentelemetry.metrics", "opentelemetry-api")
+        self._trace = _import_optional("opentelemetry.trace", "opentelemetry-api")
+        metrics = _import_optional("opentelemetry.metrics", "opentelemetry-api")
         self._tracer = self._trace.get_tracer("coordinator_sdk", __version__, tracer_provider)
         meter = metrics.get_meter("coordinator_sdk", __version__, meter_provider)
         self._durations = meter.create_histogram(
             "coordinator.client.operation.duration",
             unit="s",
             description="How long operations of the client take, with all their retries.",
-            explicit_bucket_boundaries_advisory=SECONDS,
+            explicit_bucket_boundaries_advisory=BUCKET_SECONDS,
         )
         self._events = meter.create_counter(
             "coordinator.client.events",
@@ -72,7 +72,7 @@ class OpenTelemetry:
         )
 
     def begin(self, operation: str) -> Callable[[BaseException | None], None]:
-        """Begin the span of an operation; gives what ends it."""
+        """Start the span of an operation; return the callback that ends it."""
         span = self._tracer.start_span(
             f"coordinator {operation}",
             kind=self._trace.SpanKind.CLIENT,
@@ -81,17 +81,17 @@ class OpenTelemetry:
         return partial(self._end, operation, span, perf_counter())
 
     def _end(
-        self, operation: str, span: Span, begun_at: float, error: BaseException | None
+        self, operation: str, span: Span, started_at: float, error: BaseException | None
     ) -> None:
         attributes = {"coordinator.operation": operation}
         if error is not None:
-            attributes["error.type"] = _kind_of(error)
+            attributes["error.type"] = _error_type(error)
             span.set_attribute("error.type", attributes["error.type"])
             if not isinstance(error, asyncio.CancelledError):
                 status = self._trace.Status(self._trace.StatusCode.ERROR, str(error))
                 span.set_status(status)
         span.end()
-        self._durations.record(perf_counter() - begun_at, attributes)
+        self._durations.record(perf_counter() - started_at, attributes)
 
     def note(self, event: ClientEvent) -> None:
         """Count an event."""
@@ -99,26 +99,26 @@ class OpenTelemetry:
 
 
 class Prometheus:
-    """Durations of operations, and a counter of what becomes of clients, for prometheus_client.
+    """Records the duration of each operation, and counts client events, in prometheus_client.
 
     The names are ``coordinator_client_operation_seconds`` and ``coordinator_client_events_total``.
     """
 
     def __init__(self, registry: CollectorRegistry | None = None) -> None:
-        """Prepare to measure.
+        """Register the metrics.
 
         Args:
-            registry: Where the metrics are; the library's own unless given.
+            registry: The registry to use; None for the library's default registry.
         """
         self._durations, self._events = _collectors(registry)
 
     def begin(self, operation: str) -> Callable[[BaseException | None], None]:
-        """Begin to measure an operation; gives what ends it."""
+        """Start timing an operation; return the callback that ends it."""
         return partial(self._end, operation, perf_counter())
 
-    def _end(self, operation: str, begun_at: float, error: BaseException | None) -> None:
-        kind = "" if error is None else _kind_of(error)
-        self._durations.labels(operation, kind).observe(perf_counter() - begun_at)
+    def _end(self, operation: str, started_at: float, error: BaseException | None) -> None:
+        kind = "" if error is None else _error_type(error)
+        self._durations.labels(operation, kind).observe(perf_counter() - started_at)
 
     def note(self, event: ClientEvent) -> None:
         """Count an event."""
@@ -127,14 +127,14 @@ class Prometheus:
 
 @cache
 def _collectors(registry: CollectorRegistry | None) -> tuple[Any, Any]:
-    """Make the metrics of a registry, which takes each name once."""
-    library = _module("prometheus_client", "prometheus-client")
+    """Create the metrics once per registry, which refuses duplicate names."""
+    library = _import_optional("prometheus_client", "prometheus-client")
     place = {"registry": registry or library.REGISTRY}
     durations = library.Histogram(
         "coordinator_client_operation_seconds",
         "How long operations of the client take, with all their retries.",
         ("operation", "error"),
-        buckets=SECONDS,
+        buckets=BUCKET_SECONDS,
         **place,
     )
     events = library.Counter(
@@ -146,14 +146,14 @@ def _collectors(registry: CollectorRegistry | None) -> tuple[Any, Any]:
     return durations, events
 
 
-def _kind_of(error: BaseException) -> str:
+def _error_type(error: BaseException) -> str:
     if isinstance(error, asyncio.CancelledError):
         return "cancelled"
     return error.code if isinstance(error, CoordinatorError) else type(error).__name__
 
 
-def _module(name: str, package: str) -> Any:
-    """Import a library that only measuring needs.
+def _import_optional(name: str, package: str) -> Any:
+    """Import a library that only telemetry needs.
 
     Raises:
         ImportError: It is not installed.

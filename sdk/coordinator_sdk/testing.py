@@ -1,9 +1,9 @@
-"""Real coordinators for tests, on free ports, gone at the end: in this process, or in their own.
+"""Real coordinators for tests, on free ports, cleaned up at the end.
 
-`embedded` and `embedded_cluster` run in this process: they start in a moment, and their time passes
-when a test says so. The fixtures of `coordinator_sdk.pytest_plugin` are made of them.
+`embedded` and `embedded_cluster` run in this process: they start quickly, and a test can advance
+their clock. The fixtures of `coordinator_sdk.pytest_plugin` are built on them.
 
-`running` and `running_cluster` run processes, which can be killed, stopped and wiped as such::
+`running` and `running_cluster` run separate processes, which can be killed, paused and wiped::
 
     with running() as server, Client(server.url) as client:
         ...
@@ -56,7 +56,8 @@ __all__ = [
 READY_SECONDS = 45.0
 STOP_SECONDS = 10.0
 SILENT_SECONDS = 1.0
-"""How long a server that logs nothing must go on before its port is taken for its own."""
+"""How long a server that logs nothing must stay alive before answers on its port count as its
+own."""
 LOG_CHARS_SHOWN = 4000
 
 
@@ -75,18 +76,18 @@ def _open(url: str, within: float) -> Any:
 
 
 class CoordinatorProcess:
-    """A coordinator in a process of its own.
+    """A coordinator in a separate process.
 
     Attributes:
         url: Its endpoint.
         port: Its port.
         data_dir: Its data directory.
         log: File with its output.
-        options: Further options of ``coordinator serve``, for the next start.
-        environment: Further variables of its environment, for the next start.
-        command: What runs ``coordinator serve``; the server installed here unless changed.
-        name: Its name in a cluster; empty for one that is alone.
-        peer_url: Where it listens for the other members; empty for one that is alone.
+        options: Extra options of ``coordinator serve``, for the next start.
+        environment: Extra environment variables, for the next start.
+        command: The command for ``coordinator serve``; empty for the server installed here.
+        name: Its name in a cluster; empty for a single server.
+        peer_url: Its URL for the other members; empty for a single server.
     """
 
     name = ""
@@ -103,10 +104,10 @@ class CoordinatorProcess:
         """Prepare a process; `start` starts it.
 
         Args:
-            data_dir: Where it keeps its data; used again by the next `start`.
-            port: Its port; a free one unless given.
-            options: Further options of ``coordinator serve``.
-            environment: Further variables of its environment.
+            data_dir: Its data directory; reused by the next `start`.
+            port: Its port; a free one by default.
+            options: Extra options of ``coordinator serve``.
+            environment: Extra environment variables.
         """
         self.data_dir: Path = Path(data_dir)
         self.port: int = port or free_port()
@@ -116,25 +117,25 @@ class CoordinatorProcess:
         self.command: list[str] = []
         self.environment: dict[str, str] = dict(environment or {})
         self._process: subprocess.Popen[bytes] | None = None
-        self._is_told_to_end = False
-        self._log_begins = 0
+        self._is_terminating = False
+        self._log_offset = 0
 
     @property
     def pid(self) -> int:
-        """Its process id; 0 if it does not run."""
+        """Its process id; 0 if it is not running."""
         return self._process.pid if self._process is not None else 0
 
     @property
     def is_running(self) -> bool:
-        """Whether it runs."""
+        """Whether the process is running."""
         return self._process is not None and self._process.poll() is None
 
     def start(self, within: float = READY_SECONDS) -> Self:
-        """Start it, and wait until it is ready.
+        """Start the process, and wait until it is ready.
 
         Raises:
-            ConnectFailed: It is not ready within so many seconds, or has ended; or another
-                program has its port.
+            ConnectFailed: It is not ready after ``within`` seconds or has exited, or another
+                program uses its port.
         """
         deadline = time.monotonic() + within
         self.spawn()
@@ -142,10 +143,10 @@ class CoordinatorProcess:
         return self
 
     def spawn(self) -> None:
-        """Start it, and do not wait; the members of a cluster become ready together.
+        """Start the process without waiting; the members of a cluster become ready together.
 
         Raises:
-            ConnectFailed: Another program has its port.
+            ConnectFailed: Another program uses its port.
         """
         assert not self.is_running, "it runs already"
         if is_taken(self.port):
@@ -162,9 +163,9 @@ class CoordinatorProcess:
             self.url,
             *self.options,
         ]
-        self._is_told_to_end = False
+        self._is_terminating = False
         with self.log.open("ab") as log:
-            self._log_begins = log.tell()
+            self._log_offset = log.tell()
             self._process = self._launch(command, log)
 
     def _launch(self, command: Sequence[str], log: BinaryIO) -> subprocess.Popen[bytes]:
@@ -177,14 +178,14 @@ class CoordinatorProcess:
         )
 
     def terminate(self) -> None:
-        """Ask it to end, and do not wait."""
-        if self.is_running and not self._is_told_to_end:
+        """Ask the process to shut down, without waiting."""
+        if self.is_running and not self._is_terminating:
             assert self._process is not None
-            self._is_told_to_end = True  # The second time it would end at once.
+            self._is_terminating = True  # A second signal would make it exit at once.
             self._process.send_signal(getattr(signal, "SIGTERM", signal.SIGINT))
 
     def stop(self) -> int:
-        """Ask it to end, and wait; returns its exit status."""
+        """Shut the process down, and return its exit status."""
         self.terminate()
         process, self._process = self._process, None
         if process is None:
@@ -196,10 +197,10 @@ class CoordinatorProcess:
         return process.wait()
 
     def wait_until_ended(self, within: float = STOP_SECONDS) -> int:
-        """Wait until it ends by itself; returns its exit status.
+        """Wait until the process exits by itself, and return its exit status.
 
         Raises:
-            TimeoutError: It has not ended within so many seconds.
+            TimeoutError: It is still running after ``within`` seconds.
         """
         assert self._process is not None
         try:
@@ -208,38 +209,38 @@ class CoordinatorProcess:
             raise TimeoutError(f"{self.url} has not ended within {within:g} s") from None
 
     def kill(self) -> None:
-        """End it without warning."""
+        """Kill the process."""
         process, self._process = self._process, None
         if process is not None:
             process.kill()
             process.wait()
 
     def pause(self) -> None:
-        """Stop it from running, as if its machine hung; not on Windows."""
+        """Freeze the process, as if its machine hung; not available on Windows."""
         assert self._process is not None
         self._process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let it run again after `pause`."""
+        """Let the process run again after `pause`."""
         assert self._process is not None
         self._process.send_signal(signal.SIGCONT)
 
     def output(self) -> str:
-        """The end of what it has printed."""
+        """Return the end of its log."""
         with contextlib.suppress(OSError):
             return self.log.read_text(errors="replace")[-LOG_CHARS_SHOWN:]
         return ""
 
     def wipe(self) -> None:
-        """Delete its data; it must not run."""
+        """Delete its data; it must not be running."""
         assert not self.is_running, "it runs"
         shutil.rmtree(self.data_dir, ignore_errors=True)
 
     def status(self, within: float = 1.0) -> dict[str, Any]:
-        """How it stands, as ``GET /v1/cluster/status`` tells it.
+        """Return its answer to ``GET /v1/cluster/status``.
 
         Raises:
-            OSError: It does not answer within so many seconds.
+            OSError: It does not answer in ``within`` seconds.
         """
         with _open(f"{self.url}/v1/cluster/status", within) as answer:
             status: dict[str, Any] = json.load(answer)
@@ -249,7 +250,7 @@ class CoordinatorProcess:
         """Wait until it serves reads and writes.
 
         Raises:
-            ConnectFailed: It is not ready within so many seconds, or has ended.
+            ConnectFailed: It is not ready after ``within`` seconds, or has exited.
         """
         process = self._process
         assert process is not None
@@ -263,8 +264,8 @@ class CoordinatorProcess:
             try:
                 with _open(f"{self.url}/readyz", 1.0):
                     answered_at = answered_at or time.monotonic()
-                    # Who answers may be another one that was quicker to take the port.
-                    if self._says_that_it_serves(answered_at):
+                    # The answer may come from another server that took the port first.
+                    if self._is_serving(answered_at):
                         return
             except OSError:
                 pass
@@ -272,10 +273,10 @@ class CoordinatorProcess:
         self.kill()
         raise ConnectFailed(f"the coordinator at {self.url} is not ready:\n{self.output()}")
 
-    def _says_that_it_serves(self, answered_at: float) -> bool:
-        """Whether its log says so, or it prints nothing and has not ended for a while."""
+    def _is_serving(self, answered_at: float) -> bool:
+        """Whether its log says so, or it has stayed alive for `SILENT_SECONDS` since the answer."""
         with self.log.open("rb") as log:
-            log.seek(self._log_begins)
+            log.seek(self._log_offset)
             if b"serving http" in log.read():  # not "not serving yet", nor "serving alone"
                 return True
         return time.monotonic() - answered_at > SILENT_SECONDS
@@ -288,11 +289,11 @@ class CoordinatorProcess:
 
 
 class ClusterProcess:
-    """A cluster: each member is a process of its own.
+    """A cluster whose members are separate processes.
 
     Attributes:
         members: Its members.
-        directory: Where their data and logs lie.
+        directory: The directory with their data and logs.
     """
 
     def __init__(
@@ -308,18 +309,18 @@ class ClusterProcess:
 
         Args:
             directory: Where the members keep their data and logs.
-            size: How many there are.
-            options: Further options of ``coordinator serve``, the same for all.
-            environment: Further variables of their environment.
-            advertise: Given the URL at which a member listens for the others, gives the one
-                under which they reach it; for tests with something between them.
+            size: The number of members.
+            options: Extra options of ``coordinator serve``, the same for all.
+            environment: Extra environment variables.
+            advertise: Maps the peer URL at which a member listens to the one that it advertises;
+                for tests that put a proxy between members.
         """
         self.directory: Path = Path(directory)
         self._options = list(options)
         self._environment = dict(environment or {})
         self._advertise = advertise
-        self._members_made = 0
-        self.members: list[CoordinatorProcess] = [self._make() for _ in range(size)]
+        self._member_count = 0
+        self.members: list[CoordinatorProcess] = [self._new_member() for _ in range(size)]
         for member in self.members:
             self._set_initial_cluster(member, "new")
 
@@ -334,10 +335,10 @@ class ClusterProcess:
         return ",".join(self.urls)
 
     def start(self, within: float = READY_SECONDS) -> Self:
-        """Start all members that do not run, and wait until all are ready.
+        """Start all members that are not running, and wait until all are ready.
 
         Raises:
-            ConnectFailed: One is not ready within so many seconds, or has ended.
+            ConnectFailed: A member is not ready after ``within`` seconds, or has exited.
         """
         deadline = time.monotonic() + within
         try:
@@ -352,10 +353,10 @@ class ClusterProcess:
         return self
 
     def leader(self, within: float = READY_SECONDS) -> CoordinatorProcess:
-        """Wait until a majority of the members agree on who leads; gives the leader.
+        """Wait until a majority of the members agree on a leader, and return it.
 
         Raises:
-            ConnectFailed: There is none within so many seconds.
+            ConnectFailed: There is no leader after ``within`` seconds.
         """
         deadline = time.monotonic() + within
         while time.monotonic() < deadline:
@@ -382,52 +383,52 @@ class ClusterProcess:
         return None
 
     def followers(self) -> list[CoordinatorProcess]:
-        """All members but the leader."""
+        """Return all members except the leader."""
         leader = self.leader()
         return [member for member in self.members if member is not leader]
 
     def joiner(self) -> CoordinatorProcess:
         """Prepare one more member, to be started once the cluster has added its ``peer_url``."""
-        member = self._make()
+        member = self._new_member()
         self.members.append(member)
         self._set_initial_cluster(member, "existing")
         return member
 
     def remove(self, member: CoordinatorProcess) -> None:
-        """End a member that the cluster has removed, and forget it."""
+        """Kill a member that the cluster has removed, and drop it from ``members``."""
         self.members.remove(member)
         member.kill()
 
     def stop(self) -> None:
-        """Ask all members to end, and wait."""
+        """Shut all members down, and wait for them."""
         for member in self.members:
             member.terminate()
         for member in self.members:
             member.stop()
 
     def kill(self) -> None:
-        """End all members without warning."""
+        """Kill all members."""
         for member in self.members:
             member.kill()
 
     def output(self) -> str:
-        """The end of what each member has printed."""
+        """Return the end of each member's log."""
         return "\n".join(
             f"--- {member.name} {member.url}\n{member.output()}" for member in self.members
         )
 
-    def _make(self) -> CoordinatorProcess:
-        self._members_made += 1
-        name = f"m{self._members_made}"
+    def _new_member(self) -> CoordinatorProcess:
+        self._member_count += 1
+        name = f"m{self._member_count}"
         port, peer_port = free_port(), free_port()
         member = CoordinatorProcess(self.directory / name, port=port, environment=self._environment)
         member.name = name
-        listens = f"http://127.0.0.1:{peer_port}"
-        member.peer_url = self._advertise(listens)
+        listen_url = f"http://127.0.0.1:{peer_port}"
+        member.peer_url = self._advertise(listen_url)
         member.options = [
             *("--name", name),
             *("--advertise-client-urls", member.url),
-            *("--listen-peer-urls", listens),
+            *("--listen-peer-urls", listen_url),
             *("--initial-advertise-peer-urls", member.peer_url),
             *self._options,
         ]
@@ -452,14 +453,13 @@ def running(
     options: Sequence[str] = (),
     environment: Mapping[str, str] | None = None,
 ) -> Iterator[CoordinatorProcess]:
-    """Run a coordinator for the length of a ``with``.
+    """Run a coordinator process for the duration of a ``with`` block.
 
     Args:
-        data_dir: Where it keeps its data; a temporary directory, removed at the end, unless
-            given.
-        port: Its port; a free one unless given.
-        options: Further options of ``coordinator serve``.
-        environment: Further variables of its environment.
+        data_dir: Its data directory; by default a temporary one, removed at the end.
+        port: Its port; a free one by default.
+        options: Extra options of ``coordinator serve``.
+        environment: Extra environment variables.
 
     Yields:
         The process, ready.
@@ -482,14 +482,14 @@ def running_cluster(
     options: Sequence[str] = (),
     environment: Mapping[str, str] | None = None,
 ) -> Iterator[ClusterProcess]:
-    """Run a cluster for the length of a ``with``.
+    """Run a cluster of processes for the duration of a ``with`` block.
 
     Args:
-        directory: Where the members keep their data and logs; a temporary directory, removed at
-            the end, unless given.
-        size: How many members there are.
-        options: Further options of ``coordinator serve``, the same for all.
-        environment: Further variables of their environment.
+        directory: Where the members keep their data and logs; by default a temporary directory,
+            removed at the end.
+        size: The number of members.
+        options: Extra options of ``coordinator serve``, the same for all.
+        environment: Extra environment variables.
 
     Yields:
         The cluster, all its members ready.

@@ -1,6 +1,6 @@
-"""Transports for httpx that call services by name: ``http://orders/`` is one of its instances.
+"""Transports for httpx that call services by name: ``http://orders/`` goes to an instance.
 
-Made by `Services.transport`. What is no service goes where httpx would take it by itself.
+Created by `Services.transport`. Other URLs are passed to the inner transport unchanged.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ __all__ = ["ServiceTransport", "SyncServiceTransport"]
 Copy = TypeVar("Copy", bound="Cache | sync.Cache")
 
 TRIES_MAX: Final = 5
-"""At how many instances a request is tried."""
+"""At how many instances a request is tried at most."""
 SERVICES_MAX: Final = 256
-"""How many services a transport follows."""
-BROKEN_OFF: Final = (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError)
+"""How many services a transport follows at most."""
+CONNECTION_DROPPED: Final = (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError)
 SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
-"""Those that change nothing, so that a request may be made twice."""
+"""Methods that change nothing, so that a request may be repeated."""
 
 
 class NowhereToConnect(NoInstance, httpx.ConnectError, code=""):
@@ -51,8 +51,8 @@ def is_service(url: httpx.URL) -> bool:
     return is_name and url.port is None
 
 
-class _AnswerBody(httpx.AsyncByteStream, httpx.SyncByteStream):
-    """The body of an answer; its instance counts as busy until it is closed."""
+class _ResponseBody(httpx.AsyncByteStream, httpx.SyncByteStream):
+    """A response body; its instance counts as busy until the body is closed."""
 
     def __init__(self, stream: object, pick: Pick, is_error: bool) -> None:
         self._stream, self._pick, self._is_error = stream, pick, is_error
@@ -90,20 +90,20 @@ class _AnswerBody(httpx.AsyncByteStream, httpx.SyncByteStream):
 
 
 class _Attempts:
-    """One request on its way from instance to instance."""
+    """The attempts of one request at successive instances; an exception ends the current pick."""
 
     def __init__(self, picker: Picker, request: httpx.Request) -> None:
         self._picker, self._request = picker, request
         self._tried: dict[str, str] = {}
-        self._broke_off: set[str] = set()
-        """Instances that broke a connection off, which may have been an old one."""
+        self._dropped_once: set[str] = set()
+        """Instances that dropped a connection once, which may just have been an idle one."""
         self._pick: Pick | None = None
 
     def next(self) -> httpx.Request:
-        """The request as it goes to the next instance.
+        """Return the request, addressed to the next instance.
 
         Raises:
-            NowhereToConnect: There is none.
+            NowhereToConnect: No instance is left.
         """
         request = self._request
         while True:
@@ -112,15 +112,15 @@ class _Attempts:
             except NoInstance as error:
                 raise NowhereToConnect(error.message, **error.details) from None
             try:
-                place = urlsplit(f"//{pick.host}")
-                if place.path:
-                    raise ValueError(place.path)
-                url = request.url.copy_with(host=place.hostname, port=place.port)
+                parts = urlsplit(f"//{pick.host}")
+                if parts.path:
+                    raise ValueError(parts.path)
+                url = request.url.copy_with(host=parts.hostname, port=parts.port)
             except (httpx.InvalidURL, ValueError):
                 pick.end(is_error=None)
                 self._tried[pick.instance.instance] = "has no host as its address"
                 continue
-            # The certificate of an instance is that of its service.
+            # An instance's certificate is issued for the name of its service.
             extensions = {"sni_hostname": request.url.host, **request.extensions}
             return httpx.Request(
                 request.method,
@@ -131,35 +131,39 @@ class _Attempts:
             )
 
     def failed(self, error: httpx.TransportError) -> None:
-        """Take note that an instance has failed; raises the error if no other may be tried."""
+        """Record a failed attempt; raise ``error`` if the request must not be retried."""
         if isinstance(error, NoInstance):  # from an inner transport that calls services, too
             raise error
         assert self._pick is not None
         instance = self._pick.instance.instance
-        is_own = isinstance(error, httpx.PoolTimeout | httpx.LocalProtocolError)
+        is_local_fault = isinstance(error, httpx.PoolTimeout | httpx.LocalProtocolError)
         is_unsent = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         may_repeat = self._request.method in SAFE_METHODS and isinstance(
             self._request.stream, httpx.ByteStream
         )
-        if may_repeat and isinstance(error, BROKEN_OFF) and instance not in self._broke_off:
-            # A server may end an idle connection in the moment in which it is used again.
-            self._broke_off.add(instance)
+        if (
+            may_repeat
+            and isinstance(error, CONNECTION_DROPPED)
+            and instance not in self._dropped_once
+        ):
+            # A server may close an idle connection just as it is reused.
+            self._dropped_once.add(instance)
             self._pick.end(is_error=None)
             return
-        self._pick.end(is_error=None if is_own else True)
+        self._pick.end(is_error=None if is_local_fault else True)
         what = str(error) or type(error).__name__
         self._tried[instance] = f"did not answer ({what})"
-        if is_own or not (is_unsent or may_repeat) or len(self._tried) >= TRIES_MAX:
+        if is_local_fault or not (is_unsent or may_repeat) or len(self._tried) >= TRIES_MAX:
             raise error
 
     def answered(self, response: httpx.Response) -> httpx.Response:
-        """Give the answer of an instance, which is busy until that is read."""
+        """Return the response; its instance counts as busy until the body is closed."""
         assert self._pick is not None
         is_error = response.status_code >= 500
         if response.is_closed:
             self._pick.end(is_error=is_error)
         else:
-            response.stream = _AnswerBody(response.stream, self._pick, is_error)
+            response.stream = _ResponseBody(response.stream, self._pick, is_error)
         return response
 
     def __enter__(self) -> Self:
@@ -170,15 +174,15 @@ class _Attempts:
             self._pick.end(is_error=None)
 
 
-def _unknown(service: str, reason: str) -> NowhereToConnect:
+def _lookup_error(service: str, reason: str) -> NowhereToConnect:
     return NowhereToConnect(f"service {service!r} can't be looked up: {reason}", service=service)
 
 
 def _forget_one(caches: dict[str, Copy], pickers: dict[str, Picker]) -> Copy:
-    """Make room for another service: forget a name that has no instances, such as a typo.
+    """Make room for another service by evicting a name without instances, such as a typo.
 
     Returns:
-        The copy that was followed, to be closed.
+        The evicted cache, for the caller to close.
 
     Raises:
         Exhausted: All names have instances.
@@ -212,7 +216,7 @@ class _FollowedServices(Generic[Copy]):
         """
         failed_at, reason = self._failures.get(service, (float("-inf"), ""))
         if failed_at >= asked_at:
-            raise _unknown(service, reason)
+            raise _lookup_error(service, reason)
         cache = cast("Copy", self._client.cache(services=[service], disk=self._disk))
         try:
             yield cache
@@ -220,7 +224,7 @@ class _FollowedServices(Generic[Copy]):
             raise
         except CoordinatorError as error:
             self._failures[service] = now(), str(error)
-            raise _unknown(service, str(error)) from error
+            raise _lookup_error(service, str(error)) from error
         self._caches[service] = cache
         self._pickers[service] = cache.picker(service, zone=self._zone)
 

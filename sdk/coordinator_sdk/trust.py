@@ -1,4 +1,4 @@
-"""Files in PEM as people keep them, and the context of whoever dials with TLS."""
+"""Read PEM files however they were saved, and build the TLS context for outgoing connections."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ BEGIN = "-----BEGIN "
 
 
 def pem_of(data: bytes) -> bytes:
-    """Give PEM as OpenSSL reads it, without byte-order mark, UTF-16 and indentation.
+    """Normalize PEM for OpenSSL: no byte-order mark, no UTF-16, no indentation.
 
-    Anything else, such as DER, comes back as it is.
+    Anything else, such as DER, is returned unchanged.
     """
     try:
         text = text_of(data)
@@ -31,7 +31,7 @@ def pem_of(data: bytes) -> bytes:
 
 
 def is_encrypted(data: bytes) -> bool:
-    """Whether the private key in a file in PEM needs a password."""
+    """Whether the private key in a PEM file needs a password."""
     return any(
         line.startswith((b"-----BEGIN ENCRYPTED PRIVATE KEY", b"Proc-Type: 4,ENCRYPTED"))
         for line in pem_of(data).splitlines()
@@ -39,7 +39,7 @@ def is_encrypted(data: bytes) -> bool:
 
 
 def _private_copy() -> IO[bytes]:
-    """Open a file that nobody else can read: in memory where the system can, as it may be a key."""
+    """Open a private temporary file, in memory where possible, as it may hold a key."""
     if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
         return open(os.memfd_create("pem"), "wb")
     return tempfile.NamedTemporaryFile(prefix="pem-")
@@ -47,7 +47,7 @@ def _private_copy() -> IO[bytes]:
 
 @contextlib.contextmanager
 def readable_pem(path: str | os.PathLike[str]) -> Iterator[str]:
-    """Give the path of a file that OpenSSL can read: this one, or for a moment a copy of it.
+    """Yield a path that OpenSSL can read: the file itself, or a normalized temporary copy.
 
     Raises:
         OSError: It can't be read.
@@ -65,14 +65,14 @@ def readable_pem(path: str | os.PathLike[str]) -> Iterator[str]:
 
 
 def dialling_context(ca: str | os.PathLike[str] | None = None) -> ssl.SSLContext:
-    """Make a context that trusts the certificates in a file, or whom this machine trusts.
+    """Build a context that trusts the certificates in a file, or the system's trust store.
 
-    It judges alike on every Python, and as members do: from 3.13 on, the default refuses
-    authorities without a key usage, as `openssl req -x509` makes them.
+    It verifies the same way on every Python version, and as members do. From 3.13 on, the default
+    context rejects authorities without a key usage, such as those made by `openssl req -x509`.
 
     Raises:
         OSError: The file can't be read.
-        ssl.SSLError: It holds no certificate.
+        ssl.SSLError: It contains no certificate.
     """
     if ca is None:
         context = ssl.create_default_context()

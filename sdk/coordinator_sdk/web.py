@@ -1,7 +1,7 @@
 """Web applications: registered while they serve, drained before they stop.
 
-`coordinated` is a lifespan for FastAPI, Starlette, Litestar and whatever else takes one.
-`ServedPort` is its part that registers a port, for servers without a lifespan.
+`coordinated` is a lifespan for FastAPI, Starlette, Litestar and any other framework that takes one.
+`ServedPort` only registers a port, for servers without a lifespan.
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ if TYPE_CHECKING:
 __all__ = ["SERVICE_VARIABLE", "ServedPort", "coordinated"]
 
 SERVICE_VARIABLE = "COORD_SERVICE"
-"""Tells a process which service its parent, ``coordctl run``, registers for it."""
+"""Names the service that the parent process, ``coordctl run``, registers for this one."""
 DRAIN_SECONDS = 3.0
 CONNECT_SECONDS = 5.0
-"""How long a start waits for the cluster."""
-AGAIN_SECONDS = 1.0
-"""After how long a task that has failed is started again; twice as long each time it fails."""
-AGAIN_SECONDS_MAX = 60.0
+"""How long startup waits for the cluster."""
+RESTART_SECONDS = 1.0
+"""Pause before a failed leader task is restarted; doubled after each failure."""
+RESTART_SECONDS_MAX = 60.0
 
 _log = logging.getLogger("coordinator_sdk")
 
@@ -67,12 +67,12 @@ class coordinated:
         async def place(order: Order) -> None:
             await orders.client.topics.publish("orders.created", order.model_dump_json())
 
-    The port is registered as soon as it takes connections, once for all workers. On SIGTERM the
-    instance is drained: new requests go elsewhere, and only then does the server hear of the signal
-    and close its port. Without the cluster the application serves all the same, and is registered
-    later.
+    The port is registered as soon as it accepts connections, once for all workers. On SIGTERM the
+    instance is drained first, so that new requests go elsewhere; only then does the server get the
+    signal and close its port. If the cluster is unreachable, the application still serves, and is
+    registered later.
 
-    Where there is a lifespan already, it goes into that one, behind what requests need::
+    If there is a lifespan already, nest this one in it, after everything that requests need::
 
         async with database, orders(app):
             yield
@@ -100,42 +100,43 @@ class coordinated:
         every: float = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> None:
-        """Describe the instance; nothing happens before the application starts.
+        """Describe the instance; nothing happens until the application starts.
 
         Args:
             service: Name of the service.
             port: The port at which others reach it.
-            address: Where others reach it; unless given, the address from which this host reaches
-                the cluster.
-            instance: Its id; made of address, port and host unless given.
-            ttl: Seconds after which the cluster removes it if its processes are gone.
+            address: The address at which others reach it; by default the one from which this host
+                reaches the cluster.
+            instance: Its id; by default made of address, port and host name.
+            ttl: Seconds after which the cluster removes it if its processes have died.
             tags: Labels to find it by.
-            metadata: Further facts, text to text.
-            zone: Where it runs.
-            version: Of the software.
+            metadata: Further information, as pairs of strings.
+            zone: The zone in which it runs.
+            version: The version of its software.
             weight: Its share of traffic relative to others.
-            drain: Seconds between draining and the end of the server, for clients to notice; 0 lets
-                it end at once, and so does a server that reloads changed code.
+            drain: Seconds between draining and stopping the server, for clients to notice. With 0,
+                or in a server that reloads changed code, it stops at once.
             once: Asynchronous functions to run before the application takes requests. One process
-                runs them for all that have the same ``version``; without a version every process
-                does, one after the other. In a mapping, each key is the name of a job, which is
-                done once and for all.
-            leader_only: Asynchronous functions that run in one process of the whole fleet at a
-                time, as long as the application runs. Should that process be cut off, they are
-                cancelled, and another one goes on. One that raises is started again. One that
-                returns is not, unless it was asked to leave; the next process runs it then. In a
-                mapping, each key is the name of the election.
-            required: Whether the application must not start without the cluster. Otherwise it does,
-                after 5 seconds if there is something to do ``once``, which is then done later.
-            client: Makes the client; `Client` with what the environment says, unless given.
-            check: Tells whether the application can do its work; see `Services.register`.
-            every: Seconds from one check to the next.
-            failures: How many checks in a row have to fail.
+                runs them for all with the same ``version``; without a version every process does,
+                one at a time. In a mapping, each key is the name of a job, which is done only once,
+                whatever the version.
+            leader_only: Asynchronous functions that run in one process of the fleet at a time, for
+                as long as the application runs. If that process is cut off, they are cancelled and
+                another process takes over. A function that raises is restarted. One that returns is
+                not, unless it was asked to leave; then the next process runs it. In a mapping, each
+                key is the name of the election.
+            required: Whether startup fails without the cluster. Otherwise the application starts
+                anyway; if there are ``once`` functions, it waits 5 seconds first, and runs them
+                later.
+            client: Creates the client; by default `Client`, configured from the environment.
+            check: A health check of the application; see `Services.register`.
+            every: Seconds between checks.
+            failures: Consecutive failed checks after which the instance is ``critical``.
 
-        Functions that take an argument get what they may pass as ``guard=``.
+        A function that takes an argument gets its grant, which it can pass as ``guard=``.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
         check_service(service)
         if client is not None and not callable(client):
@@ -149,7 +150,7 @@ class coordinated:
         health_check(check, every, failures)
         to_milliseconds(drain, "drain")
         self._service = service
-        self._instance: dict[str, Any] = {
+        self._options: dict[str, Any] = {
             "port": port,
             "address": address,
             "instance": instance,
@@ -164,9 +165,9 @@ class coordinated:
             "failures": failures,
         }
         self._drain_seconds = 0.0 if _is_reloading() else drain
-        self._once = _named(once, "once", service)
+        self._once = _by_name(once, "once", service)
         self._is_once_named = isinstance(once, Mapping)
-        self._leader_only = _named(leader_only, "leader_only", service)
+        self._leader_only = _by_name(leader_only, "leader_only", service)
         self._required = required
         self._new_client = client or Client
         self._client: Client | None = None
@@ -174,10 +175,10 @@ class coordinated:
 
     @property
     def client(self) -> Client:
-        """The client of the application that runs.
+        """The client of the running application.
 
         Raises:
-            ClientClosed: None runs.
+            ClientClosed: The application is not running.
         """
         if self._client is None:
             raise ClientClosed(f"the application of {self._service!r} does not run")
@@ -185,11 +186,11 @@ class coordinated:
 
     @property
     def registration(self) -> Registration | None:
-        """The registration, to set its status; None before, and under ``coordctl run``."""
+        """The registration, to set its status; None at first, and under ``coordctl run``."""
         return None if self._served is None else self._served.registration
 
     def __call__(self, app: object = None) -> AbstractAsyncContextManager[None]:
-        """Give the lifespan of one run of the application."""
+        """Return the lifespan for one run of the application."""
         return self._run()
 
     @asynccontextmanager
@@ -197,14 +198,16 @@ class coordinated:
         async with AsyncExitStack() as stack:
             self._client = client = self._new_client()
             stack.callback(self._forget)
-            client._link.insists = False  # Whether to start without the cluster is decided here.
+            client._link.waits_for_cluster = (
+                False  # `_start_up` decides whether to wait for the cluster.
+            )
             await stack.enter_async_context(client)
             tasks = _Tasks()
             stack.push_async_callback(tasks.end)
             if self._once or self._required:
-                await self._begin(client, tasks)
+                await self._start_up(client, tasks)
             if os.environ.get(SERVICE_VARIABLE) != self._service:
-                served = ServedPort(client, self._service, **self._instance)
+                served = ServedPort(client, self._service, **self._options)
                 self._served = await stack.enter_async_context(served)
             for name, function in self._leader_only.items():
                 tasks.start(_lead(client, name, function))
@@ -223,15 +226,15 @@ class coordinated:
     def _forget(self) -> None:
         self._client = self._served = None
 
-    async def _begin(self, client: Client, tasks: _Tasks) -> None:
-        """Do what comes first, now or as soon as there is a cluster.
+    async def _start_up(self, client: Client, tasks: _Tasks) -> None:
+        """Run the ``once`` functions, now or as soon as the cluster answers.
 
         Raises:
-            ConnectFailed: There is none, and the application must not start without it.
+            ConnectFailed: The cluster is required, and does not answer.
         """
         try:
             async with asyncio.timeout(CONNECT_SECONDS):
-                await _wait_for_cluster(client, self._instance["ttl"])
+                await _wait_for_cluster(client, self._options["ttl"])
         except TimeoutError:
             if self._required:
                 raise ConnectFailed(
@@ -240,16 +243,16 @@ class coordinated:
                 ) from None
             names = ", ".join(self._once)
             _log.warning("%s starts without the cluster; later: %s", self._service, names)
-            tasks.start(self._do_later(client))
+            tasks.start(self._run_once_later(client))
         else:
-            await self._do_once(client)
+            await self._run_once(client)
 
-    async def _do_later(self, client: Client) -> None:
-        await _wait_for_cluster(client, self._instance["ttl"])
-        await self._do_once(client)
+    async def _run_once_later(self, client: Client) -> None:
+        await _wait_for_cluster(client, self._options["ttl"])
+        await self._run_once(client)
 
-    async def _do_once(self, client: Client) -> None:
-        version = self._instance["version"]
+    async def _run_once(self, client: Client) -> None:
+        version = self._options["version"]
         for name, function in self._once.items():
             if self._is_once_named:
                 await client.jobs.once(name, function)
@@ -261,36 +264,34 @@ class coordinated:
 
 
 class _Tasks:
-    """Tasks that end with the application."""
+    """Background tasks that end with the application."""
 
     def __init__(self) -> None:
         self._running: set[asyncio.Task[None]] = set()
 
     def start(self, work: Any) -> None:
-        """Start one."""
         task = asyncio.ensure_future(work)
         self._running.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_done)
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
         if not task.cancelled() and task.exception() is not None:
             _log.error("a task of the application has failed", exc_info=task.exception())
 
     def cancel(self) -> None:
-        """Ask them to end."""
         for task in self._running:
             task.cancel()
 
     async def end(self) -> None:
-        """Cancel them, and wait until they have ended."""
+        """Cancel the tasks, and wait until they have ended."""
         self.cancel()
         if self._running:
             await asyncio.wait(list(self._running))
 
 
 async def _wait_for_cluster(client: Client, ttl: float) -> None:
-    """Wait until the cluster answers, however much longer that takes than a call may."""
+    """Wait until the cluster answers, even beyond the client's timeout."""
     attempt = 0
     while True:
         try:
@@ -305,7 +306,7 @@ async def _wait_for_cluster(client: Client, ttl: float) -> None:
 
 async def _lead(client: Client, name: str, function: Function) -> None:
     """Run a function whenever this process leads."""
-    work, pause = Work(function, is_async=True), AGAIN_SECONDS
+    work, pause = Work(function, is_async=True), RESTART_SECONDS
     while True:
         try:
             await _wait_for_cluster(client, DEFAULT_TTL)
@@ -314,18 +315,18 @@ async def _lead(client: Client, name: str, function: Function) -> None:
                 if not term.asked_to_leave:
                     return
         except SessionLost:
-            pause = AGAIN_SECONDS  # Another process leads, or soon will.
+            pause = RESTART_SECONDS  # Another process leads, or soon will.
         except Exception:
             _log.exception("%s has failed, and is started again in %g s", name, pause)
             await asyncio.sleep(pause)
-            pause = min(2 * pause, AGAIN_SECONDS_MAX)
+            pause = min(2 * pause, RESTART_SECONDS_MAX)
 
 
-def _named(functions: Any, field: str, service: str) -> dict[str, Function]:
-    """Give functions names that are the same in all processes.
+def _by_name(functions: Any, field: str, service: str) -> dict[str, Function]:
+    """Key functions by names that are the same in all processes.
 
     Raises:
-        InvalidRequest: One is no asynchronous function, or has no name of its own.
+        InvalidRequest: A function is not asynchronous, or has no unique name.
     """
     if isinstance(functions, Mapping):
         named = dict(functions)
@@ -348,5 +349,5 @@ def _named(functions: Any, field: str, service: str) -> dict[str, Function]:
 
 
 def _is_reloading() -> bool:
-    """Tell whether the server starts anew with each change of the code, as developers want it."""
+    """Whether this is a development server that restarts whenever the code changes."""
     return "--reload" in sys.argv or sys.argv[1:2] == ["dev"]

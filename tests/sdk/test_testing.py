@@ -102,9 +102,9 @@ def test_a_server_that_still_starts_does_not_serve(tmp_path: Path) -> None:
     """Only the line that tells the endpoint says that a server serves, not what comes before it."""
     server = CoordinatorProcess(tmp_path / "data")
     server.log.write_text("INFO    coordinator: not serving yet: starting\nserving alone, as ...\n")
-    assert not server._says_that_it_serves(time.monotonic())
+    assert not server._is_serving(time.monotonic())
     server.log.write_text(f"INFO    coordinator: serving {server.url} - ready in 9 ms\n")
-    assert server._says_that_it_serves(time.monotonic())
+    assert server._is_serving(time.monotonic())
 
 
 def test_ports_are_free() -> None:

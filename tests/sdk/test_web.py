@@ -30,7 +30,7 @@ from coordinator_sdk import (
 )
 from coordinator_sdk._connection.endpoints import parse_endpoint
 from coordinator_sdk._instances import served_port
-from coordinator_sdk._instances.served_port import is_open, own_address, plain
+from coordinator_sdk._instances.served_port import is_open, normalize_address, own_address
 from coordinator_sdk._instances.stop_signal import HeldSignal
 from coordinator_sdk.errors import ClientClosed
 from coordinator_sdk.sessions import Sessions
@@ -66,7 +66,7 @@ def endpoint(server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch) -> Non
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine the cluster has more time to take in the end of an application."""
-    for name in ("LEAVE_SECONDS", "PLACING_SECONDS"):
+    for name in ("LEAVE_SECONDS", "REGISTERING_SECONDS"):
         monkeypatch.setattr(served_port, name, 60.0)
 
 
@@ -134,7 +134,7 @@ async def test_whether_a_port_is_open_is_seen() -> None:
 )
 def test_addresses_are_shown_as_others_use_them(address: str, shown: str) -> None:
     """IPv4 in an IPv6 address is IPv4, and the own host is 127.0.0.1."""
-    assert plain(address) == shown
+    assert normalize_address(address) == shown
 
 
 async def test_a_host_with_a_member_of_its_own_is_known_by_its_way_to_the_others(
@@ -201,7 +201,7 @@ async def test_a_process_that_ends_while_it_registers_takes_nothing_along(
     ):
         await wait_for(lambda: first_served.registration)
         async with ServedPort(second, "ending", port) as served:
-            while not served._is_placing:  # noqa: ASYNC110 - it sets no event
+            while not served._is_registering:  # noqa: ASYNC110 - it sets no event
                 await asyncio.sleep(0)
             assert served.registration is None
             drain = asyncio.create_task(served.drain(60))
@@ -435,7 +435,7 @@ async def test_a_task_that_fails_is_started_again(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A leader's task that raises is logged and called anew, one that returns is not."""
-    monkeypatch.setattr(web, "AGAIN_SECONDS", 0.001)
+    monkeypatch.setattr(web, "RESTART_SECONDS", 0.001)
     calls: list[int] = []
 
     async def flaky() -> None:

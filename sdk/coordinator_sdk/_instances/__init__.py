@@ -1,1 +1,1 @@
-"""Instances of services: registered, checked and drained here, called over there."""
+"""Service instances: registering, checking and draining one's own, and calling others."""

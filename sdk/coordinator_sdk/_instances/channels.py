@@ -1,8 +1,8 @@
-"""Channels for gRPC that call the living instances of a service, one call here and the next there.
+"""Channels for gRPC that spread calls over the healthy instances of a service.
 
-Made by `Services.channel`. A call is sent over a connection that stands, so none is lost to an
-instance that is gone. (gRPC can share calls among addresses by itself, but in Python nobody can
-tell it when they change.)
+Created by `Services.channel`. A call is only sent on an established connection, so none is lost to
+a dead instance. (gRPC can balance over addresses itself, but its Python API has no way to update
+them.)
 """
 
 from __future__ import annotations
@@ -34,18 +34,18 @@ if TYPE_CHECKING:
 Copy = TypeVar("Copy", bound="Cache | sync.Cache")
 
 CONNECT_SECONDS: Final = 5.0
-"""How long an instance may take to accept a connection, until another one is tried."""
+"""How long an instance may take to accept a connection before another is tried."""
 TRIES_MAX: Final = 5
 NOT_REACHED: Final = "did not accept a connection"
-LATE: Final = "no instance accepted a connection within the timeout"
+TIMED_OUT: Final = "no instance accepted a connection within the timeout"
 NEVER_SENT: Final = "failed to connect to all addresses"
-"""How gRPC begins to tell of a call for which there was no connection."""
+"""How gRPC's error details start for a call that had no connection."""
 CLOSE_SECONDS: Final = 60.0
-"""How long calls may go on at an instance that takes no new ones."""
-LOOK_SECONDS: Final = 0.02
-LOOKS_MAX: Final = 100
-"""How often it is looked whether gRPC has let go of a connection that is to be closed."""
-SICK: Final = frozenset(
+"""Grace period for calls in flight at an instance that is no longer registered."""
+POLL_SECONDS: Final = 0.02
+POLLS_MAX: Final = 100
+"""How often to check whether gRPC has released a connection that is to be closed."""
+INSTANCE_FAULTS: Final = frozenset(
     {
         grpc.StatusCode.UNAVAILABLE,
         grpc.StatusCode.DEADLINE_EXCEEDED,
@@ -54,14 +54,14 @@ SICK: Final = frozenset(
         grpc.StatusCode.DATA_LOSS,
     }
 )
-"""Answers that speak against the instance, not against the request."""
+"""Status codes that blame the instance, not the request."""
 READY: Final = grpc.ChannelConnectivity.READY
 PENDING: Final = (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING)
 
 
-def _end(pick: Pick, code: grpc.StatusCode) -> None:
-    """End a pick with what became of its call."""
-    pick.end(is_error=None if code is grpc.StatusCode.CANCELLED else code in SICK)
+def _end_pick(pick: Pick, code: grpc.StatusCode) -> None:
+    """End a pick with the outcome of its call."""
+    pick.end(is_error=None if code is grpc.StatusCode.CANCELLED else code in INSTANCE_FAULTS)
 
 
 class _Route:
@@ -83,12 +83,12 @@ class _Route:
             raise self._unreachable(error.message) from None
 
     def failed(self, pick: Pick) -> None:
-        """Take note that an instance can't be reached."""
+        """Record that an instance can't be reached."""
         pick.end(is_error=True)
         self._tried[pick.instance.instance] = NOT_REACHED
 
 
-def _maker(kind: str) -> Callable[..., Any]:
+def _stub_factory(kind: str) -> Callable[..., Any]:
     def make(
         self: _BaseChannel[Any],
         method: str,
@@ -96,7 +96,7 @@ def _maker(kind: str) -> Callable[..., Any]:
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
     ) -> Any:
-        """Make what a stub calls for a method of the service."""
+        """Return the callable that a stub uses for one method."""
         return self._callable(kind, method, (request_serializer, response_deserializer))
 
     return make
@@ -105,10 +105,10 @@ def _maker(kind: str) -> Callable[..., Any]:
 class _BaseChannel(Generic[Copy]):
     """What both channels share: the service's cache, and the factories that stubs call."""
 
-    unary_unary: Callable[..., Any] = _maker("unary_unary")
-    unary_stream: Callable[..., Any] = _maker("unary_stream")
-    stream_unary: Callable[..., Any] = _maker("stream_unary")
-    stream_stream: Callable[..., Any] = _maker("stream_stream")
+    unary_unary: Callable[..., Any] = _stub_factory("unary_unary")
+    unary_stream: Callable[..., Any] = _stub_factory("unary_stream")
+    stream_unary: Callable[..., Any] = _stub_factory("stream_unary")
+    stream_stream: Callable[..., Any] = _stub_factory("stream_stream")
 
     def __init__(
         self,
@@ -141,7 +141,7 @@ class _BaseChannel(Generic[Copy]):
 
 
 class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
-    """A channel to the living instances of a service; see `Services.channel`."""
+    """A channel to the healthy instances of a service; see `Services.channel`."""
 
     def __init__(
         self,
@@ -154,17 +154,17 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         super().__init__(client, service, zone, disk)
         self._connect = connect or grpc.aio.insecure_channel
         self._opening = asyncio.Lock()
-        self._lines: dict[str, grpc.aio.Channel] = {}
+        self._subchannels: dict[str, grpc.aio.Channel] = {}
         """The connections to instances, by host and port."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._codecs: dict[str, tuple[Any, Any]] = {}
-        # It is never connected: the interceptors take each call to an instance.
+        # Never connected: the interceptors send each call to an instance.
         kinds = (_UnaryUnary, _UnaryStream, _StreamUnary, _StreamStream)
         interceptors = [kind(self) for kind in kinds]
-        self._front = grpc.aio.insecure_channel("service.invalid", interceptors=interceptors)
+        self._intercepted = grpc.aio.insecure_channel("service.invalid", interceptors=interceptors)
 
     async def _follow(self) -> Picker:
-        """Begin to follow the service."""
+        """Open the service's cache, and return its picker."""
         async with self._opening:
             self._check_open()
             if self._picker is None:
@@ -179,10 +179,10 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
             return self._picker
 
     async def _route(self) -> _Route:
-        """Begin the way of a call.
+        """Start routing a call.
 
         Raises:
-            AioRpcError: Nobody knows the instances.
+            AioRpcError: The service can't be looked up.
         """
         try:
             return _Route(self._picker or await self._follow(), _not_reached)
@@ -191,7 +191,7 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         except CoordinatorError as error:
             raise _not_reached(error.message) from error
 
-    async def _reach(self, route: _Route) -> tuple[Pick, grpc.aio.Channel]:
+    async def _connect_next(self, route: _Route) -> tuple[Pick, grpc.aio.Channel]:
         """Choose an instance, and wait until there is a connection to it.
 
         Raises:
@@ -199,13 +199,13 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         """
         while True:
             pick = route.next()
-            if pick.host not in self._lines:
-                for host in self._lines.keys() - self._registered_hosts():
-                    self._spawn(self._lines.pop(host).close(CLOSE_SECONDS))
-                self._lines[pick.host] = self._connect(pick.host)
-            line = self._lines[pick.host]
-            if await _is_ready(line):
-                return pick, line
+            if pick.host not in self._subchannels:
+                for host in self._subchannels.keys() - self._registered_hosts():
+                    self._spawn(self._subchannels.pop(host).close(CLOSE_SECONDS))
+                self._subchannels[pick.host] = self._connect(pick.host)
+            subchannel = self._subchannels[pick.host]
+            if await _is_ready(subchannel):
+                return pick, subchannel
             route.failed(pick)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
@@ -213,8 +213,8 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _begin(self, kind: str, details: Any, request: Any) -> Any:
-        """Make a call at an instance, which is busy until that has ended."""
+    async def _start_call(self, kind: str, details: Any, request: Any) -> Any:
+        """Start a call at an instance, which counts as busy until the call ends."""
         method = details.method if isinstance(details.method, str) else details.method.decode()
         deadline = None if details.timeout is None else now() + details.timeout
         route = None
@@ -222,10 +222,10 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
             try:
                 async with asyncio.timeout(None if deadline is None else deadline - now()):
                     route = route or await self._route()
-                    pick, line = await self._reach(route)
+                    pick, subchannel = await self._connect_next(route)
             except TimeoutError:
-                raise _not_reached(LATE, grpc.StatusCode.DEADLINE_EXCEEDED) from None
-            call = getattr(line, kind)(method, *self._codecs[method])(
+                raise _not_reached(TIMED_OUT, grpc.StatusCode.DEADLINE_EXCEEDED) from None
+            call = getattr(subchannel, kind)(method, *self._codecs[method])(
                 request,
                 timeout=None if deadline is None else max(0.0, deadline - now()),
                 metadata=details.metadata,
@@ -233,29 +233,29 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
                 wait_for_ready=details.wait_for_ready,
             )
             if kind.startswith("unary") and await _was_never_sent(call):
-                route.failed(pick)  # It has gone in this moment.
+                route.failed(pick)  # It has just gone away.
                 continue
             self._spawn(_end_with(call, pick))
             return call
 
     def _callable(self, kind: str, method: str, codecs: tuple[Any, Any]) -> Any:
         self._codecs[method] = codecs
-        return getattr(self._front, kind)(method, *codecs)
+        return getattr(self._intercepted, kind)(method, *codecs)
 
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
-        """Tell whether there is a connection to some instance."""
-        states = [line.get_state(try_to_connect) for line in self._lines.values()]
+        """Return the best state among the connections to instances."""
+        states = [subchannel.get_state(try_to_connect) for subchannel in self._subchannels.values()]
         return next((state for state in (READY, *PENDING[::-1]) if state in states), PENDING[0])
 
     async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
-        """Wait until `get_state` gives something else."""
+        """Wait until `get_state` changes."""
         while self.get_state() is last_observed_state:
-            if not self._lines:
+            if not self._subchannels:
                 await self.channel_ready()
                 continue
             changes = [
-                asyncio.ensure_future(line.wait_for_state_change(line.get_state()))
-                for line in self._lines.values()
+                asyncio.ensure_future(subchannel.wait_for_state_change(subchannel.get_state()))
+                for subchannel in self._subchannels.values()
             ]
             await asyncio.wait(changes, return_when=asyncio.FIRST_COMPLETED)
             for change in changes:
@@ -267,14 +267,16 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         Raises:
             AioRpcError: None can be reached.
         """
-        pick, _ = await self._reach(await self._route())
+        pick, _ = await self._connect_next(await self._route())
         pick.end(is_error=None)
 
     async def close(self, grace: float | None = None) -> None:
-        """End the connections, and follow the service no more; see `grpc.aio.Channel.close`."""
+        """Close the connections, and stop following the service; see `grpc.aio.Channel.close`."""
         self._is_closed = True
-        lines, self._lines = list(self._lines.values()), {}
-        await asyncio.gather(self._front.close(grace), *(line.close(grace) for line in lines))
+        subchannels, self._subchannels = list(self._subchannels.values()), {}
+        await asyncio.gather(
+            self._intercepted.close(grace), *(subchannel.close(grace) for subchannel in subchannels)
+        )
         cache, self._cache, self._picker = self._cache, None, None
         if cache is not None:
             await cache.close()
@@ -293,33 +295,33 @@ def _not_reached(
     return grpc.aio.AioRpcError(code, nothing, nothing, details=reason)
 
 
-async def _is_ready(line: grpc.aio.Channel) -> bool:
-    """Wait until a connection stands or is refused; tells whether it stands."""
-    state = line.get_state(try_to_connect=True)
+async def _is_ready(subchannel: grpc.aio.Channel) -> bool:
+    """Wait until a connection is established or fails; return whether it is established."""
+    state = subchannel.get_state(try_to_connect=True)
     if state in PENDING:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CONNECT_SECONDS):
                 while state in PENDING:
-                    await line.wait_for_state_change(state)
-                    state = line.get_state(try_to_connect=True)
+                    await subchannel.wait_for_state_change(state)
+                    state = subchannel.get_state(try_to_connect=True)
     return state is READY
 
 
 async def _was_never_sent(call: Any) -> bool:
-    """Wait until a call is on its way; tells whether there was no connection for it after all."""
+    """Wait until a call has been sent; return True if it found no connection after all."""
     try:
         await call.wait_for_connection()
-    except grpc.aio.AioRpcError as error:  # Whoever awaits the call gets it, too.
+    except grpc.aio.AioRpcError as error:  # The caller gets it too, by awaiting the call.
         return (error.details() or "").startswith(NEVER_SENT)
     return False
 
 
 async def _end_with(call: grpc.aio.Call, pick: Pick) -> None:
-    """End a pick with its call."""
-    _end(pick, await call.code())
+    """End a pick when its call ends."""
+    _end_pick(pick, await call.code())
 
 
-# gRPC takes each of these for one kind of method, and one object for one kind only.
+# gRPC uses each interceptor object for only one kind of method.
 
 
 class _Interceptor:
@@ -329,22 +331,22 @@ class _Interceptor:
 
 class _UnaryUnary(_Interceptor, grpc.aio.UnaryUnaryClientInterceptor):
     async def intercept_unary_unary(self, continuation: Any, details: Any, request: Any) -> Any:
-        return await self._channel._begin("unary_unary", details, request)
+        return await self._channel._start_call("unary_unary", details, request)
 
 
 class _UnaryStream(_Interceptor, grpc.aio.UnaryStreamClientInterceptor):
     async def intercept_unary_stream(self, continuation: Any, details: Any, request: Any) -> Any:
-        return await self._channel._begin("unary_stream", details, request)
+        return await self._channel._start_call("unary_stream", details, request)
 
 
 class _StreamUnary(_Interceptor, grpc.aio.StreamUnaryClientInterceptor):
     async def intercept_stream_unary(self, continuation: Any, details: Any, requests: Any) -> Any:
-        return await self._channel._begin("stream_unary", details, requests)
+        return await self._channel._start_call("stream_unary", details, requests)
 
 
 class _StreamStream(_Interceptor, grpc.aio.StreamStreamClientInterceptor):
     async def intercept_stream_stream(self, continuation: Any, details: Any, requests: Any) -> Any:
-        return await self._channel._begin("stream_stream", details, requests)
+        return await self._channel._start_call("stream_stream", details, requests)
 
 
 # ---------------------------------------------------------------- threads
@@ -358,60 +360,60 @@ class NotReached(grpc.RpcError):
         self._reason, self._code = reason, code
 
     def code(self) -> grpc.StatusCode:
-        """Return the status that gRPC has for this."""
+        """Return the gRPC status code."""
         return self._code
 
     def details(self) -> str:
-        """Say why."""
+        """Return the reason."""
         return self._reason
 
 
-class _Line:
-    """A connection to one instance, and what gRPC last told of it."""
+class _Subchannel:
+    """A connection to one instance, and its last reported state."""
 
     def __init__(self, channel: grpc.Channel) -> None:
         self.channel = channel
         self._state = PENDING[1]
         self._changed = threading.Condition()
-        channel.subscribe(self._note, try_to_connect=True)
+        channel.subscribe(self._on_state, try_to_connect=True)
 
-    def _note(self, state: grpc.ChannelConnectivity) -> None:
+    def _on_state(self, state: grpc.ChannelConnectivity) -> None:
         with self._changed:
             self._state = state
             self._changed.notify_all()
 
     def drop(self) -> None:
-        """Let go of it: gRPC closes it once its last call has ended."""
-        self.channel.unsubscribe(self._note)
+        """Release the connection; gRPC closes it once its last call has ended."""
+        self.channel.unsubscribe(self._on_state)
 
     @property
-    def is_looked_at(self) -> bool:
-        """Whether a thread of gRPC still asks for its state, as it does for up to 0.2 s."""
+    def is_polled(self) -> bool:
+        """Whether a gRPC thread still polls its state, as it does for up to 0.2 s."""
         state = getattr(self.channel, "_connectivity_state", None)
         return getattr(state, "polling", False)
 
     def is_ready(self, within: float) -> bool:
-        """Wait until a connection stands or is refused; tells whether it stands."""
+        """Wait until the connection is established or fails; return whether it is established."""
         with self._changed:
-            if self._state is PENDING[0]:  # The instance has ended it, or nobody used it for long.
-                self.channel.unsubscribe(self._note)
-                self.channel.subscribe(self._note, try_to_connect=True)
+            if self._state is PENDING[0]:  # The instance closed it, or it was idle for long.
+                self.channel.unsubscribe(self._on_state)
+                self.channel.subscribe(self._on_state, try_to_connect=True)
             self._changed.wait_for(lambda: self._state not in PENDING, within)
             return self._state is READY
 
 
-def _close(lines: Sequence[_Line]) -> None:
-    """End connections, each when gRPC has let go of it: its thread breaks over a closed one."""
-    for line in lines:
-        for _ in range(LOOKS_MAX):
-            if not line.is_looked_at:
+def _close(subchannels: Sequence[_Subchannel]) -> None:
+    """Close each connection once gRPC stops polling it: its thread crashes on a closed one."""
+    for subchannel in subchannels:
+        for _ in range(POLLS_MAX):
+            if not subchannel.is_polled:
                 break
-            time.sleep(LOOK_SECONDS)
-        line.channel.close()
+            time.sleep(POLL_SECONDS)
+        subchannel.channel.close()
 
 
 class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
-    """The same for ordinary threads."""
+    """The synchronous counterpart of `ServiceChannel`."""
 
     def __init__(
         self,
@@ -424,11 +426,11 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
         super().__init__(client, service, zone, disk)
         self._connect = connect or grpc.insecure_channel
         self._lock = threading.Lock()
-        self._lines: dict[str, _Line] = {}
+        self._subchannels: dict[str, _Subchannel] = {}
         """The connections to instances, by host and port."""
 
     def _follow(self) -> Picker:
-        """Begin to follow the service."""
+        """Open the service's cache, and return its picker."""
         with self._lock:
             self._check_open()
             if self._picker is None:
@@ -438,10 +440,10 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
             return self._picker
 
     def _route(self) -> _Route:
-        """Begin the way of a call.
+        """Start routing a call.
 
         Raises:
-            NotReached: Nobody knows the instances.
+            NotReached: The service can't be looked up.
         """
         try:
             return _Route(self._picker or self._follow(), NotReached)
@@ -450,7 +452,7 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
         except CoordinatorError as error:
             raise NotReached(error.message) from error
 
-    def _reach(self, route: _Route, deadline: float) -> tuple[Pick, grpc.Channel]:
+    def _connect_next(self, route: _Route, deadline: float) -> tuple[Pick, grpc.Channel]:
         """Choose an instance, and wait until there is a connection to it.
 
         Raises:
@@ -459,15 +461,15 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
         while True:
             pick = route.next()
             with self._lock:
-                if pick.host not in self._lines:
-                    for host in self._lines.keys() - self._registered_hosts():
-                        self._lines.pop(host).drop()
-                    self._lines[pick.host] = _Line(self._connect(pick.host))
-                line = self._lines[pick.host]
-            if line.is_ready(min(CONNECT_SECONDS, deadline - now())):
-                return pick, line.channel
+                if pick.host not in self._subchannels:
+                    for host in self._subchannels.keys() - self._registered_hosts():
+                        self._subchannels.pop(host).drop()
+                    self._subchannels[pick.host] = _Subchannel(self._connect(pick.host))
+                subchannel = self._subchannels[pick.host]
+            if subchannel.is_ready(min(CONNECT_SECONDS, deadline - now())):
+                return pick, subchannel.channel
             if now() >= deadline:
-                raise NotReached(LATE, grpc.StatusCode.DEADLINE_EXCEEDED)
+                raise NotReached(TIMED_OUT, grpc.StatusCode.DEADLINE_EXCEEDED)
             route.failed(pick)
 
     def _callable(self, kind: str, method: str, codecs: tuple[Any, Any]) -> Any:
@@ -476,22 +478,22 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
     def subscribe(
         self, callback: Callable[[grpc.ChannelConnectivity], None], try_to_connect: bool = False
     ) -> None:
-        """Be told at once that calls can be made: each of them connects by itself."""
+        """Report ``READY`` at once: each call connects by itself."""
         callback(READY)
 
     def unsubscribe(self, callback: Callable[[grpc.ChannelConnectivity], None]) -> None:
         """Do nothing: see `subscribe`."""
 
     def close(self) -> None:
-        """End the connections, and follow the service no more."""
+        """Close the connections, and stop following the service."""
         with self._lock:
             self._is_closed = True
-            lines, self._lines = list(self._lines.values()), {}
+            subchannels, self._subchannels = list(self._subchannels.values()), {}
             cache, self._cache, self._picker = self._cache, None, None
-        for line in lines:
-            line.drop()
-        if lines:
-            threading.Thread(target=_close, args=(lines,), daemon=True).start()
+        for subchannel in subchannels:
+            subchannel.drop()
+        if subchannels:
+            threading.Thread(target=_close, args=(subchannels,), daemon=True).start()
         if cache is not None:
             cache.close()
 
@@ -511,37 +513,39 @@ class _Method:
         self._channel, self._kind, self._method, self._codecs = channel, kind, method, codecs
 
     def __call__(self, request: Any, timeout: float | None = None, **options: Any) -> Any:
-        return self._begin("__call__", request, timeout, options)
+        return self._start_call("__call__", request, timeout, options)
 
     def with_call(self, request: Any, timeout: float | None = None, **options: Any) -> Any:
-        """Wait for the answer; gives it with the call."""
-        return self._begin("with_call", request, timeout, options)
+        """Wait for the response, and return it with the call."""
+        return self._start_call("with_call", request, timeout, options)
 
     def future(self, request: Any, timeout: float | None = None, **options: Any) -> Any:
-        """Do not wait for the answer, once there is a connection."""
-        return self._begin("future", request, timeout, options)
+        """Return a future for the response, as soon as there is a connection."""
+        return self._start_call("future", request, timeout, options)
 
-    def _begin(self, how: str, request: Any, timeout: float | None, options: Any) -> Any:
-        """Make a call at an instance, which is busy until that has ended."""
+    def _start_call(
+        self, invocation: str, request: Any, timeout: float | None, options: Any
+    ) -> Any:
+        """Start a call at an instance, which counts as busy until the call ends."""
         deadline = float("inf") if timeout is None else now() + timeout
         route = self._channel._route()
         while True:
-            pick, channel = self._channel._reach(route, deadline)
+            pick, channel = self._channel._connect_next(route, deadline)
             if timeout is not None:
                 timeout = max(0.0, deadline - now())
             method = getattr(channel, self._kind)(self._method, *self._codecs)
             try:
-                result = getattr(method, how)(request, timeout=timeout, **options)
+                result = getattr(method, invocation)(request, timeout=timeout, **options)
                 break
             except grpc.RpcError as error:
                 if "stream" not in self._kind and (error.details() or "").startswith(NEVER_SENT):
-                    route.failed(pick)  # It has gone in this moment.
+                    route.failed(pick)  # It has just gone away.
                     continue
-                _end(pick, error.code())
+                _end_pick(pick, error.code())
                 raise
-        if isinstance(result, grpc.Future):  # It goes on.
+        if isinstance(result, grpc.Future):  # The call is still running.
             call: Any = result
-            call.add_done_callback(lambda ended: _end(pick, ended.code()))
+            call.add_done_callback(lambda ended: _end_pick(pick, ended.code()))
         else:
             pick.end()
         return result

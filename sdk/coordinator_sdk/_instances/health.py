@@ -1,4 +1,4 @@
-"""Health checks: functions of the program that tell whether it can do its work."""
+"""Health checks: functions of the program that report whether it can do its work."""
 
 from __future__ import annotations
 
@@ -15,57 +15,56 @@ CHECK_EVERY = 5.0
 CHECK_FAILURES = 3
 
 Check = Callable[[], object]
-"""Fails if it raises, gives False, or takes too long; asynchronous, or run in a thread."""
+"""Fails if it raises, returns False or times out; runs in a thread unless it is asynchronous."""
 
 
 class HealthCheck:
-    """Calls a function again and again, and tells whether it passes.
+    """Calls a function periodically, and reports whether it passes.
 
     Attributes:
-        every: Seconds from one call to the next.
-        timeout: How long each may take: so little that one that hangs is noticed as soon as one
-            that fails.
-        hangs: Whether the last call has taken longer.
+        every: Seconds between calls.
+        timeout: Timeout of each call; short enough that a hang is noticed as soon as a failure.
+        timed_out: Whether the last call timed out.
     """
 
     def __init__(self, function: Check, every: float, failures: int) -> None:
         self.every = every
         self.timeout: float = every / 2
-        self.hangs: bool = False
-        self._failures_wanted = failures
+        self.timed_out: bool = False
+        self._failures_max = failures
         self._failures = 0
         self._function = function
         self._is_in_thread = False
         self._call: asyncio.Task[str] | None = None
-        self._watching: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[None] | None = None
 
     async def look(self) -> str:
-        """Call the function once; returns why it has failed, or nothing if it passes."""
+        """Call the function once; return why it failed, or an empty string if it passed."""
         call = self._call
-        if call is not None and not call.done():  # It hangs: there is never more than one.
+        if call is not None and not call.done():  # Still hanging: never run two at once.
             await asyncio.wait([call], timeout=self.timeout)
         if call is None or call.done():
-            call = self._call = asyncio.create_task(self._ask(), name="health-check")
+            call = self._call = asyncio.create_task(self._run_once(), name="health-check")
             await asyncio.wait([call], timeout=self.timeout)
-        self.hangs = not call.done()
-        if not self.hangs:
+        self.timed_out = not call.done()
+        if not self.timed_out:
             return "it was cancelled" if call.cancelled() else call.result()
         self._cancel()
         return f"no answer within {self.timeout:g} s"
 
     def _cancel(self) -> None:
-        """End the call, unless it is in a thread, which can't be cancelled."""
+        """Cancel the call, unless it runs in a thread, which can't be cancelled."""
         if self._call is not None and not self._is_in_thread:
             self._call.cancel()
 
-    async def _ask(self) -> str:
+    async def _run_once(self) -> str:
         try:
-            answer = await self._answer()
+            answer = await self._call_function()
         except Exception as error:
             return text_of(error).removesuffix(": ")
         return "it returned False" if answer is False else ""
 
-    async def _answer(self) -> object:
+    async def _call_function(self) -> object:
         self._is_in_thread = True
         try:
             answer = await start_function(self._function, "coordinator-check")
@@ -73,40 +72,40 @@ class HealthCheck:
             self._is_in_thread = False
         return await answer if isinstance(answer, Awaitable) else answer
 
-    def start(self, judge: Callable[[str], Awaitable[object]]) -> None:
-        """Go on calling the function, until `stop`.
+    def start(self, on_result: Callable[[str], Awaitable[object]]) -> None:
+        """Call the function periodically, until `stop`.
 
         Args:
-            judge: Is told why it has failed, once that has happened often enough in a row, and
-                each time from then on; nothing each time that it passes.
+            on_result: Called with an empty string after each pass, and with the reason after each
+                failure once there have been enough in a row.
         """
         self.stop()
         self._failures = 0
-        self._watching = asyncio.create_task(self._watch(judge), name="health-checks")
+        self._task = asyncio.create_task(self._run_forever(on_result), name="health-checks")
 
-    async def _watch(self, judge: Callable[[str], Awaitable[object]]) -> None:
+    async def _run_forever(self, on_result: Callable[[str], Awaitable[object]]) -> None:
         clock = asyncio.get_running_loop().time
         while True:
             next_at = clock() + self.every
             reason = await self.look()
             self._failures = self._failures + 1 if reason else 0
-            if not reason or self._failures >= self._failures_wanted:
-                await judge(reason)
-            await asyncio.sleep(0 if self.hangs else next_at - clock())
+            if not reason or self._failures >= self._failures_max:
+                await on_result(reason)
+            await asyncio.sleep(0 if self.timed_out else next_at - clock())
 
     def stop(self) -> None:
-        """Call the function no more."""
-        if self._watching is not None:
-            self._watching.cancel()
-            self._watching = None
+        """Stop calling the function."""
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
         self._cancel()
 
 
 def health_check(check: Any, every: Any, failures: Any) -> HealthCheck | None:
-    """Make a health check of what a caller gave; None if that is none.
+    """Validate a caller's arguments, and build their health check; None without ``check``.
 
     Raises:
-        InvalidRequest: One of the arguments is not acceptable.
+        InvalidRequest: An argument is invalid.
     """
     check_seconds(every, "every")
     if isinstance(failures, bool) or not isinstance(failures, int) or failures < 1:
@@ -127,6 +126,6 @@ def health_check(check: Any, every: Any, failures: Any) -> HealthCheck | None:
             "`functools.partial`",
             field="check",
         ) from None
-    except ValueError:  # A function that is not written in Python may not tell.
+    except ValueError:  # A function that is not written in Python may have no signature.
         pass
     return HealthCheck(check, every, failures)

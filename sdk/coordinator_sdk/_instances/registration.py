@@ -52,12 +52,12 @@ if TYPE_CHECKING:
 NEW, REGISTERED, LOST, DEREGISTERED = "new", "registered", "lost", "deregistered"
 REPLACED, REMOVED = "replaced", "removed"
 
-FOLLOW_INSTANCE_AFTER_SECONDS = 0.05
-"""How long an instance must be registered before the client asks to be told about its end."""
+WATCH_AFTER_SECONDS = 0.05
+"""How long an instance must be registered before the client watches it for removal."""
 
-FOLLOWED_MAX = 1000
-"""Registrations of one client that are followed; others learn with their next call that they were
-replaced."""
+WATCHED_MAX = 1000
+"""How many registrations one client watches; the others learn that they were replaced with their
+next call."""
 
 _HEALTHY = (PASSING, WARNING)
 
@@ -69,18 +69,18 @@ def check_service(service: Any) -> None:
 
 
 class Registration(Unused):
-    """One registered instance; made by `Services.register`.
+    """One registered instance; created by `Services.register`.
 
-    It stays registered until it is deregistered: should its session be lost, it registers
-    again by itself as soon as the cluster can be reached. Only if another process registers the
-    same id, or somebody removes the instance, it does not: see `gone`.
+    It stays registered until it is deregistered: if its session is lost, it registers again as soon
+    as the cluster can be reached. It stops only if another process registers the same id, or
+    somebody removes the instance; see `gone`.
 
     Attributes:
         state: ``new``, ``registered``, ``lost`` (registering again), ``deregistered``,
             ``replaced`` (another process has the id now) or ``removed`` (by somebody else).
         gone: Set when it was replaced or removed; also logged as a warning of
             ``coordinator_sdk``.
-        reason_gone: Why; empty before.
+        reason_gone: Why ``gone`` was set; empty until then.
         revision: The revision of the last registration.
         registrations: How often it was registered.
     """
@@ -107,17 +107,17 @@ class Registration(Unused):
         self._status_reason = ""
         self._status_sent = body.status
         self._session: Session | None = None
-        self._tried: dict[int, None] = {}
-        self._again: asyncio.Task[None] | None = None
-        self._asking: asyncio.Task[None] | None = None
+        self._sessions_tried: dict[int, None] = {}
+        self._reregister_task: asyncio.Task[None] | None = None
+        self._removal_task: asyncio.Task[None] | None = None
         self._stream: _InstanceStream | None = None
         self._health = check
         self._trouble = ""
-        """Why its check fails; empty while it passes."""
+        """Why its health check fails; empty while it passes."""
         self._healthy_status = body.status
-        """What it goes back to once its check passes again."""
+        """The status to restore once its health check passes again."""
         self._listed_status = body.status
-        """What others see, as far as that is known."""
+        """The status in the cluster, as far as it is known."""
         self._listed_revision = 0
 
     @property
@@ -137,12 +137,12 @@ class Registration(Unused):
 
     @property
     def session(self) -> Session | None:
-        """The session that it hangs on."""
+        """The session that it is attached to."""
         return self._session
 
     @property
     def _title(self) -> str:
-        """What people call it."""
+        """Its description in messages."""
         return f"registration {self._label}"
 
     @property
@@ -154,21 +154,22 @@ class Registration(Unused):
             kind, message, service=self.service, instance=self.instance, **facts
         )
 
-    # ------------------------------------------------------------- its status
+    # ------------------------------------------------------------- status
 
     async def set_status(self, status: str, reason: str = "") -> ServiceResult:
         """Set the status.
 
-        While an operator keeps the instance in maintenance, and once another process has taken
-        its id over, this changes nothing. While it registers again, it is registered so.
+        This has no effect while an operator keeps the instance in maintenance, or after another
+        process has taken over its id. While the instance is registering again, it gets the status
+        with the new registration.
 
         Args:
             status: ``passing``, ``warning``, ``critical``, ``draining`` or ``maintenance``.
-            reason: Why, for people.
+            reason: A human-readable reason.
 
         Raises:
             InvalidRequest: There is no such status.
-            NotFound: The instance is not registered any more.
+            NotFound: The instance is no longer registered.
         """
         if self.state in (NEW, DEREGISTERED, REMOVED) or self._session is None:
             raise NotFound(
@@ -180,7 +181,7 @@ class Registration(Unused):
             session = self._session.id
             try:
                 result = await self._link.call(
-                    ServiceSetStatus(*self._place, status, reason, session)
+                    ServiceSetStatus(*self._instance_key, status, reason, session)
                 )
             except NotHeld as error:
                 if self.state == REGISTERED and self._session.id == session:
@@ -199,11 +200,11 @@ class Registration(Unused):
         return ServiceResult(self.revision, changed=False)
 
     @property
-    def _place(self) -> tuple[str, str, str]:
+    def _instance_key(self) -> tuple[str, str, str]:
         return self._body.namespace, self._body.service, self._body.instance
 
     async def drain(self) -> ServiceResult:
-        """Ask for no new traffic, before going away."""
+        """Stop getting new traffic, before shutting down."""
         return await self.set_status(DRAINING)
 
     async def maintenance(self, reason: str) -> ServiceResult:
@@ -211,15 +212,15 @@ class Registration(Unused):
         return await self.set_status(MAINTENANCE, reason)
 
     async def passing(self) -> ServiceResult:
-        """Take traffic (again)."""
+        """Mark the instance as ready for traffic."""
         return await self.set_status(PASSING)
 
-    # ------------------------------------------------------------- its health
+    # ------------------------------------------------------------- health
 
-    async def _judge(self, reason: str) -> None:
-        """Take in what the health check says: why it fails, or nothing if it passes.
+    async def _on_check_result(self, reason: str) -> None:
+        """Apply the result of a health check: why it failed, or an empty string if it passed.
 
-        What somebody has set that takes no traffic stays as it is.
+        A status that somebody has set to stop traffic is left alone.
         """
         if self._link.closed:
             self._stop_checking()
@@ -249,7 +250,7 @@ class Registration(Unused):
         if self._health is not None:
             self._health.stop()
 
-    # ------------------------------------------------------------- its end
+    # ------------------------------------------------------------- deregistering
 
     async def deregister(self) -> None:
         """Remove the instance; does nothing if it is gone or belongs to another process."""
@@ -257,13 +258,13 @@ class Registration(Unused):
             return
         self.state = DEREGISTERED
         self._stop_checking()
-        self._stop_following()
-        if self._again is not None:
-            self._again.cancel()
+        self._close_watch()
+        if self._reregister_task is not None:
+            self._reregister_task.cancel()
         session = self._session
         if session is not None:
             session.detach(self)
-        if not self._tried or self._link.closed:
+        if not self._sessions_tried or self._link.closed:
             return
         *former, last = self._removals()
         for body in former:  # it was registering again
@@ -272,14 +273,14 @@ class Registration(Unused):
             await give_back(self._link, last, lambda: not self._link.closed)
 
     def _removals(self) -> list[ServiceDeregister]:
-        """What removes the instance, on whichever of its sessions it hangs."""
-        return [ServiceDeregister(*self._place, session) for session in self._tried]
+        """Return a deregistration for each session that the instance may be attached to."""
+        return [ServiceDeregister(*self._instance_key, session) for session in self._sessions_tried]
 
     def _set_gone(self, state: str, reason: str) -> None:
-        """Tell the program that somebody else has ended the registration."""
+        """Notify the program that somebody else has ended the registration."""
         self.state, self.reason_gone = state, reason
         self._stop_checking()
-        self._stop_following()
+        self._close_watch()
         if self._session is not None:
             self._session.detach(self)
         self.gone.set()
@@ -289,14 +290,16 @@ class Registration(Unused):
     # ------------------------------------------------------------- registering
 
     def session_lost(self, reason: str) -> asyncio.Future[Any] | None:
-        """The session on which it hangs is lost: register again; gives what does that."""
+        """Register again after the session was lost; return the task that does so."""
         if self._link.closing or self._link.closed:
             self._stop_checking()
         if self.state != REGISTERED or self._link.closing:
             return None
         self.state = LOST
-        self._again = self._link.loop.create_task(self._register_again(), name="register-again")
-        return self._again
+        self._reregister_task = self._link.loop.create_task(
+            self._register_again(), name="register-again"
+        )
+        return self._reregister_task
 
     async def _register_again(self) -> None:
         attempt = 0
@@ -316,15 +319,15 @@ class Registration(Unused):
                     self._report("registered_again", f"{self._label} is registered again")
 
     async def _register(self) -> None:
-        if not self._body.instance:  # known before it is registered, so that it can be undone
+        if not self._body.instance:  # chosen here, so that an unanswered registration can be undone
             self._body.instance = f"{random.getrandbits(64):016x}"
         if self._trouble and self._body.status in _HEALTHY:
             self._body.status, self._status_reason = CRITICAL, self._trouble
         session = await self._sessions.shared(self._ttl)
         self._body.session = session.id
-        self._tried[session.id] = None
+        self._sessions_tried[session.id] = None
         try:
-            result = await self._ask_for_it()
+            result = await self._send_register()
         except SessionNotFound as error:
             session._end(str(error))
             await self._register()
@@ -332,7 +335,7 @@ class Registration(Unused):
         if self.state == DEREGISTERED:
             return
         self._session = session
-        self._tried = {session.id: None}
+        self._sessions_tried = {session.id: None}
         self.revision = self._listed_revision = result.revision
         self._listed_status = self._status_sent
         self.registrations += 1
@@ -341,15 +344,15 @@ class Registration(Unused):
             self.session_lost(session.reason)
             return
         session.attach(self)
-        self._link.loop.call_later(FOLLOW_INSTANCE_AFTER_SECONDS, self._follow, session)
+        self._link.loop.call_later(WATCH_AFTER_SECONDS, self._watch_if_current, session)
         if self._status_reason or self._body.status != self._status_sent:
             await self.set_status(self._body.status, self._status_reason)
 
-    async def _ask_for_it(self) -> ServiceRegisterResult:
-        """Register, unless another process has taken the id over meanwhile."""
+    async def _send_register(self) -> ServiceRegisterResult:
+        """Register, unless another process has taken over the id meanwhile."""
         hello = self._link.hello
         if self._body.probe and hello is not None and PROBING not in hello.features:
-            raise UpgradeNeeded(  # It would overlook the probe.
+            raise UpgradeNeeded(  # It would ignore the probe.
                 f"member {hello.member_name} has to be upgraded to probe {self.service}",
                 members=[hello.member_name],
             )
@@ -360,9 +363,9 @@ class Registration(Unused):
                 return await self._link.call(self._body)
             except NotHeld as error:
                 holder = int(error.details.get("session", "0"), 16)
-                if holder not in self._tried or holder == self._body.renews:
+                if holder not in self._sessions_tried or holder == self._body.renews:
                     raise
-                self._body.renews = holder  # a try that got no answer
+                self._body.renews = holder  # an earlier attempt that got no answer
 
     async def _start(self) -> Self:
         self._made_at = None
@@ -376,48 +379,48 @@ class Registration(Unused):
                 if not isinstance(error, NotApplied):  # it may have been registered
                     for body in self._removals():
                         self._link.send_and_forget(body)
-                    self._tried.clear()
+                    self._sessions_tried.clear()
                 raise
             if self._health is not None:
                 if self._trouble:
                     self._report_failing(self._trouble)
-                self._health.start(self._judge)
+                self._health.start(self._on_check_result)
         return self
 
-    # ------------------------------------------------------------- whose it is
+    # ------------------------------------------------------------- replacement and removal
 
-    def _follow(self, session: Session) -> None:
-        """Ask to be told if somebody else ends the registration."""
+    def _watch_if_current(self, session: Session) -> None:
+        """Watch for somebody else ending the registration, if it is still on this session."""
         if self.state == REGISTERED and session is self._session and not self._link.closed:
-            self._follow_it()
+            self._open_watch()
 
-    def _follow_it(self) -> None:
-        self._stop_following()
-        if self._sessions.followed < FOLLOWED_MAX:
+    def _open_watch(self) -> None:
+        self._close_watch()
+        if self._sessions.followed < WATCHED_MAX:
             self._sessions.followed += 1
-            self._stream = _InstanceStream(self._link, self._place, self._changed)
+            self._stream = _InstanceStream(self._link, self._instance_key, self._on_instance_change)
             self._link.open(self._stream, float("inf"))
 
-    def _stop_following(self) -> None:
+    def _close_watch(self) -> None:
         if self._stream is not None:
             self._link.close_stream(self._stream)
             self._stream = None
             self._sessions.followed -= 1
 
-    def _changed(self, revision: int, instance: Instance | None) -> None:
+    def _on_instance_change(self, revision: int, instance: Instance | None) -> None:
         session = self._session
         if self.state != REGISTERED or session is None or revision < self.revision:
             return
         if instance is None:
-            if self._asking is None or self._asking.done():
-                self._asking = self._link.loop.create_task(self._removed(session))
-        elif instance.session not in self._tried:
+            if self._removal_task is None or self._removal_task.done():
+                self._removal_task = self._link.loop.create_task(self._check_removal(session))
+        elif instance.session not in self._sessions_tried:
             self._set_gone(REPLACED, "another process has registered the same id")
         elif revision >= self._listed_revision:
             self._listed_status, self._listed_revision = instance.status, revision
 
-    async def _removed(self, session: Session) -> None:
-        """Find out whether the instance went with its session, or was removed."""
+    async def _check_removal(self, session: Session) -> None:
+        """Find out whether the instance ended with its session, or was removed."""
         try:
             await self._sessions.get(session.id)
         except SessionNotFound as error:
@@ -450,25 +453,25 @@ class Registration(Unused):
 
 
 class _InstanceStream(ClientStream[None]):
-    """What becomes of one instance; of a member that does not know how to tell, nothing."""
+    """A watch of one instance; it stays empty on a member that does not support that."""
 
     def __init__(
         self,
         link: ClusterConnection,
-        place: tuple[str, str, str],
+        instance_key: tuple[str, str, str],
         on_change: Callable[[int, Instance | None], None],
     ) -> None:
         super().__init__()
         self._link = link
-        self._is_known = False
-        self._place = place
+        self._is_supported = False
+        self._instance_key = instance_key
         self._on_change = on_change
 
     def request(self) -> BaseRequest[Any]:
-        namespace, service, instance = self._place
+        namespace, service, instance = self._instance_key
         hello = self._link.hello
-        self._is_known = hello is not None and ONE_INSTANCE in hello.features
-        if not self._is_known:
+        self._is_supported = hello is not None and ONE_INSTANCE in hello.features
+        if not self._is_supported:
             # An older member ignores `instance`, and would send every change of the service to each
             # of its instances. Nothing has this name, so the stream stays empty.
             service = f"{service}/{instance}"
@@ -476,6 +479,6 @@ class _InstanceStream(ClientStream[None]):
 
     def deliver(self, raw: Raw) -> None:
         item = ServiceWatch.decode_item(raw)
-        if self._is_known:
-            there = item.instances if isinstance(item, ServiceSnapshot) else item.changed
-            self._on_change(item.revision, there[0] if there else None)
+        if self._is_supported:
+            instances = item.instances if isinstance(item, ServiceSnapshot) else item.changed
+            self._on_change(item.revision, instances[0] if instances else None)

@@ -1,4 +1,4 @@
-"""A port as an instance of a service: listed once it is open, drained before it closes."""
+"""A port as a service instance: registered once it is open, drained before it closes."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
     from ..client import Client
     from .health import Check
 
-LOOK_SECONDS = 0.05
-LOOK_SECONDS_MAX = 0.25
+POLL_SECONDS = 0.05
+POLL_SECONDS_MAX = 0.25
 CLOSED_SECONDS = 30.0
-"""How long a port may stay closed before that is worth a warning."""
+"""How long a port may stay closed before a warning is logged."""
 CONNECT_SECONDS = 1.0
 LEAVE_SECONDS = 0.5
-PLACING_SECONDS = 1.0
-"""How long a registration that is on its way may still take when the server is to end."""
+REGISTERING_SECONDS = 1.0
+"""How long shutdown waits for a registration that is in flight."""
 STANDBY = "standby"
 LOOPBACK = "127.0.0.1"
 
@@ -39,22 +39,22 @@ _log = logging.getLogger("coordinator_sdk")
 
 
 class SharedRegistration(Registration):
-    """The one registration of all processes that serve a port.
+    """The single registration of all processes that serve a port.
 
-    The process that registered last speaks for it. The others stand by, and the first of them
-    registers the port again should that process go.
+    The process that registered last owns it. The others stand by, and register the port again if
+    that process goes away.
     """
 
     state: str
 
     _is_leaving = False
-    _session_elsewhere = 0
-    """Of the instance that has the same id at another port, once that is told."""
+    _duplicate_session = 0
+    """The session of an instance with the same id at another port, once that was reported."""
 
     async def leave(self) -> None:
-        """Ask for no new traffic, for good: no health check and no absence of others changes it."""
+        """Drain for good: neither a health check nor the exit of another process undoes it."""
         self._is_leaving = True
-        self._body.status = DRAINING  # should it have to register again
+        self._body.status = DRAINING  # in case it has to register again
         await self.drain()
 
     async def set_status(self, status: str, reason: str = "") -> ServiceResult:
@@ -64,9 +64,9 @@ class SharedRegistration(Registration):
         return await super().set_status(status, reason)
 
     async def deregister(self) -> None:
-        """Remove the instance, unless another process speaks for it."""
+        """Remove the instance, unless another process owns the registration."""
         if self.state == STANDBY:
-            self._tried = {}
+            self._sessions_tried = {}
         await super().deregister()
 
     def _set_gone(self, state: str, reason: str) -> None:
@@ -75,24 +75,26 @@ class SharedRegistration(Registration):
             return
         self.state = STANDBY
         if self._stream is None:
-            self._follow_it()
+            self._open_watch()
 
-    def _changed(self, revision: int, instance: Instance | None) -> None:
+    def _on_instance_change(self, revision: int, instance: Instance | None) -> None:
         if instance is not None and revision >= self.revision and not self._is_leaving:
-            self._check_place(instance)
+            self._warn_of_duplicate_id(instance)
         if self.state != STANDBY:
-            super()._changed(revision, instance)
+            super()._on_instance_change(revision, instance)
         elif instance is None and not self._is_leaving:
             self.state = LOST
-            self._again = self._link.loop.create_task(self._register_again(), name="stand-in")
+            self._reregister_task = self._link.loop.create_task(
+                self._register_again(), name="stand-in"
+            )
 
-    def _check_place(self, instance: Instance) -> None:
-        """Warn if the id is that of another port, too: only one of them is listed."""
+    def _warn_of_duplicate_id(self, instance: Instance) -> None:
+        """Warn if another port has registered the same id: only one of them is listed."""
         body, session = self._body, instance.session
-        place = instance.address, instance.port
-        if place == (body.address, body.port) or session == self._session_elsewhere:
+        address_and_port = instance.address, instance.port
+        if address_and_port == (body.address, body.port) or session == self._duplicate_session:
             return
-        self._session_elsewhere = session
+        self._duplicate_session = session
         reason = f"{instance.address}:{instance.port} has registered the same id"
         self._report(
             "registration_gone",
@@ -103,7 +105,7 @@ class SharedRegistration(Registration):
 
 
 class ServedPort:
-    """Registers a port as an instance of a service for the length of an ``async with``.
+    """Registers a port as an instance of a service for the duration of an ``async with``.
 
     Example::
 
@@ -111,11 +113,11 @@ class ServedPort:
             await serve_until(stop)
             await served.drain(3)
 
-    It is registered as soon as it takes connections, in the background, however long the server or
-    the cluster take for that. Several processes that serve one port have one registration.
+    The port is registered in the background as soon as it accepts connections, however long the
+    server or the cluster take. Several processes that serve one port share one registration.
 
     Attributes:
-        registration: The registration, for its status; None before.
+        registration: The registration, to set its status; None until registered.
     """
 
     def __init__(
@@ -139,24 +141,24 @@ class ServedPort:
         """Prepare a registration.
 
         Args:
-            client: Its client; it may still be without a connection.
+            client: The client to use; it may still be without a connection.
             service: Name of the service.
             port: The port at which others reach it.
-            address: Where others reach it; unless given, the address from which this host reaches
-                the cluster.
-            instance: Its id; made of address, port and host unless given.
-            ttl: Seconds after which the cluster removes it if its process is gone.
+            address: The address at which others reach it; by default the one from which this host
+                reaches the cluster.
+            instance: Its id; by default made of address, port and host name.
+            ttl: Seconds after which the cluster removes it if its process has died.
             tags: Labels to find it by.
-            metadata: Further facts, text to text.
-            zone: Where it runs.
-            version: Of the software.
+            metadata: Further information, as pairs of strings.
+            zone: The zone in which it runs.
+            version: The version of its software.
             weight: Its share of traffic relative to others.
-            check: Tells whether it can do its work; see `Services.register`.
-            every: Seconds from one check to the next.
-            failures: How many checks in a row have to fail.
+            check: A health check; see `Services.register`.
+            every: Seconds between checks.
+            failures: Consecutive failed checks after which the instance is ``critical``.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
         check_port(port)
         check_ttl(ttl)
@@ -165,7 +167,7 @@ class ServedPort:
         self._ttl = ttl
         self._health = health_check(check, every, failures)
         self._task: asyncio.Task[None] | None = None
-        self._is_placing = False
+        self._is_registering = False
         self._body = ServiceRegister(
             client.namespace,
             service,
@@ -181,18 +183,19 @@ class ServedPort:
         )
 
     async def drain(self, seconds: float) -> None:
-        """Ask for no new traffic, and give clients time to notice.
+        """Stop getting new traffic, and give clients time to notice.
 
-        Returns at once if the port was never registered. If the cluster does not answer, it waits
-        ``seconds`` for that, and no longer.
+        Returns at once if the port was never registered. If the cluster does not answer, it gives
+        up after ``seconds``.
 
         Args:
-            seconds: How long to go on after nobody is sent here any more; 0 does nothing.
+            seconds: How long to keep serving after the instance is marked as draining; 0 does
+                nothing.
         """
         if self._task is not None:
-            if self._is_placing and seconds:
-                # Taken back half-way, it would take the registration of other processes with it.
-                await asyncio.wait([self._task], timeout=min(seconds, PLACING_SECONDS))
+            if self._is_registering and seconds:
+                # Cancelling it half-way would also remove the other processes' registration.
+                await asyncio.wait([self._task], timeout=min(seconds, REGISTERING_SECONDS))
             self._task.cancel()
         if self.registration is None or not seconds:
             return
@@ -205,14 +208,14 @@ class ServedPort:
         await asyncio.sleep(seconds)
 
     async def _register(self) -> None:
-        """Register the port once it is open, whatever happens to the cluster meanwhile."""
+        """Register the port once it is open, retrying until the cluster answers."""
         attempt = 0
         while self.registration is None:
             try:
                 await self._find_address()
                 await self._wait_until_open()
                 link, sessions = self._client._link, self._client.sessions
-                self._is_placing = True
+                self._is_registering = True
                 self.registration = await SharedRegistration(
                     link, sessions, self._body, self._ttl, self._health
                 )
@@ -223,7 +226,7 @@ class ServedPort:
                 attempt += 1
                 if attempt == 1:
                     _log.warning("%s is not registered yet: %s", self, error)
-                self._is_placing = False
+                self._is_registering = False
                 await asyncio.sleep(self._client._link.policy.pause(attempt, random.random))
         _log.info("%s is registered", self)
 
@@ -233,13 +236,13 @@ class ServedPort:
             link = self._client._link
             await self._client.sessions.shared(self._ttl)  # waits for a connection
             while not link.own_address:  # noqa: ASYNC110 - it broke in the same moment
-                await asyncio.sleep(LOOK_SECONDS_MAX)
+                await asyncio.sleep(POLL_SECONDS_MAX)
             body.address = await own_address(link.own_address, link.endpoints)
         if not body.instance:
             body.instance = f"{body.address}:{body.port}@{platform.node()}"
 
     async def _wait_until_open(self) -> None:
-        loop, pause = asyncio.get_running_loop(), LOOK_SECONDS
+        loop, pause = asyncio.get_running_loop(), POLL_SECONDS
         warns_at = loop.time() + CLOSED_SECONDS
         while not await is_open(self._body.address, self._body.port):
             if loop.time() > warns_at:
@@ -250,7 +253,7 @@ class ServedPort:
                     self,
                 )
             await asyncio.sleep(pause)
-            pause = min(2 * pause, LOOK_SECONDS_MAX)
+            pause = min(2 * pause, POLL_SECONDS_MAX)
 
     async def __aenter__(self) -> Self:
         self._task = asyncio.create_task(self._register(), name="register-port")
@@ -270,7 +273,7 @@ class ServedPort:
 
 
 def check_port(port: Any) -> None:
-    """See that a port is one.
+    """Validate a port number.
 
     Raises:
         InvalidRequest: It is not from 1 to 65535.
@@ -279,29 +282,31 @@ def check_port(port: Any) -> None:
         raise InvalidRequest(f"port: from 1 to 65535, got {port!r}", field="port")
 
 
-async def own_address(nearest: str, members: Iterable[Endpoint]) -> str:
-    """Give the address of this host at which others reach it.
+async def own_address(local_address: str, members: Iterable[Endpoint]) -> str:
+    """Return the address at which others can reach this host.
 
     Args:
-        nearest: Its address on the way to the member at hand. If that runs on this host too, others
-            can't use it.
-        members: Where all members are; nothing is sent to them.
+        local_address: The local address of the client's socket. If the member runs on this host
+            too, that is the loopback address, which others can't use.
+        members: The endpoints of all members, to find a route to; nothing is sent to them.
     """
     loop = asyncio.get_running_loop()
-    address = plain(nearest)
+    address = normalize_address(local_address)
     for member in members:
         if address != LOOPBACK:
             break
         with contextlib.suppress(OSError):
             remote = (member.host, member.port)
-            way, _ = await loop.create_datagram_endpoint(asyncio.DatagramProtocol, None, remote)
-            address = plain(way.get_extra_info("sockname")[0])
-            way.close()
+            transport, _ = await loop.create_datagram_endpoint(
+                asyncio.DatagramProtocol, None, remote
+            )
+            address = normalize_address(transport.get_extra_info("sockname")[0])
+            transport.close()
     return address
 
 
-def plain(address: str) -> str:
-    """Write an address as others use it: as IPv4 where that means the same."""
+def normalize_address(address: str) -> str:
+    """Normalize an address: as IPv4 if it is loopback or IPv4-mapped."""
     parsed = ip_address(address)
     if parsed.is_loopback:
         return LOOPBACK
@@ -309,7 +314,7 @@ def plain(address: str) -> str:
 
 
 async def is_open(address: str, port: int) -> bool:
-    """Tell whether a port takes connections."""
+    """Whether a port accepts connections."""
     try:
         async with asyncio.timeout(CONNECT_SECONDS):
             _, writer = await asyncio.open_connection(address, port)
@@ -319,4 +324,4 @@ async def is_open(address: str, port: int) -> bool:
     writer.close()
     with contextlib.suppress(OSError):
         await writer.wait_closed()
-    return bool(own != other)  # A closed port of the own host may be given to the caller itself.
+    return bool(own != other)  # A socket may connect to itself on a closed local port.

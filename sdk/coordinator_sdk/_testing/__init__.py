@@ -1,1 +1,1 @@
-"""What `coordinator_sdk.testing` and the plugin for pytest are made of."""
+"""The implementation of `coordinator_sdk.testing` and of the pytest plugin."""

@@ -1,4 +1,4 @@
-"""Coordinators in the process of the tests themselves: one alone, or a cluster."""
+"""Coordinators that run inside the test process: a single one, or a cluster."""
 
 from __future__ import annotations
 
@@ -33,60 +33,59 @@ T = TypeVar("T")
 
 LEADER_SECONDS = 30.0
 STEPS_MAX = 1000
-"""Time goes from one thing that is due to the next, unless these are more."""
+"""The clock jumps from one deadline to the next, but in at most this many steps."""
 MEMORY = Path("/dev/shm")
 MEMORY_BYTES_MIN = 256 << 20
-"""With so much space a file system in memory takes the data of coordinators for tests."""
+"""Free space that `MEMORY` needs for test data to be kept there."""
 
 
 class VirtualClock:
-    """The time of embedded coordinators, which passes when a test says so, and by itself."""
+    """The clock of embedded coordinators: it runs normally, and a test can advance it."""
 
     def __init__(self, members: Sequence[EmbeddedCoordinator]) -> None:
         self._members = members
 
     def advance(self, seconds: float) -> None:
-        """Let time pass at once, with all that becomes due on the way.
+        """Advance the clock at once, running everything that becomes due on the way.
 
-        Leases that nobody renews end, schedules run, budgets fill up. Clients of this process go on
-        renewing what is theirs, as they would; those that are cut off, and those of other
-        processes, do not.
+        Leases that nobody renews expire, schedules run, and rate limits refill. Clients in this
+        process keep renewing their leases; partitioned clients and those in other processes do not.
 
         Args:
-            seconds: How much time; days as well.
+            seconds: How far to advance; days are fine.
 
         Raises:
-            InvalidRequest: It is no such number.
+            InvalidRequest: ``seconds`` is not a valid duration.
         """
         wanted_ms = to_milliseconds(seconds, "seconds")
-        members = _awake(self._members)
+        members = _active(self._members)
         began, skipped_ms = time.monotonic(), 0
-        self._skip(members, 0)  # so that what has just been begun is planned
+        self._jump(members, 0)  # so that timers that were just created are scheduled
         while (left_ms := wanted_ms - skipped_ms - int(1000 * (time.monotonic() - began))) > 0:
-            renewed = self._renewed(members)
+            renewed = self._renewed_leases(members)
             due_ms = [
                 member._call(partial(member._member.node.next_due_ms, renewed))
                 for member in members
             ]
             next_ms = min((each for each in due_ms if each is not None), default=left_ms)
             step_ms = min(left_ms, max(next_ms, 1, wanted_ms // STEPS_MAX))
-            self._skip(members, step_ms)
+            self._jump(members, step_ms)
             skipped_ms += step_ms
 
-    def _skip(self, members: Sequence[EmbeddedCoordinator], duration_ms: int) -> None:
-        """Put the clocks forward, and do what is due then."""
-        renewed = self._renewed(members)
+    def _jump(self, members: Sequence[EmbeddedCoordinator], duration_ms: int) -> None:
+        """Move the clocks forward, and run what is due then."""
+        renewed = self._renewed_leases(members)
         for member in members:
             member._await(partial(member._member.node.pass_time, duration_ms, renewed))
         own_clients.pass_time([member.url for member in members], duration_ms / 1000)
 
-    def _renewed(self, members: Sequence[EmbeddedCoordinator]) -> frozenset[int]:
-        """Give the leases that clients of this process keep alive meanwhile."""
+    def _renewed_leases(self, members: Sequence[EmbeddedCoordinator]) -> frozenset[int]:
+        """Return the leases that clients in this process keep alive."""
         return frozenset(own_clients.renewed_leases([member.url for member in members]))
 
 
 class EmbeddedSession:
-    """A session or lease of an embedded coordinator, whoever's it is.
+    """Any session or lease of an embedded coordinator.
 
     Attributes:
         id: Its id.
@@ -97,36 +96,36 @@ class EmbeddedSession:
         self._members = members
 
     def expire(self) -> None:
-        """End it, as if its client had been silent for the whole TTL.
+        """Expire it, as if its client had been silent for the whole TTL.
 
-        What hangs on it is lost or goes to the next who waits. Clients of this process know of it
-        when this returns.
+        Everything attached to it is lost, or goes to the next waiter. Clients in this process have
+        been notified when this returns.
         """
         _expire(self._members, [self.id])
 
 
 def _expire(members: Sequence[EmbeddedCoordinator], leases: list[int]) -> None:
-    """End leases, all if none is named, and tell their clients."""
+    """Expire leases, or all of them if the list is empty, and notify their clients."""
     urls = [member.url for member in members]
     leader = _leader_of(members)
     own_clients.end_leases(urls, leader._await(partial(leader._member.node.expire, leases)))
 
 
-def _awake(members: Sequence[EmbeddedCoordinator]) -> list[EmbeddedCoordinator]:
-    """Give the members that run, and are not paused."""
-    awake = [member for member in members if member.is_running and not member.is_paused]
-    assert awake, "no coordinator runs, or it is paused"
-    return awake
+def _active(members: Sequence[EmbeddedCoordinator]) -> list[EmbeddedCoordinator]:
+    """Return the members that are running and not paused."""
+    active = [member for member in members if member.is_running and not member.is_paused]
+    assert active, "no coordinator runs, or it is paused"
+    return active
 
 
 def _leader_of(members: Sequence[EmbeddedCoordinator]) -> EmbeddedCoordinator:
-    """Wait for the member that leads, with a majority of the members behind it."""
-    _awake(members)
+    """Wait for a leader that a majority of the members follow, and return it."""
+    _active(members)
     deadline = time.monotonic() + LEADER_SECONDS
     while time.monotonic() < deadline:
-        standings = {member: member._standing() for member in members if member.is_running}
-        for member, (term, leader, own) in standings.items():
-            votes = sum(standing[:2] == (term, own) for standing in standings.values())
+        views = {member: member._leader_view() for member in members if member.is_running}
+        for member, (term, leader, own) in views.items():
+            votes = sum(view[:2] == (term, own) for view in views.values())
             if leader == own and 2 * votes > len(members):
                 return member
         time.sleep(0.005)
@@ -134,10 +133,10 @@ def _leader_of(members: Sequence[EmbeddedCoordinator]) -> EmbeddedCoordinator:
 
 
 def session_id(holder: Any) -> int:
-    """Find the id of a session by what hangs on it, or by the session itself.
+    """Return the id of a session or lease, given itself or something attached to it.
 
     Raises:
-        InvalidRequest: It has none.
+        InvalidRequest: ``holder`` has no session.
     """
     inner = bare(holder)
     session = getattr(inner, "session", None) or getattr(inner, "_session", None) or inner
@@ -149,15 +148,15 @@ def session_id(holder: Any) -> int:
 
 
 class EmbeddedCoordinator:
-    """A coordinator in a thread of this process: it starts in a moment, and time obeys the test.
+    """A coordinator in a thread of this process: quick to start, with a clock that tests advance.
 
     Attributes:
         url: Its endpoint.
         port: Its port.
         data_dir: Its data directory.
-        options: Further options of ``coordinator serve``, for the next start.
-        clock: Its time.
-        is_paused: Whether it stands still, after `pause`.
+        options: Extra options of ``coordinator serve``, for the next start.
+        clock: Its clock.
+        is_paused: Whether it is frozen by `pause`.
     """
 
     def __init__(
@@ -167,12 +166,12 @@ class EmbeddedCoordinator:
         port: int | None = None,
         options: Sequence[str] = (),
     ) -> None:
-        """Prepare it; `start` starts it.
+        """Prepare a coordinator; `start` starts it.
 
         Args:
-            data_dir: Where it keeps its data; used again by the next `start`.
-            port: Its port; a free one unless given.
-            options: Further options of ``coordinator serve``. The environment has no say.
+            data_dir: Its data directory; reused by the next `start`.
+            port: Its port; a free one by default.
+            options: Extra options of ``coordinator serve``. Environment variables are ignored.
         """
         self.data_dir: Path = Path(data_dir)
         self.port: int = port or free_port()
@@ -181,22 +180,22 @@ class EmbeddedCoordinator:
         self.clock: VirtualClock = VirtualClock([self])
         self.is_paused: bool = False
         self._peer_url = "http://127.0.0.1:0"
-        self._stands = False
+        self._campaigns_first = False
         self._thread: threading.Thread | None = None
         self._started: Future[None] = Future()
         self._resumed = threading.Event()
 
     @property
     def is_running(self) -> bool:
-        """Whether it runs."""
+        """Whether it is running."""
         return self._thread is not None
 
     def start(self) -> Self:
-        """Start it; it serves when this returns.
+        """Start it, and wait until it serves.
 
         Raises:
             ConnectFailed: It can't start; or the server is not installed here.
-            InvalidRequest: An option is not acceptable.
+            InvalidRequest: An option is invalid.
         """
         self._spawn()
         self._wait_until_ready()
@@ -247,33 +246,33 @@ class EmbeddedCoordinator:
     async def _serve(self, member: Any) -> None:
         """Run the member until it is told to stop."""
         self._member, self._loop = member, asyncio.get_running_loop()
-        self._ending: asyncio.Future[Callable[[], Coroutine[Any, Any, None]]]
-        self._ending = self._loop.create_future()
+        self._shutdown: asyncio.Future[Callable[[], Coroutine[Any, Any, None]]]
+        self._shutdown = self._loop.create_future()
         try:
-            await member.start(stands=self._stands)
+            await member.start(stands=self._campaigns_first)
         except BaseException as error:
             self._started.set_exception(error)
             return
         self._started.set_result(None)
-        await (await self._ending)()
+        await (await self._shutdown)()
 
     def stop(self) -> None:
-        """End it; its data stays, for the next `start`."""
-        self._end("stop")
+        """Shut it down; its data stays for the next `start`."""
+        self._shut_down("stop")
 
     def kill(self) -> None:
-        """End it without a word to anybody; its data stays."""
-        self._end("kill")
+        """Stop it abruptly, as in a crash; its data stays."""
+        self._shut_down("kill")
 
-    def _end(self, how: str) -> None:
+    def _shut_down(self, how: str) -> None:
         if self._thread is not None:
             self.resume()
-            self._loop.call_soon_threadsafe(self._ending.set_result, getattr(self._member, how))
+            self._loop.call_soon_threadsafe(self._shutdown.set_result, getattr(self._member, how))
             thread, self._thread = self._thread, None
             thread.join()
 
     def pause(self) -> None:
-        """Stop it from running, as if its machine hung."""
+        """Freeze it, as if its machine hung."""
         if self.is_paused:
             return
         paused = threading.Event()
@@ -297,21 +296,21 @@ class EmbeddedCoordinator:
         """Find a session by its id, or by a lock, leadership, registration or lease of a client.
 
         Raises:
-            InvalidRequest: There is no session behind it.
+            InvalidRequest: ``holder`` has no session.
         """
         return EmbeddedSession([self], session_id(holder))
 
     def expire_sessions(self) -> None:
-        """End all sessions and leases, as if every client had been silent for too long."""
+        """Expire all sessions and leases, as if every client had been silent for too long."""
         _expire([self], [])
 
     def partition(self, client: Client | sync.Client) -> contextlib.AbstractContextManager[None]:
-        """Cut a client of this process off for the length of a ``with``; nobody is told."""
+        """Silently cut a client in this process off, for the duration of a ``with``."""
         return own_clients.cut_off(client)
 
     @contextlib.contextmanager
     def full_disk(self) -> Iterator[None]:
-        """Have its disk full for the length of a ``with``: writes raise `NoSpace`."""
+        """Simulate a full disk for the duration of a ``with``: writes raise `NoSpace`."""
         self._call(lambda: self._member.node.fill_disk(is_full=True))
         try:
             yield
@@ -319,15 +318,15 @@ class EmbeddedCoordinator:
             if self.is_running:
                 self._call(lambda: self._member.node.fill_disk(is_full=False))
 
-    def _standing(self) -> tuple[int, int, int]:
-        """Its term, the leader that it knows, and its own id."""
+    def _leader_view(self) -> tuple[int, int, int]:
+        """Return its term, the leader that it knows, and its own id."""
         if not self._started.done() or self.is_paused:
             return (0, 0, -1)
         node = self._member.node
         return node.term, node.replica.standing.lead, node.member_id
 
     def _call(self, work: Callable[[], T]) -> T:
-        """Do something in the coordinator's thread, and wait for it."""
+        """Call a function in the coordinator's thread, and return its result."""
 
         async def call() -> T:
             return work()
@@ -335,7 +334,7 @@ class EmbeddedCoordinator:
         return self._await(call)
 
     def _await(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Do something in the coordinator's thread that takes its time, and wait for it."""
+        """Run a coroutine in the coordinator's thread, and return its result."""
         assert self.is_running, "it does not run"
         assert not self.is_paused, "it is paused"
         return asyncio.run_coroutine_threadsafe(work(), self._loop).result()
@@ -348,11 +347,11 @@ class EmbeddedCoordinator:
 
 
 class EmbeddedCluster:
-    """A cluster whose members are threads of this process; time obeys the test.
+    """A cluster whose members are threads of this process, with a clock that tests advance.
 
     Attributes:
         members: Its members.
-        clock: The time of them all.
+        clock: The clock of all members.
     """
 
     def __init__(
@@ -362,8 +361,8 @@ class EmbeddedCluster:
 
         Args:
             directory: Where the members keep their data.
-            size: How many there are.
-            options: Further options of ``coordinator serve``, the same for all.
+            size: The number of members.
+            options: Extra options of ``coordinator serve``, the same for all.
         """
         names = [f"m{number}" for number in range(1, size + 1)]
         peer_urls = [f"http://127.0.0.1:{free_port()}" for _ in names]
@@ -378,7 +377,7 @@ class EmbeddedCluster:
         for member, peer_url in zip(self.members, peer_urls, strict=True):
             member._peer_url = peer_url
             member.options += ["--initial-advertise-peer-urls", peer_url]
-        self.members[0]._stands = True
+        self.members[0]._campaigns_first = True
         self.clock: VirtualClock = VirtualClock(self.members)
 
     @property
@@ -392,11 +391,11 @@ class EmbeddedCluster:
         return ",".join(self.urls)
 
     def start(self) -> Self:
-        """Start all members that do not run, and wait until all serve.
+        """Start all members that are not running, and wait until all serve.
 
         Raises:
             ConnectFailed: One can't start; or the server is not installed here.
-            InvalidRequest: An option is not acceptable.
+            InvalidRequest: An option is invalid.
         """
         starting = [member for member in self.members if not member.is_running]
         try:
@@ -410,49 +409,49 @@ class EmbeddedCluster:
         return self
 
     def stop(self) -> None:
-        """End all members; their data stays."""
+        """Stop all members; their data stays."""
         for member in self.members:
             member.kill()
 
     def leader(self) -> EmbeddedCoordinator:
-        """Wait until a majority of the members agree on who leads; gives the leader.
+        """Wait until a majority of the members agree on a leader, and return it.
 
         Raises:
-            ConnectFailed: There is none for long.
+            ConnectFailed: There is no leader after 30 seconds.
         """
         return _leader_of(self.members)
 
     def followers(self) -> list[EmbeddedCoordinator]:
-        """All members but the leader."""
+        """Return all members except the leader."""
         leader = self.leader()
         return [member for member in self.members if member is not leader]
 
     def session(self, holder: Identified | int | object) -> EmbeddedSession:
-        """Find a session by its id, or by what hangs on it; see `EmbeddedCoordinator.session`."""
+        """Find a session by its id or its holder; see `EmbeddedCoordinator.session`."""
         return EmbeddedSession(self.members, session_id(holder))
 
     def expire_sessions(self) -> None:
-        """End all sessions and leases, as if every client had been silent for too long."""
+        """Expire all sessions and leases, as if every client had been silent for too long."""
         _expire(self.members, [])
 
     @contextlib.contextmanager
     def partition(self, *parties: EmbeddedCoordinator | Client | sync.Client) -> Iterator[None]:
-        """Cut members off from the others, and clients from all, for the length of a ``with``.
+        """Cut members off from the others, and clients from all, for the duration of a ``with``.
 
         Members that are cut off together still reach each other.
         """
-        apart = [party for party in parties if isinstance(party, EmbeddedCoordinator)]
-        others = [member for member in self.members if member not in apart]
+        isolated = [party for party in parties if isinstance(party, EmbeddedCoordinator)]
+        others = [member for member in self.members if member not in isolated]
         with contextlib.ExitStack() as stack:
             for party in parties:
                 if not isinstance(party, EmbeddedCoordinator):
                     stack.enter_context(own_clients.cut_off(party))
-            _cut(apart, others)
-            _cut(others, apart)
+            _isolate(isolated, others)
+            _isolate(others, isolated)
             try:
                 yield
             finally:
-                _cut(self.members, [])
+                _isolate(self.members, [])
 
     def __enter__(self) -> Self:
         return self.start()
@@ -461,8 +460,8 @@ class EmbeddedCluster:
         self.stop()
 
 
-def _cut(members: Sequence[EmbeddedCoordinator], others: Sequence[EmbeddedCoordinator]) -> None:
-    """Have members reach all but some others."""
+def _isolate(members: Sequence[EmbeddedCoordinator], others: Sequence[EmbeddedCoordinator]) -> None:
+    """Make ``members`` unable to reach exactly ``others``."""
     urls = frozenset(member._peer_url for member in others)
     for member in members:
         if member.is_running and not member.is_paused:
@@ -476,20 +475,19 @@ def embedded(
     port: int | None = None,
     options: Sequence[str] = (),
 ) -> Iterator[EmbeddedCoordinator]:
-    """Run a coordinator in this process for the length of a ``with``.
+    """Run a coordinator in this process for the duration of a ``with`` block.
 
     Args:
-        data_dir: Where it keeps its data; a temporary directory, removed at the end, unless
-            given.
-        port: Its port; a free one unless given.
-        options: Further options of ``coordinator serve``.
+        data_dir: Its data directory; by default a temporary one, removed at the end.
+        port: Its port; a free one by default.
+        options: Extra options of ``coordinator serve``.
 
     Yields:
         The coordinator, ready.
 
     Raises:
         ConnectFailed: It can't start; or the server is not installed here.
-        InvalidRequest: An option is not acceptable.
+        InvalidRequest: An option is invalid.
     """
     with contextlib.ExitStack() as stack:
         data_dir = data_dir or stack.enter_context(temporary_directory(in_memory=True)) / "data"
@@ -503,20 +501,20 @@ def embedded_cluster(
     *,
     options: Sequence[str] = (),
 ) -> Iterator[EmbeddedCluster]:
-    """Run a cluster in this process for the length of a ``with``.
+    """Run a cluster in this process for the duration of a ``with`` block.
 
     Args:
-        directory: Where the members keep their data; a temporary directory, removed at the end,
-            unless given.
-        size: How many members there are.
-        options: Further options of ``coordinator serve``, the same for all.
+        directory: Where the members keep their data; by default a temporary directory, removed at
+            the end.
+        size: The number of members.
+        options: Extra options of ``coordinator serve``, the same for all.
 
     Yields:
         The cluster, all its members ready.
 
     Raises:
         ConnectFailed: One can't start; or the server is not installed here.
-        InvalidRequest: An option is not acceptable.
+        InvalidRequest: An option is invalid.
     """
     with contextlib.ExitStack() as stack:
         directory = directory or stack.enter_context(temporary_directory(in_memory=True))
@@ -526,12 +524,12 @@ def embedded_cluster(
 @contextlib.contextmanager
 def temporary_directory(*, in_memory: bool) -> Iterator[Path]:
     """Make a temporary directory; with ``in_memory`` in `MEMORY`, if that has room."""
-    place = None
+    parent = None
     with contextlib.suppress(OSError):
         if in_memory and shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN:
-            place = MEMORY
+            parent = MEMORY
     folder = tempfile.TemporaryDirectory(
-        prefix="coordinator-", dir=place, ignore_cleanup_errors=True
+        prefix="coordinator-", dir=parent, ignore_cleanup_errors=True
     )
     with folder as path:
         yield Path(path)

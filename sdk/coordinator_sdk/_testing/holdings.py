@@ -1,4 +1,4 @@
-"""Tells what a program holds, and where it took it: for tests that must leave nothing behind."""
+"""Track what a program holds and where it acquired it, for tests that must leak nothing."""
 
 from __future__ import annotations
 
@@ -18,72 +18,72 @@ if TYPE_CHECKING:
     from ..client import Client
     from ..sessions import Dependent
 
-NOT_THE_PROGRAM = frozenset(
+LIBRARY_MODULES = frozenset(
     {"anyio", "asyncio", "concurrent", "contextlib", "coordinator_sdk", "functools", "threading"}
 )
-"""Modules that call on behalf of somebody else."""
+"""Modules whose frames are skipped in the search for the program's own line."""
 
 
 class Holdings:
-    """Notes where locks, permits, leaderships and registrations are taken, in a ``with``."""
+    """Within a ``with``, records where locks, permits, leaderships and registrations are taken."""
 
     def __init__(self) -> None:
-        self._taken: dict[Dependent, tuple[Session, str]] = {}
+        self._acquired: dict[Dependent, tuple[Session, str]] = {}
 
     def __enter__(self) -> Self:
-        attach, taken = Session.attach, self._taken
+        attach, acquired = Session.attach, self._acquired
 
-        def noting(session: Session, dependent: Dependent) -> None:
+        def tracking_attach(session: Session, dependent: Dependent) -> None:
             attach(session, dependent)
-            former = taken.get(dependent)
-            taken[dependent] = session, _place() or (former[1] if former else "")
+            former = acquired.get(dependent)
+            acquired[dependent] = session, _call_site() or (former[1] if former else "")
 
         self._attach = attach
-        Session.attach = noting  # type: ignore[assignment, method-assign]
+        Session.attach = tracking_attach  # type: ignore[assignment, method-assign]
         return self
 
     def __exit__(self, *exc: object) -> None:
         Session.attach = self._attach  # type: ignore[method-assign]
 
     def held(self, client: Client | sync.Client | None = None) -> dict[Dependent, str]:
-        """Give what is held now, each with what people call it, and where it was taken.
+        """Return everything held now, each with its description and where it was acquired.
 
         Args:
-            client: Only what it holds; that of all clients unless given.
+            client: Only what this client holds; all clients by default.
         """
         link = None if client is None else bare(client)._link
         held = {}
-        for dependent, (session, place) in list(self._taken.items()):
+        for dependent, (session, call_site) in list(self._acquired.items()):
             title = dependent._title
             if dependent not in session._dependents or session.lost.is_set():
-                del self._taken[dependent]
+                del self._acquired[dependent]
             elif isinstance(dependent, ScheduledRun) or link not in (None, session._link):
                 continue  # A client runs schedules by itself.
             elif title:
-                held[dependent] = f"{title}, taken at {place}" if place else title
+                held[dependent] = f"{title}, taken at {call_site}" if call_site else title
         return held
 
 
-def _place() -> str:
-    """Find the line of the program that is taking something."""
+def _call_site() -> str:
+    """Return the file and line of the program that is acquiring something."""
     task = asyncio.current_task()
-    # What lies above the task's own coroutine is whoever runs the event loop.
+    # Frames above the task's own coroutine belong to the event loop's runner.
     end = None if task is None else getattr(task.get_coro(), "cr_frame", None)
-    frame = _line_of(sys._getframe(1), end) or _line_of(_caller())
+    frame = _first_program_frame(sys._getframe(1), end) or _first_program_frame(_blocked_caller())
     return f"{frame.f_code.co_filename}:{frame.f_lineno}" if frame is not None else ""
 
 
-def _line_of(frame: FrameType | None, end: FrameType | None = None) -> FrameType | None:
+def _first_program_frame(frame: FrameType | None, end: FrameType | None = None) -> FrameType | None:
     while frame is not None:
         module = str(frame.f_globals.get("__name__", ""))
-        if module.partition(".")[0] not in NOT_THE_PROGRAM:
+        if module.partition(".")[0] not in LIBRARY_MODULES:
             return frame
         frame = None if frame is end else frame.f_back
     return None
 
 
-def _caller() -> FrameType | None:
-    """Find the thread that waits for what the task at hand does: that of a synchronous client."""
+def _blocked_caller() -> FrameType | None:
+    """Return the frame in which a synchronous client's thread waits for the current task."""
     task = asyncio.current_task()
     for frame in sys._current_frames().values():
         waiting: FrameType | None = frame

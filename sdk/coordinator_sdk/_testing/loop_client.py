@@ -1,4 +1,4 @@
-"""A client for tests: each may have an event loop of its own, which ends when the test does."""
+"""A client for tests, each of which may have its own event loop that ends with the test."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class LoopClient(Client):
-    """A client that connects with its first call, and leaves together with the event loop."""
+    """A client that connects on its first call, and ends its sessions with the event loop."""
 
     def _new_link(self) -> ClusterConnection:
         link = super()._new_link()
@@ -25,15 +25,15 @@ class LoopClient(Client):
         def begin_for_this_loop() -> asyncio.Future[None]:
             ready = begin()
             self._begin_serving()
-            self._farewell = self._leave_with_the_loop(link)
-            self._begun = link.own_loop.create_task(_start(self._farewell))
+            self._cleanup = self._close_with_the_loop(link)
+            self._cleanup_starter = link.own_loop.create_task(_start(self._cleanup))
             return ready
 
         link._begin = begin_for_this_loop  # type: ignore[method-assign]
         return link
 
-    async def _leave_with_the_loop(self, link: ClusterConnection) -> AsyncGenerator[None, None]:
-        """Give everything back when the loop shuts down its asynchronous generators."""
+    async def _close_with_the_loop(self, link: ClusterConnection) -> AsyncGenerator[None, None]:
+        """Release everything when the loop shuts down its asynchronous generators."""
         try:
             yield
         finally:
@@ -47,7 +47,7 @@ class LoopClient(Client):
                     await asyncio.sleep(0)  # the transport closes its socket in the next turn
 
     def close_anywhere(self) -> None:
-        """Close it without an event loop at hand."""
+        """Close the client from code that has no running event loop."""
         link = self._link
         if link.is_begun and not link.own_loop.is_closed():
             link.own_loop.run_until_complete(self.close())

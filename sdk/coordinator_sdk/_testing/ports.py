@@ -1,4 +1,4 @@
-"""Ports for servers that somebody else starts."""
+"""Find free ports for test servers."""
 
 from __future__ import annotations
 
@@ -11,43 +11,45 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-OUTGOING: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
-FIRST_OUTGOING: Final = 49_152
-"""The first port for outgoing connections where the system doesn't say: RFC 6335, section 6."""
+EPHEMERAL_RANGE: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
+FIRST_EPHEMERAL: Final = 49_152
+"""The first ephemeral port where the system doesn't say: RFC 6335, section 6."""
 LOWEST: Final = 10_000
 ATTEMPTS: Final = 1_000
 
-_given: set[int] = set()
+_handed_out: set[int] = set()
 
 
 def free_port(offsets: Sequence[int] = (0,)) -> int:
-    """A TCP port of the loopback address that nobody uses at the moment.
+    """Return a loopback TCP port that is currently unused.
 
-    It is none of those that the system gives to outgoing connections, so that it stays free until
-    a server listens on it; and it is not given twice by one process.
+    It is below the ephemeral range, so that no outgoing connection takes it before a server listens
+    on it. A process never gets the same port twice.
 
     Args:
         offsets: Ports this far above it must be free as well.
 
     Raises:
-        OSError: There is none.
+        OSError: No free port was found.
     """
-    end = max(_first_outgoing(), 2 * LOWEST) - max(offsets)
-    chance = random.SystemRandom()
+    end = max(_first_ephemeral(), 2 * LOWEST) - max(offsets)
+    rng = random.SystemRandom()
     for _ in range(ATTEMPTS):
-        port = chance.randrange(LOWEST, end)
+        port = rng.randrange(LOWEST, end)
         wanted = {port + offset for offset in offsets}
-        if not wanted & _given and not any(is_taken(each, by_connections=True) for each in wanted):
-            _given.update(wanted)
+        if not wanted & _handed_out and not any(
+            is_taken(each, by_connections=True) for each in wanted
+        ):
+            _handed_out.update(wanted)
             return port
     raise OSError(f"no free port between {LOWEST} and {end}")
 
 
-def _first_outgoing() -> int:
+def _first_ephemeral() -> int:
     try:
-        return int(OUTGOING.read_text(encoding="ascii").split()[0])
+        return int(EPHEMERAL_RANGE.read_text(encoding="ascii").split()[0])
     except (OSError, ValueError, IndexError):
-        return FIRST_OUTGOING
+        return FIRST_EPHEMERAL
 
 
 def is_taken(port: int, *, by_connections: bool = False) -> bool:

@@ -1,5 +1,5 @@
-"""What the SDK adds to other people's frameworks; each module needs its framework.
+"""Integrations with other frameworks; each module needs its framework to be installed.
 
-Most frameworks need none of it: a `coordinator_sdk.sync.Client` at the top of a module works in
-threads, tasks and forked workers as it is.
+Most frameworks need no integration: a module-level `coordinator_sdk.sync.Client` works unchanged in
+threads, tasks and forked workers.
 """

@@ -1,4 +1,4 @@
-"""Celery's beat, of which one works in the whole fleet.
+"""A scheduler for Celery beat, of which only one is active in the whole fleet.
 
 Start it on as many hosts as you like::
 
@@ -29,16 +29,16 @@ if TYPE_CHECKING:
 __all__ = ["Scheduler"]
 
 AGAIN_SECONDS = 1.0
-"""How long a beat that failed to stand for election waits before it tries again."""
+"""Pause before a failed campaign is retried."""
 WAIT_SECONDS = 1.0
 """How long one tick waits for the election."""
 
 
 class Candidacy(threading.Thread):
-    """Stands for election until it wins; in a thread, so that beat answers pings meanwhile.
+    """Campaigns until it wins; in a thread, so that beat answers pings meanwhile.
 
     Attributes:
-        term: What it has won; None if the client was closed before.
+        term: The leadership that it won; None if the client was closed first.
     """
 
     def __init__(self, lead: Callable[[], Leadership]) -> None:
@@ -47,7 +47,7 @@ class Candidacy(threading.Thread):
         self._lead = lead
 
     def run(self) -> None:
-        """Campaign, and again after an error; an outage is one line of the log."""
+        """Campaign, retrying after errors; an outage is logged once."""
         reported: type[CoordinatorError] | None = None
         while True:
             try:
@@ -63,14 +63,14 @@ class Candidacy(threading.Thread):
 
 
 class Scheduler(beat.Scheduler):
-    """A scheduler of which one works at a time, while those of other processes stand by.
+    """A scheduler that is active in one process at a time, while the others stand by.
 
-    It takes ``beat_schedule`` as it is. Whoever leads notes in the cluster that a task is due, and
-    then sends it. So its successor goes on from there, and one that was cut off or stood still
-    sends nothing more: the cluster refuses its note.
+    It uses ``beat_schedule`` unchanged. The leader records in the cluster that a task is due, and
+    then sends it. A successor therefore continues from there, and a leader that was cut off or
+    paused sends nothing more, because the cluster refuses its write.
 
     Attributes:
-        ttl: Seconds after which a beat that is gone is replaced.
+        ttl: Seconds after which a dead beat is replaced.
     """
 
     ttl: float = 10.0
@@ -83,7 +83,7 @@ class Scheduler(beat.Scheduler):
         super().__init__(app, *args, **options)
 
     def make_client(self) -> Client:
-        """Make the client: as the environment says, unless a subclass says otherwise."""
+        """Create the client from the environment; override this to configure it."""
         return Client()
 
     @property
@@ -92,23 +92,23 @@ class Scheduler(beat.Scheduler):
         return f"celery/beat/{self.app.main or 'celery'}"
 
     def _key(self, client: Client, entry: str) -> str:
-        """The key that tells when an entry was sent last; all begin with that of no entry."""
+        """Return the key with an entry's last run time; an empty ``entry`` yields their prefix."""
         # Elections belong to a namespace, keys do not.
-        places = (quote(place, safe="") for place in (client.namespace, self.app.main or "celery"))
-        return "/".join(("celery/beat", *places, entry))
+        parts = (quote(place, safe="") for place in (client.namespace, self.app.main or "celery"))
+        return "/".join(("celery/beat", *parts, entry))
 
     @property
     def info(self) -> str:
-        """What beat shows at its start."""
+        """The line that beat shows at startup."""
         return f"    . election -> {self.election}"
 
     def tick(self, *args: Any, **options: Any) -> float:
-        """Send what is due, or wait for a moment to be elected."""
+        """Send the tasks that are due, or wait briefly to be elected."""
         if self._client is None:
             self._client = self.make_client()
         try:
             if self._term is None:
-                self._stand(self._client)
+                self._await_election(self._client)
             if self._term is None:
                 return 0.0
             self._term.check()
@@ -123,8 +123,8 @@ class Scheduler(beat.Scheduler):
             return AGAIN_SECONDS
         return interval
 
-    def _stand(self, client: Client) -> None:
-        """Wait for a moment to be elected, and go on from where the last leader was."""
+    def _await_election(self, client: Client) -> None:
+        """Wait briefly to be elected, and then continue where the last leader stopped."""
         if self._candidacy is None:
             self.logger.info("beat: Stands by for %r.", self.election)
             lead = partial(client.elections.lead, value=process_facts()[1], ttl=self.ttl)
@@ -134,7 +134,7 @@ class Scheduler(beat.Scheduler):
         if not self._candidacy.is_alive():
             self._term, self._candidacy = self._candidacy.term, None
         if self._term is not None:
-            self._go_on(client, self._term)
+            self._load_last_runs(client, self._term)
             self.logger.info("beat: Leads %r.", self.election)
 
     def _step_down(self, reason: object) -> None:
@@ -144,34 +144,34 @@ class Scheduler(beat.Scheduler):
             with contextlib.suppress(CoordinatorError):
                 term.resign()
 
-    def _go_on(self, client: Client, term: Leadership) -> None:
-        """Take over what the beat before has sent when."""
+    def _load_last_runs(self, client: Client, term: Leadership) -> None:
+        """Load the last run times that the previous leader saved, and delete obsolete ones."""
         prefix = self._key(client, "")
-        notes = {pair.key.decode(): pair.value for pair in client.kv.range(prefix=prefix).kvs}
+        last_runs = {pair.key.decode(): pair.value for pair in client.kv.range(prefix=prefix).kvs}
         for entry in self.schedule.values():
             now = entry.default_now()
-            note = notes.pop(prefix + entry.name, None)
-            if note is None:
+            last_run = last_runs.pop(prefix + entry.name, None)
+            if last_run is None:
                 entry.last_run_at = now
-                self._note(client, term, entry)
+                self._save_last_run(client, term, entry)
             else:
-                entry.last_run_at = datetime.fromisoformat(note.decode()).astimezone(now.tzinfo)
-        for key in notes:
+                entry.last_run_at = datetime.fromisoformat(last_run.decode()).astimezone(now.tzinfo)
+        for key in last_runs:
             client.kv.delete(key, guard=term)
         self._heap = None
 
-    def _note(self, client: Client, term: Leadership, entry: beat.ScheduleEntry) -> None:
+    def _save_last_run(self, client: Client, term: Leadership, entry: beat.ScheduleEntry) -> None:
         client.kv.put(self._key(client, entry.name), entry.last_run_at.isoformat(), guard=term)
 
     def reserve(self, entry: beat.ScheduleEntry) -> beat.ScheduleEntry:
-        """Note that a task is due, before it is sent."""
+        """Record that a task is due, before it is sent."""
         following = super().reserve(entry)
         if self._client is not None and self._term is not None:
-            self._note(self._client, self._term, following)
+            self._save_last_run(self._client, self._term, following)
         return following
 
     def close(self) -> None:
-        """End it; the next beat leads at once."""
+        """Close the scheduler; the next beat leads at once."""
         client, self._client, self._term, self._candidacy = self._client, None, None, None
         try:
             super().close()

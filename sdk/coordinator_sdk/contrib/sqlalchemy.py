@@ -45,9 +45,10 @@ SHARED_KINDS = ("semaphores", "groups")
 
 
 class Fences:
-    """A table with the highest token that each lock has had in a transaction of this database.
+    """A table with the highest fencing token that this database has seen for each lock.
 
-    Its table is one of your ``metadata``, so `create_all` and Alembic's ``--autogenerate`` make it.
+    The table is added to your ``metadata``, so `create_all` and Alembic's ``--autogenerate`` create
+    it.
 
     Attributes:
         table: The table.
@@ -60,7 +61,7 @@ class Fences:
         self.table: Table = Table(
             table,
             metadata,
-            # A digest is unique in every collation; the name is there for people.
+            # A digest is unique in every collation; the name is for human readers.
             Column("digest", String(64), primary_key=True),
             Column("name", Text, nullable=False),
             Column("token", BigInteger, nullable=False),
@@ -68,19 +69,20 @@ class Fences:
         )
 
     def guard(self, session: Session | Connection, held: Guarding | Guard) -> None:
-        """Refuse this transaction if a newer holder has had one; call it first in the transaction.
+        """Fail if a newer holder has written to this database; call it first in a transaction.
 
-        From here to the end of the transaction a newer holder waits, and afterwards an older one is
-        refused. An ``AsyncSession`` calls it by ``await session.run_sync(fences.guard, lock)``.
+        A newer holder waits until this transaction ends, and afterwards older holders are refused.
+        With an ``AsyncSession``, call ``await session.run_sync(fences.guard, lock)``.
 
         Args:
-            session: The session or connection whose transaction it is.
-            held: What one owner holds at a time: a lock or a set of them, a leadership or a run.
+            session: The session or connection of the transaction.
+            held: An exclusive grant: a lock or a set of locks, a leadership or a run.
 
         Raises:
-            InvalidRequest: Several may hold it, such as permits; or the session has to be awaited.
-            GuardFailed: Somebody with a newer token has been here: roll back.
-            NotHeld: It was never taken.
+            InvalidRequest: ``held`` is not exclusive, such as permits; or the session is
+                asynchronous.
+            GuardFailed: A holder with a newer token has written: roll back.
+            NotHeld: ``held`` was never acquired.
         """
         if hasattr(session, "run_sync"):
             raise InvalidRequest(
@@ -93,26 +95,26 @@ class Fences:
                 f"not {held!r}",
                 field="held",
             )
-        # In one order, so that no two transactions wait for each other.
+        # In a fixed order, so that two transactions can't deadlock.
         for name in sorted(getattr(held, "names", [guard.name])):
-            self._pass(session, guard, name)
+            self._advance_token(session, guard, name)
 
-    def _pass(self, session: Session | Connection, guard: Guard, lock: str) -> None:
-        """Leave the token of a guard at one lock, unless there is a newer one."""
-        fences, places = self.table, (guard.kind, guard.namespace, lock)
-        name, digest = "/".join(places), hashlib.sha256("\0".join(places).encode()).hexdigest()
-        pass_by = (
+    def _advance_token(self, session: Session | Connection, guard: Guard, lock: str) -> None:
+        """Store a guard's token in the row of one lock, unless that has a newer token."""
+        fences, parts = self.table, (guard.kind, guard.namespace, lock)
+        name, digest = "/".join(parts), hashlib.sha256("\0".join(parts).encode()).hexdigest()
+        advance = (
             update(fences)
             .where(fences.c.digest == digest, fences.c.token <= guard.token)
             .values(token=guard.token)
         )
-        if _changes(session, pass_by):
+        if _updates_row(session, advance):
             return
         try:
             with session.begin_nested():
                 session.execute(insert(fences).values(digest=digest, name=name, token=guard.token))
-        except IntegrityError:  # there is one, newer or made at this moment
-            if _changes(session, pass_by):
+        except IntegrityError:  # the row exists: it is newer, or was just inserted
+            if _updates_row(session, advance):
                 return
             newest = session.execute(select(fences.c.token).where(fences.c.digest == digest))
             token = newest.scalar()
@@ -125,6 +127,6 @@ class Fences:
             ) from None
 
 
-def _changes(session: Session | Connection, statement: Update) -> bool:
-    """Run an update; returns whether there was a row for it."""
+def _updates_row(session: Session | Connection, statement: Update) -> bool:
+    """Run an update; return whether it matched a row."""
     return cast("CursorResult[Any]", session.execute(statement)).rowcount > 0

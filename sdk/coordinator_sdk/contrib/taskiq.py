@@ -1,6 +1,6 @@
-"""A broker of Taskiq, whose tasks are messages that the workers share as a consumer group.
+"""A Taskiq broker whose tasks are messages that the workers share as a consumer group.
 
-Tasks and workers name it as any other broker::
+Use it like any other broker::
 
     broker = Broker("shop").with_result_backend(ResultBackend())
 """
@@ -35,10 +35,10 @@ DAY = 86_400.0
 
 
 class Broker(AsyncBroker):
-    """Sends tasks as messages of a topic, and has its workers share them.
+    """Publishes tasks to a topic, which the workers consume as a group.
 
-    A task is with one worker at a time. If that worker is lost, another one begins with the task,
-    until ``tries`` workers were lost with it; then it is a dead letter of the consumer group.
+    A task is with one worker at a time. If that worker is lost, another one restarts the task.
+    After ``tries`` lost workers it becomes a dead letter of the consumer group.
 
     Attributes:
         queue: The topic of the tasks, and the consumer group of the workers.
@@ -49,8 +49,8 @@ class Broker(AsyncBroker):
 
         Args:
             queue: Name of the topic and of the consumer group.
-            tries: How many workers may be lost with a task.
-            ttl: Seconds after which the tasks of a worker that is gone go to others.
+            tries: How often a task may be started by workers that are then lost.
+            ttl: Seconds after which the tasks of a dead worker go to others.
         """
         super().__init__()
         self.queue = queue
@@ -59,26 +59,26 @@ class Broker(AsyncBroker):
         self._consumer: Consumer | None = None
 
     def make_client(self) -> Client:
-        """Make the client: as the environment says, unless a subclass says otherwise."""
+        """Create the client from the environment; override this to configure it."""
         return Client()
 
     async def startup(self) -> None:
-        """Connect, and do what was registered for the start."""
+        """Connect, and run the startup handlers."""
         await self._client.connect()
         await super().startup()
 
     async def shutdown(self) -> None:
-        """Do what was registered for the end, and leave; what is not done goes to others."""
+        """Run the shutdown handlers, and disconnect; unfinished tasks go to other workers."""
         await super().shutdown()
         if self._consumer is not None:
             await self._consumer.close()
         await self._client.close()
 
     async def kick(self, message: BrokerMessage) -> None:
-        """Send a task; with a label ``delay`` it is begun so many seconds later.
+        """Send a task; the label ``delay`` postpones it by that many seconds.
 
         Raises:
-            InvalidRequest: The delay is no number of seconds, or too long.
+            InvalidRequest: The delay is not a number, or is too long.
         """
         headers = {"task": message.task_name, "task_id": message.task_id}
         delay = message.labels.get("delay") or 0
@@ -91,9 +91,9 @@ class Broker(AsyncBroker):
         )
 
     async def listen(self) -> AsyncGenerator[AckableMessage, None]:
-        """Give the tasks of this worker; it keeps them until they are done, or until `shutdown`."""
+        """Yield this worker's tasks; it keeps each until it is done, or until `shutdown`."""
         if self._consumer is None:
-            # A worker that is lost is noticed by its session, so a task may take its time.
+            # A lost worker is detected by its session, so a task may take long.
             self._consumer = self._client.topics.consume(
                 self.queue, group=self.queue, ack_within=DAY, tries=self._tries, ttl=self._ttl
             )
@@ -109,13 +109,13 @@ class Broker(AsyncBroker):
 
 
 class ResultBackend(AsyncResultBackend[ResultT]):
-    """Keeps what tasks return in keys below ``taskiq/results/``, for a while."""
+    """Stores task results for a limited time, in keys under ``taskiq/results/``."""
 
     def __init__(self, keep: float = DAY) -> None:
-        """Prepare it; nothing is sent yet.
+        """Prepare a backend; nothing is sent yet.
 
         Args:
-            keep: Seconds for which a result can be read at least; twice as long at most.
+            keep: Seconds for which a result is kept at least; it is kept twice as long at most.
         """
         check_seconds(keep, "keep")
         self._keep = keep
@@ -123,7 +123,7 @@ class ResultBackend(AsyncResultBackend[ResultT]):
         self._lease, self._lease_until = 0, 0.0
 
     def make_client(self) -> Client:
-        """Make the client: as the environment says, unless a subclass says otherwise."""
+        """Create the client from the environment; override this to configure it."""
         return Client()
 
     async def startup(self) -> None:
@@ -131,12 +131,12 @@ class ResultBackend(AsyncResultBackend[ResultT]):
         await self._client.connect()
 
     async def shutdown(self) -> None:
-        """Leave; the results stay."""
+        """Disconnect; the results stay."""
         await self._client.close()
 
     async def set_result(self, task_id: str, result: TaskiqResult[ResultT]) -> None:
-        """Keep a result."""
-        if now() >= self._lease_until:  # One lease serves all results of a time.
+        """Store a result."""
+        if now() >= self._lease_until:  # One lease serves all results of a period.
             until = now() + self._keep
             lease = await self._client.leases.grant(2 * self._keep, keepalive=False)
             self._lease, self._lease_until = lease.id, until
@@ -144,14 +144,14 @@ class ResultBackend(AsyncResultBackend[ResultT]):
         await self._client.kv.put(_key(task_id), value, lease=self._lease)
 
     async def is_result_ready(self, task_id: str) -> bool:
-        """Tell whether there is a result."""
+        """Return whether there is a result."""
         return await self._client.kv.get(_key(task_id)) is not None
 
     async def get_result(self, task_id: str, with_logs: bool = False) -> TaskiqResult[ResultT]:
         """Read a result.
 
         Raises:
-            ResultGetError: There is none yet, or none any more.
+            ResultGetError: There is no result yet, or it has expired.
         """
         stored = await self._client.kv.get(_key(task_id))
         if stored is None:
