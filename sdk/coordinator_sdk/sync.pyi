@@ -120,23 +120,23 @@ class LiveConfig(Generic[T]):
     def __exit__(self, *exc: object) -> None: ...
     @property
     def age(self) -> float:
-        """Seconds since the cluster last confirmed that there is nothing newer.
+        """Seconds since the cluster last confirmed that there is no newer version.
 
-        Below 3 while all is well; infinite if it is not known.
+        Below 3 in normal operation; infinite if unknown.
         """
     def changes(self) -> Iterator[T]:
-        """Give the value, and then each newer one.
+        """Yield the current value, and then each new one.
 
         Example::
 
             for checkout in config.changes():
                 resize(checkout.max_items)
 
-        Whoever is slow gets the newest, without those in between. It ends when the document is
-        followed no longer.
+        A slow reader skips to the latest value. The iteration ends when the document is no longer
+        followed.
         """
     def close(self) -> None:
-        """Follow it no longer; ``value`` stays."""
+        """Stop following the document; ``value`` keeps its last value."""
     @property
     def error(self) -> CoordinatorError | None:
         """Why ``value`` is not the newest document; None if it is."""
@@ -144,26 +144,26 @@ class LiveConfig(Generic[T]):
     def on_trial(self) -> bool:
         """Whether it is the one that only some of the instances have."""
     def reached(self, revision: int, *, timeout: float | None = None) -> None:
-        """Wait until a change has arrived here.
+        """Wait until a change has arrived in this process.
 
         Args:
-            revision: Its revision, as `Configuration.put` returns it.
-            timeout: Seconds to wait at most; None for as long as it takes.
+            revision: The revision of the change, as returned by `Configuration.put`.
+            timeout: Seconds to wait at most; None for no limit.
 
         Raises:
-            Stale: The time has passed.
-            FutureRevision: The cluster has no such revision.
-            ClientClosed: The document is followed no longer.
+            Stale: The timeout has expired.
+            FutureRevision: The cluster has not reached this revision.
+            ClientClosed: The document is no longer followed.
         """
     @property
     def revision(self) -> int:
         """The revision that wrote it; 0 for the defaults of the type."""
     @property
     def source(self) -> Literal["live", "memory", "disk", "defaults"]:
-        """Where ``value`` is from.
+        """Where ``value`` comes from.
 
-        ``live`` while the cluster confirms it; ``memory`` when it does not; ``disk`` if it has not
-        answered since the start; ``defaults`` if there was no document.
+        ``live`` while the cluster confirms it, ``memory`` when it has stopped doing so, ``disk`` if
+        it has not answered since the start, and ``defaults`` if there was no document.
         """
     @property
     def value(self) -> T:
@@ -649,18 +649,18 @@ class Lease:
         """Seconds that it outlives its last renewal."""
 
 class Registration:
-    """One registered instance; made by `Services.register`.
+    """One registered instance; created by `Services.register`.
 
-    It stays registered until it is deregistered: should its session be lost, it registers
-    again by itself as soon as the cluster can be reached. Only if another process registers the
-    same id, or somebody removes the instance, it does not: see `gone`.
+    It stays registered until it is deregistered: if its session is lost, it registers again as soon
+    as the cluster can be reached. It stops only if another process registers the same id, or
+    somebody removes the instance; see `gone`.
 
     Attributes:
         state: ``new``, ``registered``, ``lost`` (registering again), ``deregistered``,
             ``replaced`` (another process has the id now) or ``removed`` (by somebody else).
         gone: Set when it was replaced or removed; also logged as a warning of
             ``coordinator_sdk``.
-        reason_gone: Why; empty before.
+        reason_gone: Why ``gone`` was set; empty until then.
         revision: The revision of the last registration.
         registrations: How often it was registered.
     """
@@ -669,7 +669,7 @@ class Registration:
     def deregister(self) -> None:
         """Remove the instance; does nothing if it is gone or belongs to another process."""
     def drain(self) -> ServiceResult:
-        """Ask for no new traffic, before going away."""
+        """Stop getting new traffic, before shutting down."""
     @property
     def gone(self) -> Signal:
         """Set when it was replaced or removed; also logged as a warning of ``coordinator_sdk``."""
@@ -679,10 +679,10 @@ class Registration:
     def maintenance(self, reason: str) -> ServiceResult:
         """Take the instance out of traffic, with a reason."""
     def passing(self) -> ServiceResult:
-        """Take traffic (again)."""
+        """Mark the instance as ready for traffic."""
     @property
     def reason_gone(self) -> str:
-        """Why; empty before."""
+        """Why ``gone`` was set; empty until then."""
     @property
     def registrations(self) -> int:
         """How often it was registered."""
@@ -695,16 +695,17 @@ class Registration:
     def set_status(self, status: str, reason: str = "") -> ServiceResult:
         """Set the status.
 
-        While an operator keeps the instance in maintenance, and once another process has taken
-        its id over, this changes nothing. While it registers again, it is registered so.
+        This has no effect while an operator keeps the instance in maintenance, or after another
+        process has taken over its id. While the instance is registering again, it gets the status
+        with the new registration.
 
         Args:
             status: ``passing``, ``warning``, ``critical``, ``draining`` or ``maintenance``.
-            reason: Why, for people.
+            reason: A human-readable reason.
 
         Raises:
             InvalidRequest: There is no such status.
-            NotFound: The instance is not registered any more.
+            NotFound: The instance is no longer registered.
         """
     @property
     def state(self) -> str:
@@ -1441,10 +1442,10 @@ class ElectionWatch:
         """Whether nothing can come now: there is no connection, or the member has no leader."""
 
 class ServiceWatch:
-    """The instances of a service, whole, after every change; made by `Services.watch`.
+    """Yields all instances of a service after every change; created by `Services.watch`.
 
     Attributes:
-        revision: The revision that the last list is of.
+        revision: The revision of the last list.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
@@ -1462,7 +1463,7 @@ class ServiceWatch:
         """How often the stream was opened again after a broken connection."""
     @property
     def revision(self) -> int:
-        """The revision that the last list is of."""
+        """The revision of the last list."""
     @property
     def stands_still(self) -> bool:
         """Whether nothing can come now: there is no connection, or the member has no leader."""
@@ -1514,15 +1515,15 @@ class Cache:
         """Read one key.
 
         Args:
-            key: The key; it begins with one of the copy's prefixes.
-            max_age: How old the copy may be, in seconds; None for any age.
+            key: The key; it must start with one of the copy's prefixes.
+            max_age: Maximum age of the copy, in seconds; None for any age.
 
         Returns:
             The record, or None if the key does not exist.
 
         Raises:
-            Stale: The copy is older.
-            InvalidRequest: The copy does not have such keys.
+            Stale: The copy is older than ``max_age``.
+            InvalidRequest: The copy does not cover this key.
         """
     def instances(
         self,
@@ -1534,72 +1535,74 @@ class Cache:
         """Read the instances of a service.
 
         Args:
-            service: Name of the service; one of the copy's.
-            statuses: Only instances in one of them; ``["*"]`` for all.
+            service: Name of the service; one that the copy covers.
+            statuses: Only instances with one of these statuses; ``["*"]`` for all.
             max_age: See `get`.
 
         Raises:
-            Stale: The copy is older.
-            InvalidRequest: The copy does not have the service.
+            Stale: The copy is older than ``max_age``.
+            InvalidRequest: The copy does not cover the service.
         """
     def open(self, *, may_be_empty: bool = False) -> Self:
-        """Get the copy: from the cluster or, if it does not answer, from disk.
+        """Load the copy from the cluster or, if that does not answer, from disk.
 
         Args:
-            may_be_empty: Whether to begin without it, if it is not there either.
+            may_be_empty: Whether to succeed without any data if neither has it.
 
         Raises:
-            CoordinatorError: The cluster refuses it, or does not answer and there is none on disk.
+            CoordinatorError: The cluster refuses the read, or does not answer and there is no copy
+                on disk.
         """
     def picker(self, service: str, *, zone: str = "") -> Picker:
-        """Choose among the instances of a service, for one call after the other.
+        """Return a load balancer over the instances of a service.
 
-        By weight, the less busy of two. An instance that has failed five times in a row is put
-        aside for 30 s, but never more than half of them.
+        For each call it draws two instances by weight, and takes the less busy one. An instance
+        that fails five times in a row is ejected for 30 s, but never more than half of the
+        instances are.
 
         Args:
-            service: Name of the service; one of the copy's.
-            zone: Where this process runs: instances there come first.
+            service: Name of the service; one that the copy covers.
+            zone: The zone of this process; instances in it are preferred.
 
         Raises:
-            InvalidRequest: The copy does not have the service.
+            InvalidRequest: The copy does not cover the service.
         """
     def range(self, *, prefix: Bytes, max_age: float | None = None) -> list[KeyValue]:
-        """Read all keys that begin with a prefix, in their order.
+        """Read all keys that start with a prefix, in key order.
 
         Args:
-            prefix: The prefix; it begins with one of the copy's.
+            prefix: The prefix; it must start with one of the copy's prefixes.
             max_age: See `get`.
 
         Raises:
-            Stale: The copy is older.
-            InvalidRequest: The copy does not have such keys.
+            Stale: The copy is older than ``max_age``.
+            InvalidRequest: The copy does not cover this prefix.
         """
     def reached(self, revision: int, *, timeout: float | None = None) -> None:
-        """Wait until the copy has a write, whoever made it.
+        """Wait until the copy includes a write, from this or any other client.
 
         Args:
-            revision: The revision of the write: ``revision`` of what `KV.put` and the like return.
-            timeout: Seconds to wait at most; None for as long as it takes.
+            revision: The ``revision`` in the result of `KV.put` or another write.
+            timeout: Seconds to wait at most; None for no limit.
 
         Raises:
-            Stale: The time has passed.
-            FutureRevision: The cluster has no such revision.
+            Stale: The timeout has expired.
+            FutureRevision: The cluster has not reached this revision.
             ClientClosed: The copy or its client was closed.
-            InvalidRequest: It is no revision.
+            InvalidRequest: ``revision`` is not an integer.
         """
     @property
     def restarts(self) -> int:
-        """How often the copy began anew with another cluster, as after a restore."""
+        """How often the copy was reloaded from a different cluster, as after a restore."""
     @property
     def revision(self) -> int:
         """The revision that everything in the copy is of."""
     @property
     def source(self) -> Literal["live", "memory", "disk"]:
-        """Where the copy stands.
+        """Where the data comes from.
 
-        ``live`` while the cluster confirms it; ``memory`` when it does not; ``disk`` if it has not
-        answered since the start.
+        ``live`` while the cluster confirms the copy, ``memory`` when it has stopped doing so, and
+        ``disk`` if it has not answered since the copy was opened.
         """
 
 class KV:
@@ -1888,7 +1891,7 @@ class Sessions:
         """
 
 class Services:
-    """The registry; `Client.services`."""
+    """The service registry; available as `Client.services`."""
     def channel(
         self,
         service: str,
@@ -1897,22 +1900,22 @@ class Services:
         disk: str | os.PathLike[str] | None = None,
         connect: Callable[[str], grpc.Channel] | None = None,
     ) -> grpc.Channel:
-        """Call a service with gRPC; `grpcio` has to be installed.
+        """Return a gRPC channel to the instances of a service; needs `grpcio`.
 
         Example::
 
             with client.services.channel("payments") as channel:
                 PaymentsStub(channel).GetBalance(request)
 
-        `Cache.picker` chooses an instance for each call, and another one if that can't be reached.
+        `Cache.picker` chooses an instance for each call, and another if the first can't be reached.
 
         Args:
             service: Name of the service.
-            zone: Where this process runs: instances there come first.
-            disk: A folder that keeps the instances, for starts while the cluster is away; see
-                `Client.cache`.
-            connect: Makes the channel to one instance, given its ``host:port``, such as one with
-                TLS; ``grpc.insecure_channel`` unless given.
+            zone: The zone of this process; instances in it are preferred.
+            disk: A folder in which to store the instances, so that the process can start while the
+                cluster is unreachable; see `Client.cache`.
+            connect: Creates the channel to one instance from its ``host:port``, for example with
+                TLS; ``grpc.insecure_channel`` by default.
 
         Returns:
             The channel; its calls end with ``UNAVAILABLE`` if no instance can be reached.
@@ -1934,23 +1937,22 @@ class Services:
 
         Args:
             service: Name of the service.
-            tags: Only instances that have all of them.
-            metadata: Only instances that have all of these facts.
-            zone: Only instances there.
-            version: Only instances of it.
-            statuses: Only instances in one of them, ``["*"]`` for all; those that can take
-                traffic, that is ``passing`` and ``warning``, unless given.
-            revision: As it was at this revision; 0 for now.
-            serializable: Let any member answer from what it has, with or without a leader;
-                `Client.age` tells how old that may be.
-            max_staleness: With ``serializable``, how old the answer may be, in seconds; 0 for
-                no bound.
+            tags: Only instances that have all of these tags.
+            metadata: Only instances that have all of these pairs.
+            zone: Only instances in this zone.
+            version: Only instances of this version.
+            statuses: Only instances with one of these statuses, ``["*"]`` for all. Defaults to
+                those that take traffic: ``passing`` and ``warning``.
+            revision: Read as of this revision; 0 for the latest.
+            serializable: Let any member answer from its local state, with or without a leader;
+                `Client.age` tells how stale that may be.
+            max_staleness: With ``serializable``, the maximum staleness in seconds; 0 for no bound.
 
         Returns:
             The instances; empty if there are none.
 
         Raises:
-            Compacted: History at ``revision`` is gone.
+            Compacted: ``revision`` has been compacted.
         """
     def list(
         self,
@@ -1996,45 +1998,44 @@ class Services:
 
         Args:
             service: Name of the service.
-            address: Where it listens.
-            port: On which port.
-            ttl: Seconds after which the cluster removes an instance whose process is gone.
+            address: The address at which it listens.
+            port: The port at which it listens.
+            ttl: Seconds after which the cluster removes an instance whose process has died.
             tags: Labels to find it by.
-            metadata: Further facts, text to text.
-            zone: Where it runs.
-            version: Of the software.
+            metadata: Further information, as pairs of strings.
+            zone: The zone in which it runs.
+            version: The version of its software.
             weight: Its share of traffic relative to others.
-            instance: Its id; the cluster gives one unless given. Registering the same id
-                again replaces the registration.
-            status: Its status to begin with.
-            check: Tells whether the instance can do its work: a function without arguments, which
-                fails if it raises, returns False or takes longer than half of ``every``. While it
-                fails, the instance is ``critical``, and nobody is sent to it. One that is not
-                asynchronous runs in a thread.
-            every: Seconds from one check to the next.
-            failures: How many checks in a row have to fail; the one before it is registered counts
-                alone.
-            probe: How the cluster itself finds out whether the instance works, from
-                `coordinator_sdk.probes`; its operator has to allow that. Registered as
-                ``critical``, an instance takes traffic once that passes.
+            instance: Its id; generated by default. Registering the same id again replaces the
+                registration.
+            status: Its initial status.
+            check: A health check: a function without arguments, which fails if it raises, returns
+                False or takes longer than half of ``every``. While it fails, the instance is
+                ``critical`` and gets no traffic. One that is not asynchronous runs in a thread.
+            every: Seconds between checks.
+            failures: Consecutive failed checks after which the instance is ``critical``. One is
+                enough for the check that runs before the registration.
+            probe: A health check from `coordinator_sdk.probes` that the cluster runs itself, if its
+                operator allows that. An instance registered as ``critical`` gets traffic once the
+                probe passes.
 
         Returns:
             The registration, to be used in ``with``, which deregisters it
             at the end.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
     def set_status(
         self, service: str, instance: str, status: str, reason: str = ""
     ) -> ServiceResult:
-        """Set the status of an instance, whoever registered it.
+        """Set the status of any instance, as an operator.
 
         Args:
             service: Name of the service.
             instance: Id of the instance.
             status: ``passing``, ``warning``, ``critical``, ``draining`` or ``maintenance``.
-            reason: Why, for people.
+            reason: A human-readable reason.
 
         Raises:
             InvalidRequest: There is no such status.
@@ -2047,31 +2048,32 @@ class Services:
         disk: str | os.PathLike[str] | None = None,
         inner: httpx.BaseTransport | None = None,
     ) -> httpx.BaseTransport:
-        """Call services by name with `httpx`, which has to be installed.
+        """Return an `httpx` transport that calls services by name; needs `httpx`.
 
         Example::
 
             with httpx.Client(transport=client.services.transport()) as http:
                 http.get("http://payments/v1/balance")
 
-        A host without dot and port is the name of a service, but for ``localhost``. `Cache.picker`
-        chooses among its instances; a request goes to another one if no connection came about, or
-        if its method is safe. Other hosts are what they always are.
+        A host without a dot or a port, other than ``localhost``, is the name of a service, and
+        `Cache.picker` chooses among its instances. A request is retried at another instance if it
+        could not connect, or if its method is safe. Other hosts are called as usual.
 
         Args:
-            zone: Where this process runs: instances there come first.
-            disk: A folder that keeps the instances, for starts while the cluster is away; see
-                `Client.cache`.
-            inner: What makes the connections; ``httpx.HTTPTransport()`` unless given.
+            zone: The zone of this process; instances in it are preferred.
+            disk: A folder in which to store the instances, so that the process can start while the
+                cluster is unreachable; see `Client.cache`.
+            inner: The transport that makes the connections; ``httpx.HTTPTransport()`` by
+                default.
 
         Returns:
-            The transport; its requests raise `NoInstance`, a ``httpx.ConnectError``, if no instance
-            takes them.
+            The transport. If no instance can take a request, it raises an error that is both a
+            `NoInstance` and an ``httpx.ConnectError``.
         """
     def watch(
         self, service: str = "", *, statuses: Sequence[str] = ("passing", "warning")
     ) -> ServiceWatch:
-        """Follow the instances of a service.
+        """Watch the instances of a service.
 
         Example::
 
@@ -2080,11 +2082,11 @@ class Services:
 
         Args:
             service: Name of the service; empty for every service of the namespace.
-            statuses: Only instances in one of them; ``["*"]`` for all.
+            statuses: Only instances with one of these statuses; ``["*"]`` for all.
 
         Returns:
-            An iterator that gives the whole current list, first at once and then
-            after every change.
+            An iterator that yields the complete list, at once and then after every
+            change.
         """
 
 class Locks:
@@ -3101,17 +3103,17 @@ class Discovery:
         """
 
 class Configuration:
-    """Documents that programs are configured with; `Client.config`.
+    """Configuration documents; available as `Client.config`.
 
-    Each is a JSON object in the key ``config/NAMESPACE/NAME``, for every client of etcd to see.
+    Each is a JSON object under the key ``config/NAMESPACE/NAME``, readable by any etcd client.
     """
     def delete(self, name: str) -> None:
         """Delete a document; `rollback` brings it back.
 
-        Programs that follow it keep what they have.
+        Programs that follow it keep their current value.
 
         Raises:
-            NotFound: There is none.
+            NotFound: The document does not exist.
         """
     def follow(
         self,
@@ -3123,26 +3125,26 @@ class Configuration:
         instance: str = "",
         on_change: Callable[[T], object] | None = None,
     ) -> LiveConfig[T]:
-        """Get a document as a type of the program, now and whenever it changes.
+        """Read a document as an instance of ``model``, and keep it up to date.
 
         Example::
 
             config = client.config.follow("checkout", Checkout, disk="/var/cache/app")
             config.value.max_items
 
-        While there is no document, the defaults of ``model`` count. One that does not fit it is
-        told in the log and in ``error``, and the last one that does stays.
+        While the document does not exist, the defaults of ``model`` apply. A version that does not
+        match ``model`` is logged and reported in ``error``, and the last valid one stays in effect.
 
         Args:
             name: Name of the document.
             model: A dataclass, a pydantic model, a `msgspec.Struct`, or ``dict``.
-            disk: A folder in which the document is kept as well, for a start while the cluster is
-                away. Processes may share it.
-            defaults: Whether the defaults of ``model`` also count if the cluster is away and there
-                is nothing on disk, or if no document can be read.
-            instance: What this instance is called, best the same after a restart: by that it
-                belongs to a share of all instances or does not. The name of the host unless given.
-            on_change: Called with each newer value: an ordinary function in a thread of its own, an
+            disk: A folder in which to store the document too, so that the process can start while
+                the cluster is unreachable. Processes may share it.
+            defaults: Whether to fall back to the defaults of ``model`` also if the cluster is
+                unreachable and nothing is on disk, or if no version is valid.
+            instance: Name of this instance, which decides whether it takes part in a trial; best
+                kept stable across restarts. Defaults to the host name.
+            on_change: Called with each new value. An ordinary function runs in its own thread, an
                 asynchronous one in the client's event loop.
 
         Returns:
@@ -3150,51 +3152,51 @@ class Configuration:
 
         Raises:
             NotFound: There is no document, and a field of ``model`` has no default.
-            UnreadableConfig: The document does not fit ``model``, and none before it does.
-            ConnectFailed: The cluster does not answer, and there is none on disk.
-            InvalidRequest: One of the arguments is not acceptable.
+            UnreadableConfig: Neither the document nor any earlier version matches ``model``.
+            ConnectFailed: The cluster does not answer, and there is no copy on disk.
+            InvalidRequest: An argument is invalid.
         """
     def get(self, name: str, *, revision: int = 0) -> ConfigVersion:
         """Read a document as plain JSON values.
 
         Args:
             name: Name of the document.
-            revision: As it was at this revision; 0 for now.
+            revision: Read it as of this revision; 0 for the latest.
 
         Raises:
-            NotFound: There is none.
+            NotFound: The document does not exist.
         """
     def history(self, name: str, *, limit: int = 20) -> builtins.list[ConfigVersion]:
-        """Read what a document has been, the newest first, and who changed it.
+        """Read the versions of a document and who wrote them, newest first.
 
         Args:
             name: Name of the document.
-            limit: At most so many versions.
+            limit: Maximum number of versions.
 
         Returns:
-            The versions since it was created, as far as the history reaches back. Who changed it,
-            and when, is left out for clients that may not know.
+            The versions since the document was created, as far as the history reaches back. Author
+            and time are left out if the client lacks the permission to see them.
         """
     def list(self, prefix: str = "", *, revision: int = 0) -> builtins.list[ConfigVersion]:
-        """List the documents whose names begin with a prefix.
+        """List the documents whose names start with a prefix.
 
         Args:
             prefix: The prefix; empty for all.
-            revision: As it was at this revision; 0 for now.
+            revision: List them as of this revision; 0 for the latest.
         """
     def promote(
         self, name: str, *, reason: str = "", if_revision: int | None = None
     ) -> ConfigVersion:
-        """Give all instances the document that is on trial.
+        """Roll the document that is on trial out to all instances.
 
         Args:
             name: Name of the document.
-            reason: Why, for `history`.
+            reason: Why it was promoted; shown by `history`.
             if_revision: See `put`.
 
         Raises:
-            NotFound: None is.
-            Conflict: Somebody else has changed it since ``if_revision``.
+            NotFound: No document is on trial.
+            Conflict: The document's revision is not ``if_revision``.
         """
     def put(
         self,
@@ -3206,7 +3208,7 @@ class Configuration:
         reason: str = "",
         if_revision: int | None = None,
     ) -> ConfigVersion:
-        """Write a document, for all instances or for some of them first.
+        """Write a document for all instances, or as a trial for some of them.
 
         Example::
 
@@ -3215,36 +3217,35 @@ class Configuration:
         Args:
             name: Name of the document.
             value: A dataclass, a pydantic model, a `msgspec.Struct`, or a dict.
-            share: How many instances get it, in per cent; the others keep what they have until
-                `promote` or `rollback`. Unless given, all get it, and a trial ends.
-            instances: Names of instances that get it, besides the share or instead of it.
-            reason: Why, for `history`.
-            if_revision: Only if the document is still that of this revision; 0 if it does not
-                exist.
+            share: Percentage of the instances that get it; the others keep the current document
+                until `promote` or `rollback`. By default all get it, which ends any trial.
+            instances: Names of instances that get it, in addition to the share or instead of it.
+            reason: Why it was changed; shown by `history`.
+            if_revision: Write only if the document still has this revision; 0 if it must not exist.
 
         Returns:
-            What is stored now, with its ``revision``.
+            The stored version, with its ``revision``.
 
         Raises:
-            Conflict: Somebody else has changed it since ``if_revision``.
-            InvalidRequest: The value does not fit its own type, or JSON can't hold it.
-            NotFound: There is no document that the other instances could keep.
+            Conflict: The document's revision is not ``if_revision``.
+            InvalidRequest: The value does not match its own type, or can't be written as JSON.
+            NotFound: This is a trial, and there is no document for the other instances.
         """
     def rollback(
         self, name: str, *, revision: int = 0, reason: str = "", if_revision: int | None = None
     ) -> ConfigVersion:
-        """End a trial; or, where there is none, go back to the document before.
+        """End a trial or, if there is none, restore the previous document.
 
         Args:
             name: Name of the document.
-            revision: Go back to the document of this revision, whatever is on trial.
-            reason: Why, for `history`.
+            revision: Restore the document of this revision, whether or not there is a trial.
+            reason: Why it was rolled back; shown by `history`.
             if_revision: See `put`.
 
         Raises:
             NotFound: The history has no other document.
-            Compacted: It does not reach back to ``revision``.
-            Conflict: Somebody else has changed it since ``if_revision``.
+            Compacted: The history does not reach back to ``revision``.
+            Conflict: The document's revision is not ``if_revision``.
         """
 
 class Schedules:
@@ -3977,35 +3978,35 @@ class Client:
     kv: KV
     """Keys: put, get, range, delete, transactions, watches."""
     leases: Leases
-    """Leases: keys that go when nobody renews them."""
+    """Leases, whose keys are deleted unless the lease is renewed."""
     sessions: Sessions
-    """Sessions: what locks, leaderships and registrations hang on."""
+    """Sessions, to which locks, leaderships and registrations are attached."""
     services: Services
     """Register, discover and follow instances of services."""
     locks: Locks
     """Exclusive, fair, fenced locks; permits of semaphores."""
     semaphores: Semaphores
-    """Who has permits of semaphores; other limits for them."""
+    """Inspect and resize semaphores."""
     consumers: Consumers
     """Consumer groups, which share the messages of topics, and their dead letters."""
     elections: Elections
-    """One leader out of many candidates."""
+    """Elect one leader among many candidates."""
     topics: Topics
     """Durable publish and subscribe."""
     config: Configuration
-    """Typed documents that programs follow, and that change while they run."""
+    """Typed configuration documents that can change while programs run."""
     discovery: Discovery
-    """Tokens for clusters to be."""
+    """Tokens by which the members of a new cluster find each other."""
     limits: RateLimits
-    """Budgets that all clients share."""
+    """Rate limits shared by all clients."""
     schedules: Schedules
     """Functions that one process of the fleet runs at each planned time."""
     jobs: Jobs
-    """Work that one process of many does, once."""
+    """Work that only one of many processes does, once."""
     groups: Groups
     """Members with ranks, which wait for each other at barriers; latches."""
     latches: Latches
-    """Who has arrived at latches."""
+    """Inspect latches and their arrivals."""
     cluster: Cluster
     """Members and their state."""
     auth: Auth
@@ -4024,39 +4025,38 @@ class Client:
         on_event: Callable[[ClientEvent], object] | None = None,
         telemetry: Sequence[Telemetry] = (),
     ) -> None:
-        """Prepare a client; nothing is sent yet.
+        """Create a client; nothing is sent yet.
 
         Args:
-            endpoints: URLs of members, such as ``http://127.0.0.1:2379`` or
-                ``https://db1:2379``; tried in this order. Without any, those of the
-                environment's ``COORDINATOR_ENDPOINTS``, joined by commas, or else
-                ``http://127.0.0.1:2379``.
-            tls: Whom to trust and what to show at ``https`` endpoints. Unless given, the files
-                that the environment names in ``COORDINATOR_CACERT``, ``COORDINATOR_CERT`` and
-                ``COORDINATOR_KEY``, or else the certificates that the system trusts.
-            auth: Who this client is. Unless given, the environment's ``COORDINATOR_API_KEY``,
-                ``COORDINATOR_TOKEN``, or ``COORDINATOR_USER`` with ``COORDINATOR_PASSWORD``, or
-                else nobody.
-            connect_timeout: Seconds that `connect` may take; 0 to go on at once, also without the
-                cluster: the client connects in the background, and calls wait for that.
-            timeout: Seconds after which a call gives up, including all its retries; None for
-                never.
-            namespace: Where services, locks, elections, jobs and topics live.
-            retry: How calls are tried again; its deadline is ``timeout`` unless given.
-            on_event: Called whenever something becomes of the client: see `ClientEvent`. An
-                ordinary function runs in a thread of its own, an asynchronous one in the client's
-                event loop.
-            telemetry: What measures the client: see `coordinator_sdk.telemetry`.
+            endpoints: URLs of members, such as ``http://127.0.0.1:2379`` or ``https://db1:2379``,
+                tried in this order. Defaults to the comma-separated ``COORDINATOR_ENDPOINTS``, then
+                to ``http://127.0.0.1:2379``.
+            tls: Trusted authorities and client certificate for ``https`` endpoints. Defaults to the
+                files named by ``COORDINATOR_CACERT``, ``COORDINATOR_CERT`` and ``COORDINATOR_KEY``,
+                then to the system's trust store.
+            auth: The client's credential. Defaults to ``COORDINATOR_API_KEY``,
+                ``COORDINATOR_TOKEN``, or ``COORDINATOR_USER`` with ``COORDINATOR_PASSWORD``;
+                without any of them the client is anonymous.
+            connect_timeout: Seconds that `connect` may take. With 0 it returns at once, even if the
+                cluster is unreachable: the client connects in the background, and calls wait for
+                it.
+            timeout: Seconds after which a call fails, including all its retries; None for no limit.
+            namespace: The namespace of services, locks, elections, jobs and topics.
+            retry: The retry policy; by default one whose deadline is ``timeout``.
+            on_event: Called with each `ClientEvent`, such as a disconnect or a lost session. An
+                ordinary function runs in its own thread, an asynchronous one in the client's event
+                loop.
+            telemetry: Collectors of traces and metrics; see `coordinator_sdk.telemetry`.
 
         Raises:
-            InvalidRequest: An endpoint, a number or a credential is not acceptable.
+            InvalidRequest: An endpoint, a number or a credential is invalid.
         """
     @property
     def age(self) -> float:
-        """How old, in seconds, what the member at hand answers to ``serializable`` reads may be.
+        """How stale ``serializable`` reads from the current member may be, in seconds.
 
-        That is for how long it has had no leader; 0 while it has one, and is behind by no more than
-        the others have not told it yet.
+        This is how long the member has been without a leader. It is 0 while the member has one, and
+        lags only by the replication delay.
         """
     def cache(
         self,
@@ -4064,7 +4064,7 @@ class Client:
         services: Sequence[str] = (),
         disk: str | os.PathLike[str] | None = None,
     ) -> Cache:
-        """Keep a copy of keys and services in this process, which is read.
+        """Keep a local copy of keys and services, which is read.
 
         Example::
 
@@ -4073,16 +4073,16 @@ class Client:
                 instances = near.instances("payments")
 
         Args:
-            prefixes: The copy has all keys that begin with one of them.
-            services: Names of the services whose instances it has.
-            disk: A folder in which it is kept as well: a process that starts while the cluster is
-                away has it from there. Processes may share the folder.
+            prefixes: Copy all keys that start with one of these.
+            services: Copy the instances of these services.
+            disk: A folder in which to store the copy too, so that a process can start while the
+                cluster is unreachable. Processes may share the folder.
 
         Returns:
             The copy, for ``with``.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
     def close(self) -> None:
         """End the client's sessions, connections and thread; takes a second at most."""
@@ -4093,19 +4093,19 @@ class Client:
         """Connect; does nothing if that has happened already."""
     @property
     def connected(self) -> bool:
-        """Whether there is a connection at this moment."""
+        """Whether the client is connected right now."""
     @property
     def endpoint(self) -> str:
         """URL of the endpoint in use, or tried last."""
     @property
     def leaderless(self) -> Leaderless | None:
-        """That the cluster has no leader, as far as this client can reach it; None if it has one.
+        """Details if no member that this client reaches has a leader; otherwise None.
 
-        Reads with ``serializable=True`` are answered all the same.
+        Reads with ``serializable=True`` are still answered.
         """
     @property
     def namespace(self) -> str:
-        """Where services, locks, elections, jobs and topics live."""
+        """The namespace of services, locks, elections, jobs and topics."""
     @property
     def revision(self) -> int:
         """The highest revision that this client has seen."""
