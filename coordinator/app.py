@@ -1,4 +1,4 @@
-"""The composition: node, operations, routes, pages become one application."""
+"""Assemble the ASGI application of a member from its node, operations, routes and pages."""
 
 from __future__ import annotations
 
@@ -65,22 +65,22 @@ if TYPE_CHECKING:
 logger = logging.getLogger("coordinator.app")
 
 _RAW_PATHS = ("/v1/kv", "/v1/watch")
-"""Below these, path and query may carry any bytes; elsewhere they are UTF-8."""
+"""Below these prefixes, path and query may contain any bytes; elsewhere they must be UTF-8."""
 
 _routers: dict[tuple[str, tuple[type[Any], ...]], APIRouter] = {}
-"""Those made so far, by tag and requests: members of one process describe each route once."""
+"""Cache of routers by tag and request types, shared by all members in one process."""
 
 
 def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = None) -> FastAPI:
-    """Make the application of a started node.
+    """Build the application for a started node.
 
     Args:
         node: The member.
-        domains: What it serves besides keys, leases and sessions.
-        limits: The limits of clients; those of the configuration by default.
+        domains: The domains to serve in addition to keys, leases and sessions.
+        limits: The limits for clients; taken from the configuration by default.
 
     Returns:
-        The application; ``state.serving`` is what the connections need.
+        The application; ``state.serving`` holds the state that connections share.
     """
     node.on_tick += [domain.duty(node) for domain in domains if domain.duty is not None]
     limits = limits or limits_of(node.config)
@@ -114,7 +114,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     serving: Serving = Serving(dispatcher, connection_slots, authenticator)
     backups = maintenance.Backups(node)
     etcd = LazyEtcdServer(serving, backups)
-    serving.http2, serving.covers_sockets = etcd.http2, etcd.covers
+    serving.http2, serving.is_app_websocket = etcd.http2, etcd.covers
     member_metrics.register(metrics, serving)
     schedule.register(metrics)
     authenticator.register(metrics)
@@ -124,7 +124,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     app = _Application(
         title="Coordinator",
         version=__version__,
-        openapi_url=None,  # FastAPI would write it all in one turn of the event loop.
+        openapi_url=None,  # FastAPI would build it in one turn of the event loop.
         redirect_slashes=False,
     )
     app.state.node, app.state.dispatcher = node, dispatcher
@@ -141,17 +141,17 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
         largest.router,
         health.router,
     ):
-        app.router.routes.extend(router.routes)  # `include_router` would build each anew
-    described = Description(app.routes, node.turns)
-    app.add_route("/openapi.json", described.answer, include_in_schema=False)
-    app.add_exception_handler(CoordinatorError, _refused)
-    app.add_exception_handler(RequestValidationError, _invalid)
-    app.add_exception_handler(HTTPException, _no_route)
+        app.router.routes.extend(router.routes)  # `include_router` would rebuild each route
+    description = Description(app.routes, node.turns)
+    app.add_route("/openapi.json", description.answer, include_in_schema=False)
+    app.add_exception_handler(CoordinatorError, _on_api_error)
+    app.add_exception_handler(RequestValidationError, _on_validation_error)
+    app.add_exception_handler(HTTPException, _on_http_error)
     return app
 
 
 def _router_of(tag: str, group: Mapping[type[Any], Operation]) -> APIRouter:
-    """Give the routes of a group, made once: they find their member by the request."""
+    """Return the cached router of a group; its routes find their member through the request."""
     key = tag, tuple(group)
     if key not in _routers:
         _routers[key] = router_of(tag, group)
@@ -159,13 +159,13 @@ def _router_of(tag: str, group: Mapping[type[Any], Operation]) -> APIRouter:
 
 
 class _Application(FastAPI):
-    """FastAPI with a strict view of paths."""
+    """FastAPI that also serves etcd's gateway and HEAD, and requires URLs to be UTF-8."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Refuse paths and queries that are no text, then serve."""
+        """Pass a request to etcd's gateway or to the routes, unless its URL is invalid."""
         app: ASGIApp = self.state.etcd if scope["type"] == "websocket" else super().__call__
         if scope["type"] == "http":
-            field = _broken_text(scope)
+            field = _non_utf8_part(scope)
             if LazyEtcdServer.covers(scope["path"]):
                 app = self.state.etcd
             elif field is not None:
@@ -176,8 +176,8 @@ class _Application(FastAPI):
         await app(scope, receive, send)
 
 
-def _broken_text(scope: Scope) -> str | None:
-    """Name what of a request's target is not UTF-8, if anything."""
+def _non_utf8_part(scope: Scope) -> str | None:
+    """Return ``path`` or ``query`` if that part of the URL is not UTF-8, else None."""
     if scope["path"].startswith(_RAW_PATHS):
         return None
     for field, raw in (("path", scope["raw_path"]), ("query", scope["query_string"])):
@@ -189,14 +189,14 @@ def _broken_text(scope: Scope) -> str | None:
     return None
 
 
-async def _refused(request: Request, error: Exception) -> Response:
+async def _on_api_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, CoordinatorError)
     answer = answer_error(error)
     answer.headers.update(age(request))
     return answer
 
 
-async def _invalid(request: Request, error: Exception) -> Response:
+async def _on_validation_error(request: Request, error: Exception) -> Response:
     """Turn a validation error into one that names the first wrong field."""
     assert isinstance(error, RequestValidationError)
     problem = error.errors()[0]
@@ -211,7 +211,7 @@ def _printable(text: str) -> str:
     return re.sub(r"[\ud800-\udfff]", "\N{REPLACEMENT CHARACTER}", text)[:200]
 
 
-async def _no_route(request: Request, error: Exception) -> Response:
+async def _on_http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
     reply_error: CoordinatorError
     if error.status_code == 404:

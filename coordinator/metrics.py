@@ -1,7 +1,7 @@
-"""A small registry of metrics, and its text for Prometheus.
+"""A small registry of metrics that renders the text format of Prometheus.
 
-Most figures exist anyway where the work is done; a metric here is a name, a help text and a
-function that reads the figure when somebody asks. Counting costs nothing until then.
+Most values already exist where the work is done. A metric here is a name, a help text and a
+function that reads the value during a scrape, so it costs nothing between scrapes.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ Labels = tuple[tuple[str, str], ...]
 Sample = tuple[Labels, float]
 Read = Callable[[], "float | Iterable[Sample]"]
 DISK_BOUNDS = tuple(0.001 * 2**power for power in range(14))
-"""Buckets of what a disk does, as etcd has them: from one millisecond to eight seconds."""
+"""Histogram buckets for disk operations, as in etcd: from one millisecond to eight seconds."""
 
 _STARTED = time.time()
 
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """One metric: what it is called, what it means, and how to read it.
+    """One metric: its name, its help text, and the function that reads it.
 
     Attributes:
         labels: The names of its labels.
-        group: What it is about, for people who look it up.
+        group: Its heading in the reference page.
     """
 
     name: str
@@ -48,7 +48,7 @@ class Metric:
 
 @dataclass(slots=True)
 class Histogram:
-    """Counts durations in buckets; for places where a single figure says too little.
+    """Counts durations in buckets.
 
     Attributes:
         bounds: Upper bounds of the buckets, in seconds, ascending.
@@ -62,32 +62,32 @@ class Histogram:
         self.counts = [0] * (len(self.bounds) + 1)
 
     def observe(self, seconds: float) -> None:
-        """Count one duration; not from two threads at a time."""
+        """Count one duration. Not thread-safe."""
         self.total += seconds
         self.counts[bisect_left(self.bounds, seconds)] += 1
 
 
-ReadTimes = Callable[[], Iterable[tuple[Labels, Histogram]]]
+ReadHistograms = Callable[[], Iterable[tuple[Labels, Histogram]]]
 
 
 class Metrics:
-    """The registry.
+    """A registry of metrics.
 
     Attributes:
-        group: What the metrics are about that are registered next.
+        group: The group assigned to the metrics that are registered next.
     """
 
     def __init__(self) -> None:
         self.group = ""
         self._metrics: dict[str, Metric] = {}
-        self._histograms: dict[str, ReadTimes] = {}
+        self._histograms: dict[str, ReadHistograms] = {}
 
     def gauge(self, name: str, help: str, read: Read, labels: tuple[str, ...] = ()) -> None:
-        """Register a figure that goes up and down."""
+        """Register a value that goes up and down."""
         self._add(Metric(name, "gauge", help, read, labels, self.group))
 
     def counter(self, name: str, help: str, read: Read, labels: tuple[str, ...] = ()) -> None:
-        """Register a figure that only goes up; ``name`` ends in ``_total``."""
+        """Register a value that only goes up; ``name`` ends in ``_total``."""
         self._add(Metric(name, "counter", help, read, labels, self.group))
 
     def histogram(self, name: str, help: str, histogram: Histogram) -> None:
@@ -95,9 +95,9 @@ class Metrics:
         self.histograms(name, help, lambda: [((), histogram)])
 
     def histograms(
-        self, name: str, help: str, read: ReadTimes, labels: tuple[str, ...] = ()
+        self, name: str, help: str, read: ReadHistograms, labels: tuple[str, ...] = ()
     ) -> None:
-        """Register distributions of durations, told apart by labels."""
+        """Register one distribution of durations for each set of labels."""
         self._add(Metric(name, "histogram", help, lambda: (), labels, self.group))
         self._histograms[name] = read
 
@@ -110,12 +110,12 @@ class Metrics:
         return list(self._metrics.values())
 
     def total(self, name: str) -> float | None:
-        """Give the sum of a figure over its labels; None if there is none of that name."""
+        """Return the sum of a metric over its labels; None if the name is not registered."""
         metric = self._metrics.get(name)
         return None if metric is None else sum(value for _, value in metric.samples())
 
     def render(self) -> str:
-        """Write all of it in the text format of Prometheus."""
+        """Render all metrics in the text format of Prometheus."""
         lines: list[str] = []
         for metric in self._metrics.values():
             lines += (f"# HELP {metric.name} {metric.help}", f"# TYPE {metric.name} {metric.kind}")
@@ -129,13 +129,13 @@ class Metrics:
 
 
 def _buckets(name: str, labels: Labels, histogram: Histogram) -> list[str]:
-    lines, running = [], 0
-    for bound, counted in zip((*histogram.bounds, "+Inf"), histogram.counts, strict=True):
-        running += counted
-        lines.append(f"{name}_bucket{_labels((*labels, ('le', str(bound))))} {running}")
+    lines, cumulative = [], 0
+    for bound, count in zip((*histogram.bounds, "+Inf"), histogram.counts, strict=True):
+        cumulative += count
+        lines.append(f"{name}_bucket{_labels((*labels, ('le', str(bound))))} {cumulative}")
     label_text = _labels(labels)
     total = _number(histogram.total)
-    return [*lines, f"{name}_sum{label_text} {total}", f"{name}_count{label_text} {running}"]
+    return [*lines, f"{name}_sum{label_text} {total}", f"{name}_count{label_text} {cumulative}"]
 
 
 def _labels(labels: Labels) -> str:
@@ -158,7 +158,7 @@ def by_label(name: str, values: Mapping[str, float]) -> list[Sample]:
 
 
 def register_process(metrics: Metrics) -> None:
-    """Register what every Prometheus client tells of its process."""
+    """Register the standard process metrics of Prometheus clients."""
     metrics.group = "Process"
     metrics.gauge("process_resident_memory_bytes", "Resident memory.", resident_bytes)
     metrics.gauge("process_start_time_seconds", "Unix time of the start.", lambda: _STARTED)
@@ -177,7 +177,7 @@ def register_process(metrics: Metrics) -> None:
 
 
 def resident_bytes() -> int:
-    """Give the resident memory of this process; 0 where the system does not tell."""
+    """Return the resident memory of this process; without ``/proc``, its ``ru_maxrss``."""
     try:
         pages = int(Path("/proc/self/statm").read_text().split()[1])
     except (OSError, ValueError, IndexError):
@@ -195,7 +195,7 @@ def open_files_max() -> float:
 
 
 def open_files() -> int:
-    """Count the open files of this process; 0 where the system does not tell."""
+    """Count the open files of this process; 0 if the system does not list them."""
     for folder in ("/proc/self/fd", "/dev/fd"):
         try:
             return len(os.listdir(folder))

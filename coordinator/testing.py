@@ -1,6 +1,6 @@
-"""A member in a program's own process, for tests: they decide how its time passes.
+"""An in-process member for tests, which control its clock, disk and network.
 
-`coordinator_sdk.testing.EmbeddedCoordinator` runs it in a thread, and is what tests use.
+Tests use `coordinator_sdk.testing.EmbeddedCoordinator`, which runs this member in a thread.
 """
 
 from __future__ import annotations
@@ -46,18 +46,18 @@ if TYPE_CHECKING:
     from coordinator.transport.interfaces import PeerHello, PeerNetwork
 
 SEGMENT_BYTES: Final = 4 << 20
-"""The log grows by so much at a time: a test writes little, and may have its disk in memory."""
+"""Size of a log segment. Small, because a test writes little and its disk may be in memory."""
 PAUSE_SECONDS: Final = 0.001
-CHATTY: Final = ("aiosqlite", "alembic")
-"""Loggers that would fill the log of a test, unless it has set their level."""
+NOISY_LOGGERS: Final = ("aiosqlite", "alembic")
+"""Loggers that would flood a test's output; set to WARNING unless the test has set their level."""
 
 
 class _Killed(Exception):
-    """The member was ended by a test, without warning."""
+    """A test has killed the member."""
 
 
 class _UnsyncedFiles(DiskFiles):
-    """A disk that survives the member, and not the machine: nothing waits for a sync."""
+    """Files that are never synced: they survive a crash of the member, but not of the machine."""
 
     def sync_data(self, fd: int) -> None:
         """Do nothing."""
@@ -70,14 +70,14 @@ class _UnsyncedFiles(DiskFiles):
 
 
 class _UnsyncedDirectory(DiskDirectory):
-    """A data directory on such a disk, with a small log."""
+    """A data directory with unsynced files and small log segments."""
 
     def __init__(self, directory: DataDirectory, sync_times: Histogram) -> None:
         super().__init__(directory, sync_times)
         self._log_path = directory.log_path
 
     async def open_log(self, notify: Notify) -> tuple[LogWriter, LogContents]:
-        """Open the log, or begin one."""
+        """Open the log, creating it if necessary."""
         opening = partial(
             open_log,
             self._log_path,
@@ -90,7 +90,7 @@ class _UnsyncedDirectory(DiskDirectory):
 
 
 class _CuttableDialler(Dialler):
-    """Makes outgoing connections, but for those that a test has cut."""
+    """Dials peers, except those that a test has made unreachable."""
 
     unreachable: frozenset[str] = frozenset()
 
@@ -116,17 +116,17 @@ class _CuttableNetwork(StreamNetwork):
         )
 
     def cut_off(self, urls: frozenset[str]) -> None:
-        """Have no links with the members at some peer URLs; with none, there are all again."""
+        """Cut the links to the members at these peer URLs; an empty set restores all links."""
         self._cuttable.unreachable = urls
-        for member, places in self._peers.items():
-            if urls.intersection(places):
+        for member, peer_urls in self._peers.items():
+            if urls.intersection(peer_urls):
                 self._end_streams(member)
                 if member in self._links:
                     self._links[member].abort()
 
 
 class _TestEnvironment(SystemEnvironment):
-    """This machine, with clocks that can be put forward, and a network that can be cut."""
+    """The real environment, with clocks that can be advanced and a network that can be cut."""
 
     network: _CuttableNetwork
 
@@ -138,7 +138,7 @@ class _TestEnvironment(SystemEnvironment):
         self.sleepless_ns = lambda: sleepless_ns() + self.ahead_ms * 1_000_000
 
     def wall_ms(self) -> int:
-        """Give Unix time in milliseconds, as far ahead."""
+        """Return Unix time in milliseconds, plus the time that tests have skipped."""
         return super().wall_ms() + self.ahead_ms
 
     async def open_directory(self, path: str) -> DiskDirectory:
@@ -147,35 +147,35 @@ class _TestEnvironment(SystemEnvironment):
         return _UnsyncedDirectory(directory, self.sync_times)
 
     def open_network(self, config: Config) -> PeerNetwork:
-        """Give the network between members; it is not started yet."""
+        """Create the network between members, without starting it."""
         self.network = _CuttableNetwork(config)
         return self.network
 
 
 class _TestedNode(Node):
-    """A member whose leases end, whose time passes and whose disk is full when a test says so."""
+    """A node on which a test can expire leases, advance time and fill the disk."""
 
     def __init__(self, config: Config) -> None:
-        self._machine_underneath = _TestEnvironment()
+        self._test_environment = _TestEnvironment()
         domains = [domain.domain for domain in apis()]
-        super().__init__(config, domains, self._machine_underneath)
+        super().__init__(config, domains, self._test_environment)
 
     def propose(self, body: Any, **context: Any) -> None:
-        """Propose a command, whatever its client believes this member's clock to say."""
+        """Propose a command without its send time, which is wrong once time has been skipped."""
         super().propose(body, **{**context, "sent_ms": 0})
 
     def next_due_ms(self, renewed: Collection[int]) -> int | None:
-        """Give when something ends or runs next, in milliseconds from now; None for never.
+        """Return the milliseconds until the next expiry, timer or planned run, or None.
 
         Args:
-            renewed: Leases that do not end, as their clients renew them.
+            renewed: Leases to ignore, because their clients renew them.
         """
         replica, clock = self.replica, self.replica.clock
         if not replica.is_leader:
             return None
         leases, timers = clock._leases._deadline, clock._timers._deadline
-        moments = [moment for lease, moment in leases.items() if lease not in renewed]
-        due_ms = [moment - clock._now_ms for moment in [*moments, *timers.values()]]
+        deadlines = [deadline for lease, deadline in leases.items() if lease not in renewed]
+        due_ms = [deadline - clock._now_ms for deadline in [*deadlines, *timers.values()]]
         later_runs = schedules.due_until(replica.wall_ms)[1], schedules.all_due()[1]
         due_ms += [
             int(systemkey.unpack(run.key)[3]) - replica.wall_ms
@@ -184,38 +184,38 @@ class _TestedNode(Node):
         return min(due_ms, default=None)
 
     async def pass_time(self, duration_ms: int, renewed: Collection[int]) -> None:
-        """Put the clocks forward, as if this process had run all the while; do what is due then.
+        """Advance the clocks as if this process had kept running, and run what becomes due.
 
         Args:
-            duration_ms: How far.
+            duration_ms: How far to advance them.
             renewed: Leases that their clients have renewed by then.
         """
-        self._machine_underneath.ahead_ms += duration_ms
+        self._test_environment.ahead_ms += duration_ms
         clock = self.replica.clock
         heard_ms = self.group._peers.heard_ms if isinstance(self.group, RaftGroup) else {}
         clock._told_ms += duration_ms
         clock._now_ms += duration_ms
         for member in heard_ms:
             heard_ms[member] += duration_ms
-        now_ms = self._machine_underneath.monotonic_ns() // 1_000_000
+        now_ms = self._test_environment.monotonic_ns() // 1_000_000
         for lease in renewed:
             clock.renew(lease, now_ms)
         self._loop.look()
         await self._settled()
 
-    def stand(self) -> None:
-        """Stand for election now, if there is another voter."""
+    def campaign(self) -> None:
+        """Start a campaign now, if there is another voter."""
         booted = self._booted
         if isinstance(booted, Booted) and hasattr(self, "_loop") and self.group.has_successor:
             booted.order.raw.campaign()
             self._loop.schedule()
 
     async def expire(self, leases: Sequence[int]) -> list[int]:
-        """End leases, all if none is named, as if nobody had renewed them; gives which."""
-        living = self.keyspace.leases
-        ended = [*(leases or living.by_id)]
+        """Expire the given leases, or all if none is given, and return their ids."""
+        table = self.keyspace.leases
+        ended = [*(leases or table.by_id)]
         for lease in ended:
-            if (record := living.get(lease)) is not None:
+            if (record := table.get(lease)) is not None:
                 command = LeaseExpire(lease, self.term, granted_at(record))
                 self.replica.propose_internal(command, "expired")
         self._loop.schedule()
@@ -226,24 +226,24 @@ class _TestedNode(Node):
         """Wait until everything that was proposed here is applied, or another member leads."""
         replica = self.replica
         await asyncio.sleep(0)
-        while self.is_ready() and (  # noqa: ASYNC110 - it has many parts, and tells of none
+        while self.is_ready() and (  # noqa: ASYNC110 - no event covers all these conditions
             replica.has_work
             or replica.has_committed
             or self._loop.oldest_write is not None
-            or (replica.is_leader and self.machine.index < replica.standing.last_index)
+            or (replica.is_leader and self.machine.index < replica.campaigning.last_index)
         ):
             await asyncio.sleep(PAUSE_SECONDS)
 
     def fill_disk(self, *, is_full: bool) -> None:
-        """Have the disk full, or no longer."""
+        """Simulate a full disk, or end the simulation."""
         self._persistence.note_space(not is_full)
 
     def cut_off(self, peer_urls: frozenset[str]) -> None:
-        """Have no links with some other members; with none, there are all again."""
-        self._machine_underneath.network.cut_off(peer_urls)
+        """Cut the links to the members at these peer URLs; an empty set restores all links."""
+        self._test_environment.network.cut_off(peer_urls)
 
     def die(self) -> None:
-        """Do nothing any more: neither hand anything over, nor write what is left."""
+        """Stop as in a crash: leadership is not transferred, and pending writes are dropped."""
         self._fail(_Killed("the member was killed"))
 
 
@@ -251,28 +251,29 @@ class EmbeddedMember:
     """A member that serves clients from the event loop in which it was started.
 
     Args:
-        options: Those of ``coordinator serve``. Nothing is taken from the environment.
+        options: The options of ``coordinator serve``. Environment variables are ignored.
 
     Attributes:
         node: The member.
 
     Raises:
-        ConfigError: The options are not acceptable.
+        ConfigError: The options are invalid.
     """
 
     node: _TestedNode
 
     def __init__(self, options: Sequence[str]) -> None:
         self._config = _config(options)
-        for name in CHATTY:
+        for name in NOISY_LOGGERS:
             logger = logging.getLogger(name)
             logger.setLevel(logger.level or logging.WARNING)
 
     async def start(self, *, stands: bool = False) -> int:
-        """Start it; returns its port, from which on it serves.
+        """Start the member, and return the port on which it now serves.
 
         Args:
-            stands: Whether it stands for election as soon as it can, instead of after a timeout.
+            stands: Whether to campaign as soon as possible, without waiting for an election
+                timeout.
 
         Raises:
             CannotListen: Its address is taken.
@@ -281,7 +282,7 @@ class EmbeddedMember:
         port: int = sockets[0][0].getsockname()[1]
         url = f"http://127.0.0.1:{port}"
         self.node = _TestedNode(replace(self._config, advertise_client_urls=(url,)))
-        standing = asyncio.ensure_future(self._stand()) if stands else None
+        campaigning = asyncio.ensure_future(self._campaign()) if stands else None
         try:
             await self.node.start()
             app = build_app(self.node, apis())
@@ -294,25 +295,25 @@ class EmbeddedMember:
             await self.node.stop()
             raise
         finally:
-            if standing is not None:
-                standing.cancel()
+            if campaigning is not None:
+                campaigning.cancel()
         self._run = asyncio.ensure_future(self._server.until_stopped())
         return port
 
-    async def _stand(self) -> None:
-        """Stand for election until there is a leader."""
+    async def _campaign(self) -> None:
+        """Campaign until there is a leader."""
         while not self.node.is_ready():
-            self.node.stand()
+            self.node.campaign()
             await asyncio.sleep(10 * PAUSE_SECONDS)
 
     async def stop(self) -> None:
-        """End it, with all its connections."""
+        """Stop the member gracefully, and close all its connections."""
         self._server.stop()
         await self._run
         await self.node.stop()
 
     async def kill(self) -> None:
-        """End it without a word to anybody."""
+        """Stop the member as in a crash, without notifying clients or peers."""
         self.node.die()
         for server in self._server.servers:
             server.close()
@@ -322,10 +323,10 @@ class EmbeddedMember:
 
 
 def _config(options: Sequence[str]) -> Config:
-    complaint = io.StringIO()
+    stderr = io.StringIO()
     try:
-        with contextlib.redirect_stderr(complaint):
+        with contextlib.redirect_stderr(stderr):
             arguments = build_parser().parse_args(["serve", *options])
     except SystemExit:
-        raise ConfigError([complaint.getvalue().strip().rpartition("error: ")[2]]) from None
+        raise ConfigError([stderr.getvalue().strip().rpartition("error: ")[2]]) from None
     return settings_of(arguments, {})

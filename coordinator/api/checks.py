@@ -1,8 +1,8 @@
 """Validate requests by rules that do not depend on any state.
 
-Checked before a request reaches the log. What every operation has in common follows from its
-struct: names are names, numbers count something, texts and lists have an end. Rules of a
-single operation are in the ``check`` of its `Operation`.
+These checks run before a request reaches the log. The common ones are derived from the request's
+struct: names are well-formed, numbers are not negative, texts and lists are bounded. An operation's
+own rules are in the ``check`` of its `Operation`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from coordinator_sdk.errors import InvalidRequest
 
 NAME_BYTES_MAX = 256
 SHORT = NAME_BYTES_MAX // 4
-"""So many characters are never too long for a name, whichever they are."""
+"""A string of up to this many characters always fits into `NAME_BYTES_MAX` bytes of UTF-8."""
 TEXT_BYTES_MAX = 4096
 LIST_MAX = 1024
 MAP_MAX = 256
@@ -29,9 +29,10 @@ TTL_MS_MAX = 9_000_000_000_000
 INT64_MAX = (1 << 63) - 1
 
 NAMES = ("namespace", "name", "service", "topic", "instance", "owner", "ticket", "pattern")
-"""Fields that name something."""
+"""Fields that are validated as names."""
 RARE = ("holds", "also")
-"""Fields that most requests leave empty; `Operation.check` looks at them if there is something."""
+"""Fields that are usually empty. They are skipped here and validated by the operation's
+``check``."""
 
 Check = Callable[[Any], None]
 _Rule = Callable[[str, Any], None]
@@ -41,7 +42,7 @@ def check_name(field: str, value: str) -> None:
     """Check a name: 1 to 256 bytes of UTF-8 without control characters.
 
     Raises:
-        InvalidRequest: It names the field.
+        InvalidRequest: It is invalid; the error names the field.
     """
     if not value:
         raise InvalidRequest(f"{field}: must not be empty", field=field)
@@ -51,7 +52,7 @@ def check_name(field: str, value: str) -> None:
 
 def _check_optional_name(field: str, value: str) -> None:
     if len(value) <= SHORT and value.isprintable():
-        return  # As nearly all are.
+        return  # The common case.
     if len(value) > NAME_BYTES_MAX or len(value.encode()) > NAME_BYTES_MAX:
         raise InvalidRequest(f"{field}: at most {NAME_BYTES_MAX} bytes", field=field)
     refuse_controls(field, value)
@@ -61,7 +62,7 @@ def refuse_controls(field: str, value: str, allowed: str = "") -> None:
     """Check that a text has no control characters but the allowed ones.
 
     Raises:
-        InvalidRequest: There are some.
+        InvalidRequest: It has one.
     """
     if not value.isprintable() and any(
         (ord(c) < 32 or 127 <= ord(c) < 160) and c not in allowed for c in value
@@ -73,7 +74,7 @@ def check_ttl(field: str, value: int) -> None:
     """Check a time to live: from 1 ms to 9e12 ms.
 
     Raises:
-        InvalidRequest: It names the field.
+        InvalidRequest: It is invalid; the error names the field.
     """
     if not 1 <= value <= TTL_MS_MAX:
         raise InvalidRequest(f"{field}: from 1 to {TTL_MS_MAX} ms", field=field)
@@ -134,7 +135,7 @@ def _check_map(field: str, value: dict[str, Any]) -> None:
 
 @cache
 def check_struct(kind: type[Struct]) -> Check:
-    """Make the check of a request's fields from the types of its struct."""
+    """Build the validator of a request type from the types of its fields."""
     info = inspect.type_info(kind)
     assert isinstance(info, inspect.StructType)
     rules = [
@@ -151,7 +152,7 @@ def check_struct(kind: type[Struct]) -> Check:
 
     def check(body: Any) -> None:
         values: tuple[str, ...] = texts_of(body)
-        # Nearly all are short and plain, which is seen at one glance.
+        # Fast path: nearly all texts are short and printable, which one test shows for all of them.
         is_plain = max(map(len, values)) <= SHORT and "".join(values).isprintable()
         _check_each(others if is_plain and "" not in values[:required] else rules, body)
 
@@ -195,11 +196,11 @@ def _plain_rule(part: inspect.Field, info: inspect.Type) -> _Rule | None:
         return _check_map
     if isinstance(info, inspect.StructType):
         inner = check_struct(info.cls)
-        return lambda field, value: _inside(field, inner, value)
+        return lambda field, value: _check_nested(field, inner, value)
     return None
 
 
-def _inside(field: str, check: Check, value: Any) -> None:
+def _check_nested(field: str, check: Check, value: Any) -> None:
     try:
         check(value)
     except InvalidRequest as error:

@@ -1,9 +1,8 @@
 """The interface through which operations answer a client, whatever its protocol.
 
-Answers and stream items are queued and leave together at the end of the loop's turn. How
-they leave differs: `coordinator.api.websocket.connection` sends frames,
-`coordinator.api.http.streaming` feeds an HTTP response, `OneCall` hands a single answer to
-whoever awaits it.
+Answers and stream items are queued, and sent together at the end of the event loop's turn.
+Subclasses do the sending: `coordinator.api.websocket.connection` writes frames,
+`coordinator.api.http.streaming` feeds an HTTP response, and `OneCall` resolves a future.
 """
 
 from __future__ import annotations
@@ -45,8 +44,8 @@ logger = logging.getLogger("coordinator.api")
 
 EXPIRY_LOOK_SECONDS = 86_400.0
 """The longest timer for the expiry of a token; later expiries are checked again and re-armed."""
-FORGOTTEN_MAX = 16
-"""How many requests of ended streams are kept before they are removed together."""
+STALE_REQUESTS_MAX = 16
+"""Slack in `Connection.requests`: the requests of ended streams are removed in batches."""
 
 
 def internal_error(error: Exception) -> Internal:
@@ -70,15 +69,15 @@ class Responder:
 
     Attributes:
         node: The member that serves it.
-        caller: Who is at the other end.
-        codec: What its items are encoded with.
-        limits: What a client may ask.
-        is_closed: Whether it has ended.
+        caller: The identity of the client.
+        codec: The encoding of its stream items.
+        limits: The limits for clients.
+        is_closed: Whether the connection has ended.
         floor: The client no longer asks for outcomes of changes below this request id.
-        sent_ms: When the request that is served was sent, on this member's clock; 0 if not known.
+        sent_ms: When the current request was sent, on this member's clock; 0 if unknown.
         first_id: Requests with a lower id may have been sent before, on another connection.
         trace: The trace parent of its request; empty if there is none.
-        clocks: Its requests whose time is measured; None if that is done elsewhere, or not at all.
+        clocks: The start times of its pending requests; None if they are not timed here.
     """
 
     __slots__ = ()
@@ -99,7 +98,7 @@ class Responder:
         raise NotImplementedError
 
     async def answer_long(self, id: int, revision: int, result: Struct) -> None:
-        """Answer request ``id`` with a struct that has a list, however long."""
+        """Answer request ``id`` with a struct whose list may be too long to encode in one turn."""
         self.answer(id, revision, result)
 
     def fail(self, id: int, error: Exception) -> None:
@@ -107,14 +106,14 @@ class Responder:
         raise NotImplementedError
 
     def unanswered(self) -> None:
-        """Count a request as done that gets no answer."""
+        """Count a request as finished without answering it."""
         raise NotImplementedError
 
     def defer(self, work: Callable[[], None]) -> bool:
         """Call ``work`` once the client has read what was sent.
 
         Returns:
-            False if nothing hinders it now; ``work`` is forgotten then.
+            False if the client is not behind; ``work`` is then neither called nor kept.
         """
         return False
 
@@ -148,21 +147,23 @@ class Connection(Responder):
     """The base class of connections that can have open streams.
 
     Attributes:
-        identify: Identifies the caller again by the credential last shown; None if there is none.
-        tls: The TLS that it runs on; None without.
-        is_full: Whether its client reads too slowly; who sends streams then waits.
+        identify: Identifies the caller again by its latest credential; None until `authenticate`
+            succeeds.
+        tls: Its `ssl.SSLObject`; None without TLS.
+        is_full: Whether the client reads too slowly; its streams are paused meanwhile.
         is_awaiting_token: Whether its token has expired, and its streams end soon unless the client
             sends another one.
-        in_flight: Requests without an answer.
+        in_flight: The number of unanswered requests.
         streams: The open streams by the id of the request that opened them.
-        requests: Those requests, by which it is judged whether the caller may still have them.
-        opening: The ids of those whose request has no answer yet.
-        watches: Where the hub delivers the events of its watches.
+        requests: The requests that opened the streams, kept to re-authorize them.
+        opening: The ids of the streams whose opening request is not answered yet.
+        watches: The sink to which the hub delivers the events of its watches.
         quota_use: Counts its streams against the caller's quota; None where they are not counted.
         slot: Its connection slot; None where something else holds the slot.
-        grants: What its client was granted just now; None if it does not follow its grants.
-        gives_credit: Whether its client can say beside a stream how much more it takes.
-        encodes_answers: Whether answers leave in its codec, so that a part may be encoded already.
+        grants: The client's recent grants; None if the client does not follow its grants.
+        gives_credit: Whether the client can send credit for an open stream.
+        encodes_answers: Whether answers are sent in its codec, so that they may contain pre-encoded
+            parts.
     """
 
     gives_credit = True
@@ -190,7 +191,7 @@ class Connection(Responder):
         self._expiry: asyncio.TimerHandle | None = None
         self._owner = ""
 
-    # What differs from one kind of connection to the other.
+    # Implemented by each kind of connection.
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
         """Refuse request ``id``, or end stream ``id`` with an error."""
@@ -201,7 +202,7 @@ class Connection(Responder):
         self.deliver(ids, 0, self.codec.encode_value(item))
 
     async def send_long(self, ids: Sequence[int], item: Struct) -> None:
-        """Send an item that has a list, however long, to the streams ``ids``."""
+        """Send an item whose list may be too long to encode in one turn to the streams ``ids``."""
         value = await encoded_in_turns(self.node, self.codec, item)
         open_ids = [id for id in ids if id in self.streams]  # Some may have ended meanwhile.
         if open_ids:
@@ -217,7 +218,7 @@ class Connection(Responder):
         for id in list(self.streams):
             self.fail(id, error)
 
-    # What all have.
+    # Shared by all kinds of connection.
 
     def fail(self, id: int, error: Exception) -> None:
         """Refuse request ``id``, or end stream ``id``; an unexpected exception is logged."""
@@ -244,44 +245,44 @@ class Connection(Responder):
         """
         identify = partial(authenticator.identify, credential, self.caller.origin, self.tls)
         caller = identify()
-        for share in (self.slot, self.quota_use):
-            if share is not None:
-                share.check_move(caller)
-        self.go_on_as(caller)
+        for counter in (self.slot, self.quota_use):
+            if counter is not None:
+                counter.check_move(caller)
+        self.set_caller(caller)
         self.identify = identify
 
     def reauthorize(self) -> int:
-        """End the streams that the caller may not have any more; returns how much work that was."""
+        """End the streams that the caller has lost permission for; return the cost of the check."""
         return reauthorize(self)
 
-    def go_on_as(self, caller: Caller) -> None:
-        """Serve another caller from now on, or the same one with a later expiry."""
+    def set_caller(self, caller: Caller) -> None:
+        """Switch to another caller, or to the same one with a later expiry."""
         client = self.caller.client
         self.is_awaiting_token = False
         if caller.actor:
             if self._owner not in ("", caller.actor):
-                client = 0  # The id, and the outcomes under it, are another user's.
+                client = 0  # The client id and its outcomes belong to another user.
             self._owner = caller.actor
         self.caller = caller.greeted(client)
-        for share in (self.slot, self.quota_use):
-            if share is not None:
-                share.move(caller)
+        for counter in (self.slot, self.quota_use):
+            if counter is not None:
+                counter.move(caller)
         if self._expiry is not None:
             self._expiry.cancel()
             self._expiry = None
         if caller.expires_ms:
             left_s = max(0.0, caller.expires_ms / 1000 - time.time())
-            self.wake_after(min(left_s, EXPIRY_LOOK_SECONDS), expire, self)
+            self.set_expiry_timer(min(left_s, EXPIRY_LOOK_SECONDS), expire, self)
 
-    def wake_after(self, seconds: float, work: Callable[..., Any], *arguments: Any) -> None:
-        """Call a function once after a delay, for a credential that expires."""
+    def set_expiry_timer(self, seconds: float, work: Callable[..., Any], *arguments: Any) -> None:
+        """Set the timer that handles the expiry of the credential."""
         self._expiry = asyncio.get_running_loop().call_later(seconds, work, *arguments)
 
     def admit_stream(self, id: int) -> None:
         """Check that one more stream may be opened, before a change that opens it is made.
 
         Raises:
-            Exhausted: The connection has too many, or its user, or all have.
+            Exhausted: The stream limit of the connection, the user or the member is reached.
             InvalidRequest: The id names an open stream already.
         """
         if id in self.streams:
@@ -299,16 +300,17 @@ class Connection(Responder):
     ) -> None:
         """Register a stream, so that the client can cancel it and give credit by ``id``.
 
-        To be called before request ``id`` is answered.
+        Call this before answering request ``id``.
 
         Args:
-            id: The request that opens it.
+            id: The id of the request that opens it.
             stream: The stream.
-            request: What was asked for.
-            is_admitted: Whether `admit_stream` let it pass; what it follows has happened since.
+            request: The request, kept to re-authorize the stream.
+            is_admitted: Whether `admit_stream` was already called, before the change that opens the
+                stream.
 
         Raises:
-            Exhausted: The connection has too many.
+            Exhausted: A stream limit is reached.
             InvalidRequest: The id names an open stream already.
         """
         if not is_admitted:
@@ -319,7 +321,7 @@ class Connection(Responder):
         self.streams[id] = stream
         if self.quota_use is not None:
             self.quota_use.hold(len(self.streams))
-        if len(self.requests) > 2 * len(self.streams) + FORGOTTEN_MAX:
+        if len(self.requests) > 2 * len(self.streams) + STALE_REQUESTS_MAX:
             self.requests = {
                 stream_id: self.requests[stream_id] for stream_id in self.streams if stream_id != id
             }
@@ -334,7 +336,7 @@ class Connection(Responder):
         return stream
 
     def unanswered(self) -> None:
-        """Count a request as done that gets no answer."""
+        """Count a request as finished without answering it."""
         self.in_flight -= 1
 
     def spawn(self, id: int, work: Coroutine[Any, Any, None]) -> None:
@@ -343,7 +345,7 @@ class Connection(Responder):
             work.close()
             return
         task = self._run(self._guard(id, work))
-        task.add_done_callback(lambda _: work.close())  # Cancelled at once, it has never begun.
+        task.add_done_callback(lambda _: work.close())  # It may be cancelled before it starts.
 
     def _run(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run a coroutine as a task that is cancelled when the connection ends."""
@@ -423,10 +425,10 @@ class OneCall(Connection):
     def open_stream(
         self, id: int, stream: OpenStream, request: Struct, *, is_admitted: bool = False
     ) -> None:
-        """Refuse it.
+        """Refuse to open a stream.
 
         Raises:
-            UnknownOperation: Always; streams need a connection that stays.
+            UnknownOperation: Always; streams need a persistent connection.
         """
         stream.cancel()
         raise UnknownOperation("streams need a WebSocket or a streaming route")

@@ -1,6 +1,6 @@
-"""The table of operations: for each type of request the function that serves it.
+"""The dispatcher: maps each request type to the function that serves it.
 
-Built from the operations of the keyspace, the sessions, the cluster and the domains.
+The table is built from the operations of the keyspace, the sessions, the cluster and the domains.
 Serving a change costs a few function calls: no task, no future, no logging.
 """
 
@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from msgspec import Struct
 
+from coordinator.api.answer_cache import AnswerCache
 from coordinator.api.auth.authentication import address_of
 from coordinator.api.auth.authorization import authorize, redact
 from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import Check, check_struct
 from coordinator.api.connection import Connection, OneCall
-from coordinator.api.kept_answers import KeptAnswers
 from coordinator.api.limits.large_changes import COUNTED_CHANGES, SMALL_BYTES, LargeChangeBudget
 from coordinator.api.limits.settings import Limits
 from coordinator.api.listing import Lister
@@ -55,18 +55,18 @@ if TYPE_CHECKING:
     from coordinator.replica.requests import Outcome
 
 Serve = Callable[[Any, int, Any], None]
-"""Serves a request: connection, id, body."""
+"""A handler; it takes the connection, the request's id and its body."""
 AddSecrets = Callable[[Any], Any] | None
-"""Makes the client's answer of a result, where it holds more than the log keeps: a new secret."""
+"""Adds to a result what the log must not store, such as a new secret."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
 
-class ServingTable(dict[type[Any], Serve]):
-    """What serves each type of request; made when the first of them comes.
+class HandlerTable(dict[type[Any], Serve]):
+    """The handlers by request type; each is built on first use.
 
     Args:
-        make: Makes it for a type.
+        make: Builds the handler for a request type.
     """
 
     def __init__(self, make: Callable[[type[Any]], Serve]) -> None:
@@ -74,21 +74,21 @@ class ServingTable(dict[type[Any], Serve]):
         self._make = make
 
     def __missing__(self, kind: type[Any]) -> Serve:
-        """Make what serves a type of request."""
         serve = self[kind] = self._make(kind)
         return serve
 
 
 class Dispatcher:
-    """Serves every operation: through its table, or by `call`, which awaits the answer.
+    """Serves all operations: connections use `table` directly, other callers await `call`.
 
     Attributes:
-        table: What serves each type of request; raises for what is wrong with it.
+        table: The handlers by request type. A handler raises if it refuses the request at once.
         served: How many requests of each type were served, by tag.
-        plain: Tells of requests of some types whether they can be proposed with others.
-        times: How long they took.
-        large_change_budget: What all clients together have in flight of large changes.
-        accounts: What each client asks for.
+        plain: For some request types, the predicate for whether a request can be proposed in a
+            batch.
+        times: The durations of requests.
+        large_change_budget: Limits the bytes of large changes in flight, over all clients.
+        accounts: Counts the requests of each client.
     """
 
     def __init__(
@@ -110,8 +110,8 @@ class Dispatcher:
                 assert kind.is_change == is_change, f"{kind.__name__} is of another kind"
                 self.operations[kind] = operation
         self._counts = {str(kind.__struct_config__.tag): [0] for kind in self.operations}
-        self._kept_answers = KeptAnswers()
-        self.table = ServingTable(self._compile)
+        self._answer_cache = AnswerCache()
+        self.table = HandlerTable(self._compile)
         self.plain = {
             kind: operation.is_plain
             for kind, operation in self.operations.items()
@@ -131,11 +131,11 @@ class Dispatcher:
             The revision that the answer carries, and the result.
 
         Raises:
-            CoordinatorError: What it was refused with.
+            CoordinatorError: The operation was refused.
         """
         if type(body) not in self.operations:
             raise UnknownOperation(f"unknown operation {type(body).__name__!r}")
-        # Each request may come on a connection of its own: its port tells nobody apart.
+        # Each request may have a connection of its own, so the port does not identify a client.
         self.accounts.count(address_of(caller.origin))
         size = _check_size(body, self.limits.request_bytes)
         large_bytes = size if size > SMALL_BYTES and isinstance(body, COUNTED_CHANGES) else 0
@@ -165,7 +165,7 @@ class Dispatcher:
                 requests.remove(request)
                 failures.append((request.id, error))
 
-    # ------------------------------------------------------------- making the table
+    # ------------------------------------------------------------- building the handlers
 
     def _compile(self, kind: type[Any]) -> Serve:
         operation, count = self.operations[kind], self._counts[str(kind.__struct_config__.tag)]
@@ -177,7 +177,7 @@ class Dispatcher:
         elif isinstance(operation, Query):
             serve = _query(kind, partial(_answer_query, operation), check, count)
         elif isinstance(operation, ListQuery):
-            serve = _query(kind, Lister(kind, operation, self._kept_answers).serve, check, count)
+            serve = _query(kind, Lister(kind, operation, self._answer_cache).serve, check, count)
         else:
             serve = _live(operation, check, count)
         return self.times.measured(kind, serve)
@@ -215,7 +215,8 @@ class Dispatcher:
                 is_retry = id < connection.first_id
                 if not is_retry or prepare_secrets is not None or not was_decided(connection, id):
                     raise retry_error(connection, id, error) from error
-                # The log has the outcome of the first try, and gives it whatever is wrong by now.
+                # The first attempt was decided: the state machine returns that outcome, despite
+                # this error.
                 submit(connection, id, body, None, connection.sent_ms)
 
         async def prepared(connection: Connection, id: int, body: Any, sent_ms: int) -> None:
@@ -237,13 +238,13 @@ class Dispatcher:
             if prepare is not None:
                 prepare(body, caller, id)
             if add_secrets is not None:
-                done = partial(_applied_with_more, connection, id, add_secrets)
+                done = partial(_applied_extended, connection, id, add_secrets)
             elif show is not None:
-                done = partial(_applied_with_more, connection, id, _shown(node, show, body))
+                done = partial(_applied_extended, connection, id, _shown(node, show, body))
             elif after is not None:
-                done = partial(_applied_then, connection, id, body, after)
+                done = partial(_applied_with_hook, connection, id, body, after)
             elif completion is not None:
-                done = partial(_applied_and_completed, connection, id, body, completion)
+                done = partial(_applied_with_completion, connection, id, body, completion)
             else:
                 done = partial(applied, connection, id)
             propose(
@@ -280,7 +281,7 @@ def _checks(kind: type[Struct], operation: Operation) -> Check | None:
 
 
 def _check_size(body: Struct, most: int) -> int:
-    """Give the size of a request, unless it is too large."""
+    """Return the encoded size of a request; raise `RequestTooLarge` above ``most`` bytes."""
     size = len(_encode(body))
     if size > most:
         raise RequestTooLarge(TOO_LARGE, field="request", limit=most)
@@ -291,11 +292,11 @@ def _check_size(body: Struct, most: int) -> int:
 
 
 def applied(connection: Connection, id: int, outcome: Outcome) -> None:
-    """Answer a change with what has become of it."""
+    """Answer a change with its outcome."""
     try:
         error = outcome.error
         if outcome.pending is not None and not connection.is_closed:
-            connection.spawn(id, _answer_filled(connection, id, outcome))
+            connection.spawn(id, _answer_with_old_values(connection, id, outcome))
         elif error is None:
             connection.answer(id, outcome.revision, outcome.result)
         else:
@@ -308,10 +309,10 @@ def _shown(node: Node, show: Callable[[Any, Any, Any], Any], body: Any) -> Calla
     return lambda result: show(NowView(node.keyspace), body, result)
 
 
-def _applied_with_more(
+def _applied_extended(
     connection: Connection, id: int, answer_of: Callable[[Any], Any], outcome: Outcome
 ) -> None:
-    """Answer with a result and what belongs to it, which the log does not keep, such as secrets."""
+    """Answer a change with ``answer_of(result)``, which adds data that is not in the log."""
     try:
         if outcome.error is None:
             connection.answer(id, outcome.revision, answer_of(outcome.result))
@@ -328,13 +329,13 @@ async def _authorize_early(connection: Connection, body: Any) -> None:
         Unauthenticated: The caller has to log in.
         PermissionDenied: The caller has no permission.
     """
-    if not may_ask(connection, body):
+    if not _is_authorized(connection, body):
         # The caller may have got the permission in a change that this member has yet to apply.
         await fresh(connection.node)
         authorize(connection.node, connection.caller, body)
 
 
-async def _answer_filled(connection: Connection, id: int, outcome: Outcome) -> None:
+async def _answer_with_old_values(connection: Connection, id: int, outcome: Outcome) -> None:
     """Answer a change that also read an old revision, once its values are read from disk."""
     try:
         for part in outcome.pending or ():
@@ -347,7 +348,7 @@ async def _answer_filled(connection: Connection, id: int, outcome: Outcome) -> N
     connection.answer(id, outcome.revision, outcome.result)
 
 
-def _applied_then(
+def _applied_with_hook(
     connection: Connection,
     id: int,
     body: Any,
@@ -363,14 +364,14 @@ def _applied_then(
     applied(connection, id, outcome)
 
 
-def _applied_and_completed(
+def _applied_with_completion(
     connection: Connection,
     id: int,
     body: Any,
     completion: Callable[[Node, Any], Awaitable[None] | None],
     outcome: Outcome,
 ) -> None:
-    """Answer a change once what follows from it is done as well."""
+    """Answer a change once its `Change.completion` has finished too."""
 
     async def answer(completed: Awaitable[None]) -> None:
         await completed
@@ -385,7 +386,7 @@ def _applied_and_completed(
 
 
 def refusal(error: tuple[str, str, dict[str, Any]]) -> CoordinatorError:
-    """Make the exception for an error of the state machine."""
+    """Convert an error of the state machine to its exception."""
     exception = error_from_wire(*error)
     assert isinstance(exception, CoordinatorError)
     return exception
@@ -405,9 +406,9 @@ def _live(operation: Live, check: Check | None, count: list[int]) -> Serve:
             raise node.refusal
         if check is not None:
             check(body)
-        is_free = authorizes_itself or not node.machine.auth.enabled
-        if must_be_fresh or not (is_free or (at_once and may_ask(connection, body))):
-            # This member may have yet to apply what is asked for, or the caller's permission.
+        is_authorized = authorizes_itself or not node.machine.auth.enabled
+        if must_be_fresh or not (is_authorized or (at_once and _is_authorized(connection, body))):
+            # This member may not have applied the requested state, or the caller's permission, yet.
             work = partial(_serve_authorized, inner, connection, id, body)
             node.read(partial(connection.after_read, id, work))
         else:
@@ -420,8 +421,8 @@ def _spawn(work: Any, connection: Connection, id: int, body: Any) -> None:
     connection.spawn(id, work(connection, id, body))
 
 
-def may_ask(connection: Connection, body: Any) -> bool:
-    """Tell whether a caller is authorized, by the state that this member has applied."""
+def _is_authorized(connection: Connection, body: Any) -> bool:
+    """Return whether a caller is authorized, by the state that this member has applied."""
     try:
         authorize(connection.node, connection.caller, body)
     except CoordinatorError:

@@ -1,4 +1,4 @@
-"""What a domain gives to the API."""
+"""The declaration through which a domain plugs into the API."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ _NO_EVENTS = DomainEvents()
 
 @dataclass(frozen=True)
 class DomainApi:
-    """A domain as the API sees it: its operations by request type.
+    """A domain's operations by request type, and its hooks into the member.
 
     Attributes:
-        duty: For what a domain has to do by itself, such as to tell the time. Given the member, it
-            makes the function that is called several times a second; an exception there stops the
+        duty: The domain's background work, such as proposing what is due. Given the member, it
+            returns a function that is called several times a second; an exception there stops the
             member.
         other_routes: HTTP routes that are written by hand.
-        tallies: Make what counts its records for metrics.
-        found_by: The kinds of its records whose names a search looks at.
-        events: What it tells of the last hour, and finds wrong.
-        parts: What it has besides, with a list and a page of its own, such as consumer groups: by
-            that name the kinds of its records, the one that has the names first.
+        tallies: Factories of the tallies that count its records for metrics.
+        found_by: The record kinds whose names are searchable.
+        events: Its contribution to the member's event log and findings.
+        parts: Its sub-resources that have their own list and page, such as consumer groups. Maps
+            each one's name to its record kinds; the first kind holds the objects' names.
     """
 
     domain: Domain
@@ -54,11 +54,11 @@ class DomainApi:
 
 
 Titles = Mapping[tuple[str, str], str]
-"""What people call something of a domain, by the domain and the kind of its records."""
+"""The user-facing name of a sub-resource, by domain and record kind."""
 
 
 def titles_of(domains: Iterable[DomainApi]) -> Titles:
-    """Give what is not called as its domain is, such as consumer groups."""
+    """Return the names of all `DomainApi.parts`, such as consumer groups."""
     return {
         (domain.domain.name, kind): part
         for domain in domains

@@ -1,4 +1,4 @@
-"""Encode answers with long lists in turns with what others ask for."""
+"""Encode answers with long lists in turns with other requests."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.codec import Codec
 
 ITEMS_PER_TURN: Final = 1000
-"""How many items of a list are written in one turn."""
+"""How many items of a list are encoded in one turn."""
 
 
 def long_list_of(value: Struct) -> str:
-    """Name the field of a struct that has a long list of structs; empty if there is none."""
+    """Return the name of the field that holds a long list of structs; empty if there is none."""
     for name in value.__struct_fields__:
         items = getattr(value, name)
         if isinstance(items, list) and len(items) > ITEMS_PER_TURN and isinstance(items[0], Struct):
@@ -26,7 +26,7 @@ def long_list_of(value: Struct) -> str:
 
 
 async def encoded_in_turns(node: Node, codec: Codec, value: Struct) -> Struct | Raw:
-    """Encode a struct if it has a long list; `Codec.encode_result` takes either."""
+    """Pre-encode a struct if it has a long list; `Codec.encode_result` takes either form."""
     field = long_list_of(value)
     if not field:
         return value

@@ -1,6 +1,6 @@
-"""How long each operation takes, until its answer is ready to be sent.
+"""Measure how long each operation takes until its answer is ready to be sent.
 
-Measuring begins when somebody asks for it: until then it costs a request nothing but a look.
+Measuring starts when the durations are first requested. Until then it costs a request one check.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     Serve = Callable[[Any, int, Any], None]
 
 BOUNDS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0)
-"""Buckets of an operation, in seconds."""
+"""Histogram buckets, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,18 +35,18 @@ class Timer:
 
 
 Clocks = dict[int, tuple[float, Timer, Caller, Any]]
-"""When requests without an answer began, by id, and who asked for what."""
+"""For each pending request by id: its start time, timer, caller and body."""
 
 
 class OperationTimes:
     """Measures the operations of a dispatcher's table.
 
     Args:
-        table: What serves each type of request, as far as there were any.
-        kinds: All types.
+        table: The handlers built so far, by request type.
+        kinds: All request types.
 
     Attributes:
-        slow: The slowest of them.
+        slow: The slowest requests.
     """
 
     def __init__(self, table: dict[type[Any], Serve], kinds: Collection[type[Any]]) -> None:
@@ -56,7 +56,7 @@ class OperationTimes:
         self.slow = SlowRequests()
 
     def begin(self) -> None:
-        """Measure from now on; may be called again."""
+        """Start measuring; further calls have no effect."""
         if self._times:
             return
         self.slow.begin()
@@ -66,16 +66,16 @@ class OperationTimes:
             self._table[kind] = self.measured(kind, serve)
 
     def measured(self, kind: type[Any], serve: Serve) -> Serve:
-        """Give what serves a type of request and measures it, if that has begun."""
+        """Wrap a handler so that it is timed, if measuring has started."""
         return _timed(serve, self._times[kind]) if self._times else serve
 
     def start_first(self, connection: Responder, kind: type[Any], id: int, body: Any) -> None:
-        """Note that requests were taken together, past the table: the first stands for all."""
+        """Time the first request of a batch that bypassed the table; it stands for all of them."""
         if self._times and connection.clocks is not None:
             connection.clocks[id] = perf_counter(), self._times[kind], connection.caller, body
 
     def read(self) -> Iterable[tuple[Labels, Histogram]]:
-        """Give the times of the operations that somebody asked for."""
+        """Yield the histogram of each operation that has been measured at least once."""
         for timer in self._times.values():
             if any(timer.times.counts):
                 yield (("operation", timer.operation),), timer.times
@@ -92,7 +92,7 @@ def _timed(serve: Serve, timer: Timer) -> Serve:
 
 
 def stop(clocks: Clocks, id: int) -> None:
-    """Count the time of a request that is answered now, if it is measured."""
+    """Record the duration of a request that is being answered, if it is timed."""
     started = clocks.pop(id, None)
     if started is not None:
         began, timer, caller, body = started

@@ -1,4 +1,4 @@
-"""Read the system keyspace for queries, now or at a past revision."""
+"""Read the keyspace for queries, now or at a past revision, without blocking the event loop."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 CHUNK_RECORDS: Final = 100
-"""How many records a portion has: what a listing makes of them is one piece of work."""
+"""Records in one chunk; a listing processes one chunk per step."""
 RECORDS_AT_ONCE: Final = 500
-"""What needs no more records is answered without a pause."""
+"""A read of up to this many records is answered without yielding to the event loop."""
 RECORDS_PER_TURN: Final = 400
 LARGE_KEYS: Final = 2500
-"""A range for which more keys are walked is read in turns with other requests."""
+"""A range that scans more keys is read in turns with other requests."""
 CHUNKS_PER_TURN: Final = 4
-"""How many portions of a range are read in one turn."""
+"""How many chunks of a range are read in one turn."""
 
 OutcomeT = TypeVar("OutcomeT")
 
 
 class NowView:
-    """The published state. To be used at once, not kept.
+    """A view of the published state; valid only until the event loop's next turn.
 
     Attributes:
-        revision: That of the state.
-        records_read: How many records were read of it so far.
+        revision: The revision of the state.
+        records_read: How many records have been read through this view.
     """
 
     def __init__(self, keyspace: Keyspace) -> None:
@@ -77,7 +77,7 @@ class NowView:
         return records
 
     def chunks(self, start: bytes, end: bytes) -> Iterator[list[KeyValue]]:
-        """Read the records with start <= key < end in portions."""
+        """Yield the records with start <= key < end in chunks."""
         if start >= end:
             return
         keyspace = self._keyspace
@@ -105,23 +105,23 @@ class NowView:
         return result.count
 
     def lease_keys(self, lease: int) -> list[bytes]:
-        """Give the keys of the records that hang on a lease, in order."""
+        """Return the keys of the records attached to a lease, in order."""
         return self._keyspace.lease_keys(lease, SYSTEM)
 
-    def shows_now(self, ranges: Sequence[KeyRange]) -> bool:
-        """Tell whether the records of some ranges are still the same."""
+    def is_current(self, ranges: Sequence[KeyRange]) -> bool:
+        """Return whether the records in these ranges are still current."""
         return True
 
     @property
     def leases(self) -> LeaseTable:
-        """The leases that there are now."""
+        """The current leases."""
         return self._keyspace.leases
 
 
 class PinnedView(NowView):
-    """The state as it was published when this was made, also after pauses.
+    """A view pinned to the revision at which it was created; it stays valid across turns.
 
-    `in_turns` makes it.
+    `in_turns` creates and closes it.
     """
 
     def __init__(self, keyspace: Keyspace) -> None:
@@ -150,7 +150,7 @@ class PinnedView(NowView):
         return records
 
     def chunks(self, start: bytes, end: bytes) -> Iterator[list[KeyValue]]:
-        """Read the records with start <= key < end in portions."""
+        """Yield the records with start <= key < end in chunks."""
         if start < end:
             for records in self.space.chunks(start, end, CHUNK_RECORDS):
                 self.records_read += len(records) or CHUNK_RECORDS
@@ -162,38 +162,38 @@ class PinnedView(NowView):
         return self.space.count(start, end) if start < end else 0
 
     def lease_keys(self, lease: int) -> list[bytes]:
-        """Give the keys of the records that hang on a lease, in order."""
+        """Return the keys of the records attached to a lease, in order."""
         return self.space.lease_keys(lease)
 
-    def shows_now(self, ranges: Sequence[KeyRange]) -> bool:
-        """Tell whether the records of some ranges are still the same; right after a step only."""
+    def is_current(self, ranges: Sequence[KeyRange]) -> bool:
+        """Return whether the records in these ranges are current; only valid right after a step."""
         return not any(self.space.has_changed(start, end) for start, end in ranges if start < end)
 
 
 def at_once(node: Node, begin: Callable[[View], Steps[OutcomeT]]) -> tuple[int, OutcomeT] | None:
-    """Read the published state, unless that takes more than a few thousand records.
+    """Read the published state in this turn, unless that needs `RECORDS_AT_ONCE` records or more.
 
     Args:
         node: The member.
-        begin: Gives the steps of the reading, of the view. Between two steps it reads no more than
-            one portion of `View.chunks`, and what belongs to its records.
+        begin: Given the view, returns the steps of the read. One step reads at most one chunk of
+            `View.chunks`, plus the records that belong to it.
 
     Returns:
-        The revision and the outcome; None if it has to be read `in_turns`.
+        The revision and the result; None if it has to be read `in_turns`.
     """
     view = NowView(node.keyspace)
-    outcome = do_steps(begin(view), view, RECORDS_AT_ONCE)
+    outcome = _run_steps(begin(view), view, RECORDS_AT_ONCE)
     return None if outcome is None else (view.revision, outcome)
 
 
 async def in_turns(node: Node, begin: Callable[[View], Steps[OutcomeT]]) -> tuple[int, OutcomeT]:
-    """Read the state that is published now, however much it is, in turns with other requests."""
+    """Read any amount of the state at the current revision, in turns with other requests."""
     async with node.turns:
         view = PinnedView(node.keyspace)
         try:
             await pause(node, view.space)
             steps = begin(view)
-            while (outcome := do_steps(steps, view, RECORDS_PER_TURN)) is None:
+            while (outcome := _run_steps(steps, view, RECORDS_PER_TURN)) is None:
                 await pause(node, view.space)
             return view.revision, outcome
         finally:
@@ -201,19 +201,19 @@ async def in_turns(node: Node, begin: Callable[[View], Steps[OutcomeT]]) -> tupl
 
 
 async def read_long(node: Node, begin: Callable[[View], Steps[OutcomeT]]) -> OutcomeT:
-    """Read the published state `at_once` or `in_turns`, and give the outcome."""
+    """Read the published state `at_once` if possible, else `in_turns`; return the result."""
     return (at_once(node, begin) or await in_turns(node, begin))[1]
 
 
 async def in_steps(node: Node, view: View, steps: Steps[OutcomeT]) -> OutcomeT:
-    """Do the steps of a reading of the past, in turns with other requests."""
-    while (outcome := do_steps(steps, view, RECORDS_PER_TURN)) is None:
+    """Run the steps of a read of a past revision, in turns with other requests."""
+    while (outcome := _run_steps(steps, view, RECORDS_PER_TURN)) is None:
         await node.turns.next()
     return outcome
 
 
-def do_steps(steps: Steps[OutcomeT], view: View, most: int) -> OutcomeT | None:
-    """Do steps until so many records were read; gives the outcome, or None if there are more."""
+def _run_steps(steps: Steps[OutcomeT], view: View, most: int) -> OutcomeT | None:
+    """Run steps until ``most`` records were read; return the result, or None if unfinished."""
     last = view.records_read + most
     while view.records_read < last:
         if (outcome := advance(steps, 1)) is not None:
@@ -221,24 +221,24 @@ def do_steps(steps: Steps[OutcomeT], view: View, most: int) -> OutcomeT | None:
     return None
 
 
-def joined(portions: Iterator[list[OutcomeT]]) -> Steps[list[OutcomeT]]:
-    """Give everything that comes in portions."""
+def joined(batches: Iterator[list[OutcomeT]]) -> Steps[list[OutcomeT]]:
+    """Concatenate batches into one list, one batch per step."""
     items: list[OutcomeT] = []
-    for portion in portions:
-        items += portion
+    for batch in batches:
+        items += batch
         yield
     return items
 
 
 async def pause(node: Node, space: PinnedSpace) -> None:
-    """Let others have their turn, and go on reading the same state."""
+    """Yield to other requests, then wait until the pinned state can be read again."""
     await node.turns.next()
     while not space.catch_up():
         await node.turns.next()
 
 
 class PastView:
-    """Records of a past revision, gathered beforehand."""
+    """A view of records that were loaded from a past revision."""
 
     def __init__(self, revision: int, records: dict[bytes, KeyValue]) -> None:
         self.revision = revision
@@ -265,7 +265,7 @@ class PastView:
         return records
 
     def chunks(self, start: bytes, end: bytes) -> Iterator[list[KeyValue]]:
-        """Read the records with start <= key < end in portions."""
+        """Yield the records with start <= key < end in chunks."""
         last = bisect_left(self._keys, end)
         for at in range(bisect_left(self._keys, start), last, CHUNK_RECORDS):
             records = self._records[at : min(at + CHUNK_RECORDS, last)]
@@ -277,11 +277,11 @@ class PastView:
         return max(0, bisect_left(self._keys, end) - bisect_left(self._keys, start))
 
     def lease_keys(self, lease: int) -> list[bytes]:
-        """Give the keys of the records that hung on a lease, in order."""
+        """Return the keys of the records that were attached to a lease, in order."""
         return [record.key for record in self._records if record.lease == lease]
 
-    def shows_now(self, ranges: Sequence[KeyRange]) -> bool:
-        """Tell whether the records of some ranges are still the same: nobody knows."""
+    def is_current(self, ranges: Sequence[KeyRange]) -> bool:
+        """Return False: a past view can't tell whether its records are still current."""
         return False
 
 
@@ -297,11 +297,11 @@ async def filled(node: Node, result: RangeResult | PendingRange) -> RangeResult:
 
 
 async def past_view(node: Node, ranges: list[KeyRange], revision: int) -> PastView:
-    """Gather the system records of some ranges as they were at a revision.
+    """Load the system records in these ranges as they were at a revision.
 
     Raises:
-        Compacted: The revision is gone.
-        FutureRevision: The revision is still to come.
+        Compacted: The revision is compacted.
+        FutureRevision: The revision does not exist yet.
     """
     records: dict[bytes, KeyValue] = {}
     for start, end in ranges:
@@ -312,7 +312,7 @@ async def past_view(node: Node, ranges: list[KeyRange], revision: int) -> PastVi
 
 
 def is_large_range(keyspace: Keyspace, op: Range) -> bool:
-    """Tell whether so many keys are walked for a range that it is read in slices."""
+    """Return whether a range scans so many keys that it has to be read in turns."""
     if not op.range_end:
         return False
     store, upper = keyspace.stores[op.space], upper_bound(op.range_end)
@@ -325,11 +325,11 @@ def is_large_range(keyspace: Keyspace, op: Range) -> bool:
 
 
 async def read_range(node: Node, op: Range) -> RangeResult:
-    """Read a range in turns with what others ask for, however large it is.
+    """Read a range of any size, in turns with other requests.
 
     Raises:
-        Compacted: The revision that it asks for is gone.
-        FutureRevision: That revision is still to come.
+        Compacted: The requested revision is compacted.
+        FutureRevision: The requested revision does not exist yet.
     """
     if not is_large_range(node.keyspace, op):
         return await filled(node, node.keyspace.range(op))
@@ -354,17 +354,17 @@ async def _read_present(node: Node, op: Range) -> RangeResult:
 
 async def _read_past(node: Node, op: Range) -> RangeResult:
     keyspace = node.keyspace
-    check_readable(keyspace, op.revision)
+    _check_readable(keyspace, op.revision)
     store = keyspace.stores[op.space]
     past = past_steps(store, op, op.revision, keyspace.revision, keyspace.resolve)
     while (part := advance(past, CHUNKS_PER_TURN)) is None:
         await node.turns.next()
-        check_readable(keyspace, op.revision)
+        _check_readable(keyspace, op.revision)
     return await filled(node, part)
 
 
-def check_readable(keyspace: Keyspace, revision: int) -> None:
-    """Refuse a revision that is gone, or still to come."""
+def _check_readable(keyspace: Keyspace, revision: int) -> None:
+    """Raise if a revision is compacted, or does not exist yet."""
     if revision > keyspace.revision:
         raise refusals.future_revision(revision, keyspace.revision)
     if revision < keyspace.compact_revision:
@@ -383,7 +383,7 @@ def advance(steps: Steps[OutcomeT], count: int) -> OutcomeT | None:
 
 
 async def lease_times(node: Node, leases: list[int]) -> list[int]:
-    """Ask the leader for how many milliseconds leases live on; -1 for one that does not exist.
+    """Ask the leader for the remaining milliseconds of leases; -1 for one that does not exist.
 
     Raises:
         CoordinatorError: No leader has answered.
@@ -398,10 +398,10 @@ async def fresh(node: Node, *, serializable: bool = False) -> None:
 
     Args:
         node: The member.
-        serializable: Whether what it has applied by now will do.
+        serializable: Whether the state that it has already applied is enough.
 
     Raises:
-        CoordinatorError: No leader has confirmed how much that is.
+        CoordinatorError: No leader has confirmed the read index.
     """
     confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     node.read(partial(_resolve, confirmed), serializable=serializable)

@@ -6,7 +6,7 @@ WebSocket, over HTTP, in both codecs. There are four kinds:
 * a `Change` becomes a command in the replicated log;
 * a `Query` reads a few records of the state, now or at a past revision;
 * a `ListQuery` reads any number of them;
-* a `Live` operation talks to the connection itself: streams, keepalives, the greeting.
+* a `Live` operation uses the connection directly: streams, keepalives, the greeting.
 """
 
 from __future__ import annotations
@@ -32,9 +32,8 @@ def chosen_id(caller: Caller, request_id: int) -> int:
     """Choose the id of an object that a request creates; a retry gives the same id.
 
     Returns:
-        A positive int63 of 16 hexadecimal digits, so that ids line up where people read them.
-        It depends on the client and the request only, so that a retry chooses the same; for
-        plain HTTP, which has no request ids, it is random.
+        A positive int63 with exactly 16 hexadecimal digits, so that ids line up in listings. It is
+        derived from the client and request ids; for plain HTTP, which has neither, it is random.
     """
     if not caller.client:
         return 1 << 61 | secrets.randbits(61)
@@ -49,22 +48,22 @@ class View(ListableRecords, Protocol):
     records_read: int
 
     def lease_keys(self, lease: int) -> list[bytes]:
-        """Give the keys of the records that hang on a lease, in order."""
+        """Return the keys of the records attached to a lease, in order."""
 
-    def shows_now(self, ranges: Sequence[KeyRange]) -> bool:
-        """Tell whether the records of some ranges are still the same."""
+    def is_current(self, ranges: Sequence[KeyRange]) -> bool:
+        """Return whether the records in these ranges are still current."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class _Operation:
-    """What all kinds of operations declare.
+    """The fields that all kinds of operations share.
 
     Attributes:
-        checks_fields: Whether ``check`` stands in for the general checks of a request's fields: it
-            is faster, or has errors of its own.
-        about_member: Whether it tells of the member itself, and is served even while the member's
-            state is known to be wrong.
-        route: Where it is served over HTTP; None for what only a WebSocket has.
+        checks_fields: Whether ``check`` replaces the generic field checks, because it is faster or
+            has its own errors.
+        about_member: Whether it reports on the member itself, and so is served even while the
+            member's state is known to differ from the majority's.
+        route: Its HTTP route; None if it is only served over the WebSocket.
     """
 
     checks_fields: bool = False
@@ -79,21 +78,21 @@ class Change(_Operation):
     Attributes:
         check: Raises `InvalidRequest` for a malformed request. Runs before the request reaches the
             log, so that the log has only valid commands.
-        prepare: Fills fields that this member chooses, such as a new id, in place. Given the
-            request, the caller and the request's id (0 for plain HTTP). A retry of a request
-            must give the same command again, or it is refused as another one: choose ids
-            with `chosen_id`, never by chance alone.
-        admit: Called after ``check``: raises to refuse the request by a limit, or by the state.
-        prepare_secrets: Awaited before ``prepare``, once the caller is authorized: fills fields
-            that take time, such as the hash of a password. It may return a function that adds
-            secrets to the result for the client; the log does not keep them.
-        after: Called on the connection once the change is applied, with the request's id,
-            the request and the result, before the answer leaves; opens streams that follow.
-        completion: Gives what is awaited between the change and its answer; None if nothing is.
-        show: Makes the client's answer of the state, the request and the result, where it tells
-            more than the log has to keep. It must leave the result as it is.
-        is_plain: Tells whether a request is valid, and can be proposed together with others like
-            it: ``check`` is not called for those. Goes with none of the others but ``check``.
+        prepare: Fills in the fields that this member chooses, such as a new id. Takes the request,
+            the caller and the request's id (0 for plain HTTP). A retry must produce the same
+            command, or it is refused as a different one: choose ids with `chosen_id`, never at
+            random.
+        admit: Called after ``check``; raises to refuse the request because of a limit or the state.
+        prepare_secrets: Awaited before ``prepare``, once the caller is authorized; fills in fields
+            that are slow to compute, such as a password hash. May return a function that adds
+            secrets to the client's result; the log does not store them.
+        after: Called once the change is applied and before it is answered, with the connection, the
+            request's id, the request and the result. Opens follow-up streams.
+        completion: Returns an awaitable that must finish before the answer is sent, or None.
+        show: Builds the answer from the state, the request and the result, if the client gets more
+            than the log stores. It must not modify the result.
+        is_plain: Returns whether a request is valid and can be proposed in a batch; ``check`` is
+            skipped for such requests. Can't be combined with any hook but ``check``.
     """
 
     check: Callable[[Any], None] | None = None
@@ -110,10 +109,10 @@ class Change(_Operation):
 
 @dataclass(frozen=True, kw_only=True)
 class ChangeOrRead(Change):
-    """A change that may turn out to be none; it is answered like a `Live` operation then.
+    """A change whose read-only requests are answered like a `Live` operation, without the log.
 
     Attributes:
-        only_reads: Tells whether a request, which is not checked yet, changes nothing.
+        only_reads: Returns whether a request changes nothing; called before it is validated.
         read: Answers such a request.
     """
 
@@ -128,8 +127,8 @@ class Query(_Operation):
     Attributes:
         answer: Computes the result from the view.
         check: As for `Change`.
-        ranges: The system keys that ``answer`` reads, needed to read them at a past
-            revision; such a request carries the revision in its field ``revision``.
+        ranges: Returns the key ranges that ``answer`` reads. Needed to read a past revision, which
+            the request names in its field ``revision``.
     """
 
     answer: Callable[[View, Any], Any]
@@ -139,15 +138,15 @@ class Query(_Operation):
 
 @dataclass(frozen=True)
 class Live(_Operation):
-    """A request that is served at the connection, such as a stream or a login.
+    """A request whose handler uses the connection directly, such as a stream or a login.
 
     Attributes:
-        serve: Given the connection, the request's id and the request; answers through the
-            connection, at once or later. A coroutine function runs in a task.
+        serve: Takes the connection, the request's id and the request, and answers through the
+            connection, now or later. A coroutine function runs in a task.
         check: As for `Change`.
-        at_once: Whether the caller is authorized by the state that this member has applied,
-            without asking the leader for how new that is. For streams, which are re-authorized
-            when users or roles change, and for what has to work without a leader.
+        at_once: Whether to serve it without a read index if the applied state authorizes the
+            caller. For streams, which are re-authorized when users or roles change, and for
+            operations that must work without a leader.
         authorizes_itself: Whether ``serve`` authorizes the caller, or everybody may call it.
         fresh: Whether it waits, as a `Query` does, until this member has applied every change
             that was acknowledged before the request.
@@ -162,24 +161,24 @@ class Live(_Operation):
 
 @dataclass(frozen=True)
 class ListQuery(_Operation):
-    """A request for a list, however long it is.
+    """A request for a list of any length.
 
-    It is put together in turns with what others ask for, from the state at one revision, and
-    answered whole, or page by page if the request has a ``limit``.
+    The list is built from one revision, in turns with other requests. It is answered whole, or page
+    by page if the request has a ``limit``.
 
     Attributes:
-        items: Gives the items in portions, in the order of their names, of the view and the
-            request: those behind the name in ``request.page``. It reads what may be long by
-            `View.chunks`, and makes no more than one portion of the items of one chunk.
+        items: Given the view and the request, yields batches of items sorted by name, starting
+            after ``request.page``. It must read long ranges with `View.chunks`, and put the items
+            of at most one chunk into a batch.
         check: As for `Change`.
         ranges: As for `Query`.
-        named_by: The field of the items that has the name behind which the next page begins.
-        leased_by: The field of the items that has their lease, for the leader to fill
-            ``remaining_ms``; empty if they have none.
-        size_of: Gives the bytes of an item, if it may have many: then a list comes in pages, each
-            of which ends with the item that fills it.
-        is_kept: Whether to remember the last answers, as it is asked for often: only for what
-            depends on the records in ``ranges`` and nothing else.
+        named_by: The item field whose value is the cursor for the next page.
+        leased_by: The item field that holds a lease, whose ``remaining_ms`` the leader fills in;
+            empty if there is none.
+        size_of: Returns the size of an item in bytes, for items that may be large. The list is then
+            also paged by size; a page ends with the batch that fills it.
+        is_kept: Whether to cache recent answers. Only for frequent queries whose answer depends on
+            nothing but the records in ``ranges``.
     """
 
     items: Callable[[View, Any], Iterator[list[Any]]]

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def was_decided(connection: Connection, id: int) -> bool:
-    """Tell whether this member knows the outcome of a change, and may give it to its caller."""
+    """Return whether this member knows a change's outcome and may return it to the caller."""
     machine, caller = connection.node.machine, connection.caller
     if not caller.actor and machine.auth.enabled:
         return False
@@ -25,7 +25,7 @@ def was_decided(connection: Connection, id: int) -> bool:
 
 
 def retry_error(connection: Connection, id: int, error: CoordinatorError) -> CoordinatorError:
-    """Give the error to answer request ``id`` with, when ``error`` refuses it before the log."""
+    """Return the error for request ``id``, which ``error`` refused before it reached the log."""
     if id < connection.first_id and isinstance(error, NotApplied):
         return refused_retry(error)
     return error

@@ -1,4 +1,4 @@
-"""Proposes the plain changes of a frame together: they are most of what busy clients send."""
+"""Propose the plain changes of a frame as one batch; they are most of a busy client's traffic."""
 
 from __future__ import annotations
 
@@ -21,17 +21,18 @@ def propose_run(
     start: int,
     is_plain: Callable[[Any], bool],
 ) -> int | None:
-    """Propose the requests of a frame from one on, as far as they are alike and plain.
+    """Propose a run of consecutive plain requests of the same type.
 
     Args:
-        connection: Where they came.
+        connection: The connection that received them.
         requests: All requests of the frame.
-        start: The first one to propose.
-        is_plain: Tells it of a request of its kind.
+        start: The index of the first request of the run.
+        is_plain: The `Change.is_plain` of that request's type.
 
     Returns:
-        How many were proposed. The next one has to be served by itself: it is another one, or was
-        sent before. None if that holds for all, because the member has to look at each.
+        How many were proposed. The next request must be served individually: it has another type,
+        is not plain, or may be a retry. None if all requests of the frame must be served
+        individually.
     """
     node, caller = connection.node, connection.caller
     client, actor, first_id = caller.client, caller.actor, max(connection.first_id, 1)

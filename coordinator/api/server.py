@@ -32,11 +32,11 @@ if TYPE_CHECKING:
 
 BACKLOG = 1024
 PROGRESS_SECONDS = 5
-"""Pause between progress notices of watches that asked for them and have nothing else to tell."""
-UNWANTED_SECONDS = 10.0
-"""Pause between two lines in the log about connections that did not come in."""
+"""Interval of progress notifications to idle watches that asked for them."""
+REJECTION_LOG_SECONDS = 10.0
+"""Minimum interval between log lines about rejected TLS connections."""
 STOP_SECONDS = 1.5
-"""How long clients and requests under way may take when the server stops."""
+"""Grace period for clients and pending requests when the server stops."""
 
 
 class CannotListen(Exception):
@@ -44,14 +44,14 @@ class CannotListen(Exception):
 
 
 Sockets: TypeAlias = "Sequence[tuple[socket.socket, TlsCredentials | None]]"
-"""Where somebody connects, and what is shown and accepted there; None without TLS."""
+"""Listening sockets, each with its TLS credentials, or None for plain HTTP."""
 
 
 def listen(config: Config) -> Sockets:
     """Bind every address of ``--listen-client-urls``; connections are refused until it serves.
 
     Raises:
-        CannotListen: One is taken, or not of this machine.
+        CannotListen: An address is in use, or does not belong to this machine.
         ConfigError: A file for TLS can't be used.
     """
     return _bind(config, config.listen_client_urls, "--listen-client-urls")
@@ -61,7 +61,7 @@ def listen_for_probes(config: Config) -> Sockets:
     """Bind every address of ``--listen-metrics-urls``.
 
     Raises:
-        CannotListen: One is taken, or not of this machine.
+        CannotListen: An address is in use, or does not belong to this machine.
         ConfigError: A file for TLS can't be used.
     """
     return _bind(config, config.listen_metrics_urls, "--listen-metrics-urls")
@@ -80,14 +80,14 @@ def _bind(config: Config, urls: Sequence[str], flag: str) -> Sockets:
         for listener, _ in bound:
             listener.close()
         raise CannotListen(
-            f"cannot listen on {url}: {error.strerror or error}. {_mends(error)}choose another "
+            f"cannot listen on {url}: {error.strerror or error}. {_advice(error)}choose another "
             f"address with {flag}"
         ) from error
     return bound
 
 
-def _mends(error: OSError) -> str:
-    """Give the beginning of the advice for an address that can't be used."""
+def _advice(error: OSError) -> str:
+    """Return the first part of the advice for an address that can't be bound."""
     return {
         errno.EADDRINUSE: "Stop what uses it, or ",
         errno.EADDRNOTAVAIL: "This machine does not have that address: ",
@@ -98,8 +98,8 @@ def _mends(error: OSError) -> str:
 def _web_socket(
     serving: Serving, config: uvicorn.Config, server_state: ServerState, app_state: dict[str, Any]
 ) -> asyncio.Protocol:
-    """Make the protocol object of a WebSocket, by the path that the client asked for."""
-    if serving.covers_sockets(app_state["path"]):
+    """Create the protocol for a WebSocket, depending on the requested path."""
+    if serving.is_app_websocket(app_state["path"]):
         from coordinator.api.websocket.application import ApplicationSocket
 
         return ApplicationSocket(serving, config, server_state, app_state)
@@ -107,7 +107,7 @@ def _web_socket(
 
 
 class Server(uvicorn.Server):
-    """Serves an application until told to stop."""
+    """Serves an application until `stop` is called."""
 
     def __init__(
         self, app: Any, serving: Serving, sockets: Sockets, probe_sockets: Sockets = ()
@@ -142,11 +142,13 @@ class Server(uvicorn.Server):
         )
         if self._credentials is not None:
             serving.credentials.append(self._credentials)
-        self._unwanted = LogThrottle(UNWANTED_SECONDS, logging.getLogger("coordinator.tls"))
+        self._rejection_log = LogThrottle(
+            REJECTION_LOG_SECONDS, logging.getLogger("coordinator.tls")
+        )
         self._stop = asyncio.Event()
 
     def stop(self) -> None:
-        """Ask it to stop; `until_stopped` returns soon after."""
+        """Ask the server to stop; `until_stopped` returns soon after."""
         self.should_exit = True
         self._stop.set()
 
@@ -191,7 +193,7 @@ class Server(uvicorn.Server):
             backlog=BACKLOG,
             plain=raw_answer(InvalidRequest("this address speaks TLS: use https")),
             refuse=lambda reason: raw_answer(PermissionDenied(reason)),
-            warn=lambda text: self._unwanted.warn(text, time.monotonic()),
+            warn=lambda text: self._rejection_log.warn(text, time.monotonic()),
         )
         listener.start()
         return listener
@@ -203,26 +205,26 @@ class Server(uvicorn.Server):
 
     async def main_loop(self) -> None:
         """Update the date header and send progress to idle watches, until stopped."""
-        notices = 0
+        ticks = 0
         while not self.should_exit:
             await self.on_tick(0)
             if self._credentials is not None:
                 self._credentials.refresh()
-            notices += 1
-            if notices % PROGRESS_SECONDS == 0:
-                await self._tell_progress()
+            ticks += 1
+            if ticks % PROGRESS_SECONDS == 0:
+                await self._send_progress()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(1.0):
                     await self._stop.wait()
 
-    async def _tell_progress(self) -> None:
-        """Tell idle watches how far they have come, in turns with what clients ask for."""
+    async def _send_progress(self) -> None:
+        """Send progress notifications to idle watches, in turns with other requests."""
         node = self._serving.node
         for _ in node.hub.progress_steps():
             await node.turns.next()
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        """Stop accepting, announce the end to every client, and wait for requests in flight."""
+        """Stop accepting, notify every client of the shutdown, and wait for requests in flight."""
         serving = self._serving
         for server in self.servers:
             server.close()

@@ -1,4 +1,4 @@
-"""What all connections of a member share: limits, quotas, decoders and lists of open streams."""
+"""The state that all connections of a member share: limits, quotas, decoders, open streams."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     MakeHttp2 = Callable[[set[Any], tuple[str, int], ConnectionSlot], asyncio.Protocol]
 
 
-TOLD_PER_TURN: Final = 250
-"""Clients that are told of a new leader before others get their turn."""
+NOTIFIED_PER_TURN: Final = 250
+"""How many clients are notified of a new leader in one turn."""
 
 
 class StreamedAnswer(Protocol):
@@ -48,24 +48,25 @@ class Serving:
 
     Attributes:
         node: The member.
-        dispatcher: Its operations.
-        connection_slots: Who is connected.
-        origin_check: Who may talk to it.
-        authenticator: Who they are.
-        limits: What each may ask.
-        quotas: What each user takes.
+        dispatcher: Serves the operations.
+        connection_slots: Counts and limits the open connections.
+        origin_check: Validates the ``Host`` and ``Origin`` headers.
+        authenticator: Identifies callers.
+        limits: The limits for clients.
+        quotas: Counts the connections and streams of each user.
         decoders: Frame decoders by subprotocol.
         websockets: Every WebSocket, as keys.
-        http_streams: Every stream over HTTP, and what it has of its user's share.
-        partial_requests: What they hold of requests to come.
-        large_change_budget: What they hold of large changes that are not decided yet.
-        credentials: What the client port shows and accepts, if it speaks TLS.
-        reauthorizer: Ends the streams that their callers may not have any more.
-        http2: Makes the protocol of a connection that begins with HTTP/2's preface, of the set
-            in which the server keeps its connections, the client's host and port, and its place;
-            None if it is not spoken.
-        health_answers: How often ``/health`` said that the member is well, and that it is not.
-        covers_sockets: Tells whether the application answers the WebSockets of a path itself.
+        http_streams: The open HTTP streams, each with its share of the user's quota.
+        partial_requests: Limits the memory of partly received requests.
+        large_change_budget: Limits the memory of large changes in flight.
+        credentials: The TLS credentials of the client port; empty without TLS.
+        reauthorizer: Ends streams whose callers have lost permission.
+        http2: Creates the protocol for a connection that starts with the HTTP/2 preface, given the
+            server's set of connections, the client's address and its slot; None if HTTP/2 is not
+            served.
+        health_answers: How many ``/health`` requests were answered as healthy (True) and unhealthy
+            (False).
+        is_app_websocket: Returns whether the ASGI application handles the WebSockets at a path.
         leader_wait: Lets requests of etcd's clients wait for a leader.
     """
 
@@ -93,12 +94,12 @@ class Serving:
         self.partial_requests = PartialRequests(limits.unfinished_bytes, self.large_change_budget)
         self.credentials: list[TlsCredentials] = []
         self.http2: MakeHttp2 | None = None
-        self.covers_sockets: Callable[[str], bool] = lambda path: False
+        self.is_app_websocket: Callable[[str], bool] = lambda path: False
         self.health_answers = {True: 0, False: 0}
         self.leader_wait = LeaderWait(node.group.leader_watch, config.election_timeout)
-        node.group.leader_watch.on_lost.append(self._send_away)
-        node.on_refusal.append(self._answer_nobody)
-        node.group.leader_watch.on_found.append(self._tell_of_leader)
+        node.group.leader_watch.on_lost.append(self._on_leader_lost)
+        node.on_refusal.append(self._on_refusal)
+        node.group.leader_watch.on_found.append(self._on_leader_found)
         self.reauthorizer = Reauthorizer(node, authenticator, self.connections)
         node.on_tick.append(self.reauthorizer.tick)
 
@@ -111,11 +112,11 @@ class Serving:
         members = self.node.machine.members.values()
         return [url for member in members for url in member.client_urls]
 
-    def _send_away(self) -> None:
+    def _on_leader_lost(self) -> None:
         """Ask clients to connect to another member, as this one has lost the leader.
 
-        They send unanswered requests again there. Clients that can read without a leader get a
-        notice and stay until they have found a member with a leader; so do streams over HTTP.
+        They resend their unanswered requests there. Clients that can read without a leader are only
+        notified, and stay until they have found a member with a leader; so do HTTP streams.
         """
         error = NoLeader("the member has lost the leader")
         for websocket in list(self.websockets):
@@ -124,32 +125,32 @@ class Serving:
         for stream in list(self.http_streams):
             stream.stand_still(self.node.group.leader_watch.leaderless_ms)
 
-    def _answer_nobody(self, error: CoordinatorError) -> None:
+    def _on_refusal(self, error: CoordinatorError) -> None:
         """Disconnect all clients, as this member's state differs from the others'."""
         for websocket in list(self.websockets):
             websocket.send_away(error, "wrong state")
         for stream in list(self.http_streams):
             stream.stop(error)
 
-    def _tell_of_leader(self) -> None:
-        """Tell the clients that have stayed that there is a leader again."""
+    def _on_leader_found(self) -> None:
+        """Notify the remaining clients that there is a leader again."""
         for stream in list(self.http_streams):
             stream.stand_still(0)
         self._announce(iter(list(self.websockets)))
 
     def _announce(self, websockets: Iterator[WebSocketConnection]) -> None:
-        """Tell some clients how the member stands, and the others when others had their turn."""
-        some = list(islice(websockets, TOLD_PER_TURN))
-        for websocket in some:
+        """Send the member's status to a batch of clients, and schedule the next batch."""
+        batch = list(islice(websockets, NOTIFIED_PER_TURN))
+        for websocket in batch:
             websocket.announce()
-        if len(some) == TOLD_PER_TURN:
+        if len(batch) == NOTIFIED_PER_TURN:
             self.node.turns.soon(partial(self._announce, websockets))
 
     def admit_stream(self, stream: StreamedAnswer, caller: Caller) -> None:
         """Register a streaming HTTP response, and count it against its user's quota.
 
         Raises:
-            Exhausted: There are too many.
+            Exhausted: The limit of HTTP streams is reached.
         """
         quota_use = QuotaUse(self.quotas, self.quotas.http_streams, caller)
         quota_use.check(caller)

@@ -1,4 +1,4 @@
-"""Keeps the slowest requests of the last hour, with who asked; a bounded number of them."""
+"""A bounded log of the slowest requests of the last hour, with their callers."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ if TYPE_CHECKING:
     from coordinator.api.auth.caller import Caller
 
 SLOW_SECONDS: Final = 0.05
-"""What takes less is not slow."""
+"""Requests that take at least this long are logged."""
 KEPT_SECONDS: Final = 3600
 KEPT_MAX: Final = 100
 SUBJECT_MAX: Final = 200
-"""Characters of a name or key that are kept."""
+"""Names and keys are truncated to this many characters."""
 _NAMED_BY: Final = ("name", "service", "topic", "pattern", "text", "prefix", "key", "session")
 
 
@@ -24,7 +24,7 @@ class SlowRequests:
     """The slowest requests that were answered.
 
     Attributes:
-        since_ms: Unix time from which on requests are measured; 0 for not yet.
+        since_ms: Unix time at which measuring started; 0 if it has not.
     """
 
     def __init__(self) -> None:
@@ -32,18 +32,18 @@ class SlowRequests:
         self._kept: list[SlowRequest] = []
 
     def begin(self) -> None:
-        """Note that requests are measured from now on."""
+        """Record that measuring starts now."""
         self.since_ms = _now_ms()
 
     def note(self, operation: str, body: Any, caller: Caller, seconds: float) -> None:
-        """Remember a slow request that is answered now."""
-        facts = (round(seconds * 1e6), _now_ms(), caller.actor, caller.origin)
-        self._kept.append(SlowRequest(operation, _subject(body), *facts))
+        """Record a slow request that is being answered."""
+        fields = (round(seconds * 1e6), _now_ms(), caller.actor, caller.origin)
+        self._kept.append(SlowRequest(operation, _subject(body), *fields))
         if len(self._kept) > 2 * KEPT_MAX:
             self._kept = self.slowest(KEPT_MAX)
 
     def slowest(self, limit: int) -> list[SlowRequest]:
-        """Give the slowest ones of the last hour."""
+        """Return the slowest requests of the last hour."""
         first_ms = _now_ms() - 1000 * KEPT_SECONDS
         kept = (request for request in self._kept if request.at_ms >= first_ms)
         return nlargest(limit, kept, key=lambda request: request.took_us)
@@ -54,7 +54,7 @@ def _now_ms() -> int:
 
 
 def _subject(body: Any) -> str:
-    """Name what a request was about."""
+    """Return the name or key that a request refers to."""
     for field in _NAMED_BY:
         value = getattr(body, field, None)
         if isinstance(value, bytes):

@@ -1,6 +1,6 @@
-"""The trace that a request belongs to, as its sender says in the header ``traceparent``.
+"""The trace context of a request, from its ``traceparent`` header.
 
-The format is that of W3C Trace Context. What is wrong there is ignored, as that standard wants it.
+The format is W3C Trace Context. An invalid header is ignored, as that standard requires.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _FORMAT: Final = re.compile(
 
 
 def trace_parent(header: str) -> str:
-    """Give a trace parent in the form of version 00; empty if it is none."""
+    """Parse a ``traceparent`` header and normalize it to version 00; empty if it is invalid."""
     parent = _FORMAT.fullmatch(header.strip())
     if parent is None or (parent["version"] == "00" and parent["more"]):
         return ""
@@ -28,11 +28,11 @@ def trace_parent(header: str) -> str:
 
 
 def is_sampled(parent: str) -> bool:
-    """Tell whether the caller records the trace."""
+    """Return whether the caller records the trace."""
     return bool(parent) and bool(int(parent[-2:], 16) & 1)
 
 
 def ids(parent: str) -> tuple[str, str]:
-    """Give the ids of the trace and of the caller's span."""
+    """Return the ids of the trace and of the caller's span."""
     _, trace, span, _ = parent.split("-")
     return trace, span

@@ -1,1 +1,1 @@
-"""Credentials: passwords, tokens, keys of API and signatures, and how often one may try."""
+"""Credentials: passwords, tokens, API keys, signing keys, and the limit on failed logins."""

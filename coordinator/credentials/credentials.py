@@ -1,7 +1,7 @@
 """Verifies tokens, API keys and client certificates, and issues tokens.
 
-What a token proved is cached, so that the next request with it costs one look-up, until it expires
-or the keys of tokens change.
+Verified JSON Web Tokens are cached until they expire or the signing keys change, so that the next
+request with the same token costs one lookup.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ if TYPE_CHECKING:
     from coordinator.config import Config
 
 CACHED_MAX: Final = 16_384
-"""Tokens whose proof is cached."""
+"""The number of verified tokens in the cache."""
 LONG_CHARACTERS: Final = 512
-"""Longer tokens are cached by their digest: there may be many."""
+"""Longer tokens are cached under their digest, to bound the cache's memory."""
 REVISIONS_AHEAD_MAX: Final = 10_000
-"""How many changes of users and roles a member may lag behind whoever issued a token."""
-OUTSIDE: Final = -1
-"""Instead of a revision: an outside issuer says who somebody is, and nothing of our passwords."""
+"""By how many revisions of users and roles a member may lag behind the issuer of a token."""
+EXTERNAL_REVISION: Final = -1
+"""The auth revision of tokens from an external issuer, which knows nothing of our passwords."""
 API_KEY: Final = re.compile(r"ck_([0-9a-f]{16})_([A-Za-z0-9_-]{43,128})")
 
 
@@ -45,19 +45,19 @@ class Credentials:
 
     Args:
         config: The settings.
-        auth: Gives users, roles and keys as they are now.
-        cluster: Gives the id of the cluster.
-        clock_ms: Gives Unix time.
-        share: Has all members share a secret; called with its name and itself.
+        auth: Returns the current users, roles and API keys.
+        cluster: Returns the id of the cluster.
+        clock_ms: Returns Unix time.
+        share: Replicates a secret to all members, given its name and value.
 
     Attributes:
         passwords: Hashes and compares passwords.
         keys: The keys that sign and verify tokens.
-        are_simple: Whether the tokens of this member are simple ones, which stay valid while they
+        issues_simple_tokens: Whether this member issues simple tokens, which stay valid while they
             are used.
 
     Raises:
-        WrongKey: A key that the settings name can't be used.
+        InvalidKey: A key that the settings name can't be used.
     """
 
     def __init__(
@@ -79,7 +79,7 @@ class Credentials:
         self._certificate_users: dict[str, str] = {}
         self._auth_revision = -1
         self._simple = SimpleTokens(lambda: auth().token_keys, setting.ttl_ms)
-        self.are_simple = setting.kind == SIMPLE
+        self.issues_simple_tokens = setting.kind == SIMPLE
         self.passwords = Passwords(config.password_cost)
         self.keys = KeyRing(
             config, setting, lambda: auth().token_keys, clock_ms, share, self._proofs.clear
@@ -93,13 +93,10 @@ class Credentials:
     # ------------------------------------------------------------ verifying
 
     def verify(self, credential: str) -> Proof:
-        """Verify a token or an API key, and give the user that it belongs to.
-
-        Args:
-            credential: A JSON Web Token, a simple token or an API key.
+        """Verify a JSON Web Token, a simple token or an API key, and return its identity.
 
         Raises:
-            CredentialRefused: It proves nothing.
+            CredentialRefused: The credential is not valid.
         """
         proof = self._verify(credential)
         if not proof.scope and self._revoked.holds(proof.user, credential):
@@ -111,8 +108,8 @@ class Credentials:
         """Revoke a token on this member.
 
         Returns:
-            What it proved until now; None for an API key, which is revoked by a command instead,
-            and for a credential that is not valid.
+            The identity that the token had; None for an invalid credential, and for an API key,
+            which is revoked by a command instead.
         """
         try:
             proof = self.verify(credential)
@@ -148,7 +145,7 @@ class Credentials:
             if len(self._proofs) >= CACHED_MAX:
                 self._proofs.clear()
             self._proofs[name] = proof
-        if proof.auth_revision == OUTSIDE:
+        if proof.auth_revision == EXTERNAL_REVISION:
             return replace(proof, auth_revision=auth.revision)
         return proof
 
@@ -167,14 +164,14 @@ class Credentials:
     def _verify_jwt(self, token: str, now_ms: int) -> Proof:
         kid = jwt.kid_of(token)
         if not self.keys.has(kid):
-            self.keys.look_for_new()
+            self.keys.reload_for_unknown_key()
             raise CredentialRefused("signed with a key that is not known")
-        if kid in self.keys.outside and kid not in self.keys.own():
-            claims = jwt.verify(token, self._outside_issuer(), now_ms / 1000)
+        if kid in self.keys.external and kid not in self.keys.own():
+            claims = jwt.verify(token, self._external_issuer(), now_ms / 1000)
             user = self._config.oidc_user_prefix + claims.subject
             if user == ROOT:
                 raise CredentialRefused("an outside issuer does not say who is root")
-            return Proof(user, OUTSIDE, expires_ms=claims.expires_ms)
+            return Proof(user, EXTERNAL_REVISION, expires_ms=claims.expires_ms)
         claims = jwt.verify(token, self._issuer(), now_ms / 1000)
         if claims.revision > self._auth().revision + REVISIONS_AHEAD_MAX:
             raise CredentialRefused("of a cluster that was restored from a backup of this one")
@@ -187,11 +184,12 @@ class Credentials:
         )
 
     def verify_certificate(self, names: Sequence[str]) -> Proof | None:
-        """Give the user of a client certificate; None if it has none.
+        """Return the identity of a client certificate; None if it matches no user.
 
         Args:
-            names: The names in it, the common name first: it stands for the user who has one of
-                them among its certificate names, else for the user of the common name.
+            names: The names in the certificate, the common name first. It identifies the user who
+                lists one of them as a certificate name, or else the user named like the common
+                name.
         """
         auth = self._auth()
         if auth.revision != self._auth_revision:
@@ -205,7 +203,7 @@ class Credentials:
         return None
 
     def _refresh_caches(self, auth: AuthStore) -> None:
-        """Update what is cached, as users, roles or keys have changed."""
+        """Update the caches after users, roles or keys have changed."""
         self._auth_revision = auth.revision
         if self.keys.has_new_secrets():
             self._proofs.clear()
@@ -219,9 +217,9 @@ class Credentials:
         """Issue a token.
 
         Args:
-            user: Whose it is.
-            revision: The revision of users and roles at which that was proved.
-            began_ms: Unix time of the login that it goes back to; 0 for now.
+            user: The user.
+            revision: The revision of users and roles at which the user was authenticated.
+            began_ms: Unix time of the original login; 0 for now.
 
         Returns:
             The token, and the Unix time in ms at which it expires; a simple one stays valid while
@@ -229,11 +227,11 @@ class Credentials:
 
         Raises:
             Conflict: The settings name no key to sign with.
-            Unavailable: The secret that the members share has not come here yet.
+            Unavailable: The shared secret has not reached this member yet.
         """
         await self.keys.ensure_shared_secret()
         now_ms = self._clock_ms()
-        if self.are_simple:
+        if self.issues_simple_tokens:
             return self._simple.issue(self.keys.secret_name(), user, revision, now_ms)
         key, life_s = self.keys.signing_key(), self._ttl_ms / 1000
         return jwt.issue(self._issuer(), key, user, revision, now_ms / 1000, life_s, began_ms)
@@ -242,18 +240,18 @@ class Credentials:
         audience = self._config.jwt_audience or f"{self._cluster():016x}"
         return jwt.Issuer(self._config.jwt_issuer, audience, self.keys.own())
 
-    def _outside_issuer(self) -> jwt.Issuer:
+    def _external_issuer(self) -> jwt.Issuer:
         config = self._config
         return jwt.Issuer(
-            config.oidc_issuer, config.oidc_audience, self.keys.outside, config.oidc_user_claim
+            config.oidc_issuer, config.oidc_audience, self.keys.external, config.oidc_user_claim
         )
 
 
 def new_api_secret() -> str:
-    """Choose the secret of an API key."""
+    """Generate the secret of an API key."""
     return secrets.token_urlsafe(32)
 
 
 def api_key_text(key: int, secret: str) -> str:
-    """Write an API key as its owner presents it."""
+    """Format an API key as its owner presents it."""
     return f"ck_{key:016x}_{secret}"

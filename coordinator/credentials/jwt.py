@@ -1,12 +1,11 @@
 """Issues and verifies JSON Web Tokens, with strict checks before python-jose sees one.
 
-python-jose believes more than it should: an algorithm that the token names, any depth of JSON, a
-token that never expires, extensions that it does not know. So a token is looked at before, and its
-claims after: its size, its three parts, the few members of its header that mean something here, the
-algorithm of the key that it names and no other, and the claims that every token must have. Whatever
-else may go wrong in it, the answer is `CredentialRefused`.
+python-jose accepts too much: any algorithm that the token names, any depth of JSON, tokens that
+never expire, unknown extensions. So this module checks a token's size, form and header first,
+allows only the algorithm of the named key, and then checks the required claims. Every failure
+raises `CredentialRefused`.
 
-The library is loaded with the first token: a member without users does without.
+python-jose is imported with the first token, so a member without users never loads it.
 """
 
 from __future__ import annotations
@@ -21,23 +20,23 @@ from typing import Any, Final
 import msgspec
 
 from coordinator.credentials.proof import CredentialRefused
-from coordinator.credentials.token_key import KID_CHARACTERS_MAX, TokenKey, WrongKey
+from coordinator.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
 
 TOKEN_BYTES_MAX: Final = 24_576
 """Issuers put groups, certificates and more into tokens; all headers of a request have 32 KiB."""
 LIFE_SECONDS_MAX: Final = 31 * 86_400
-"""A token that is good for longer is refused, whoever signed it."""
+"""A token with a longer lifetime is refused, whoever signed it."""
 SKEW_SECONDS: Final = 60
-"""How far the clock of who issued a token may be ahead."""
+"""How far the issuer's clock may be ahead."""
 USER_BYTES_MAX: Final = 256
 _FORM: Final = re.compile(r"([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)")
 _claims: Final = msgspec.json.Decoder(dict[str, Any])
 _KNOWN_TYPES: Final = ("", "jwt", "at+jwt", "jose")
-"""Media types of `typ`, in small letters and without ``application/``, as RFC 7515 has them."""
+"""Accepted values of ``typ``, lowercase and without ``application/``; see RFC 7515."""
 
 
 class _TokenHeader(msgspec.Struct):
-    """The members that mean something here; any other is passed over, as RFC 7515 demands."""
+    """The header parameters that are used; others are ignored, as RFC 7515 requires."""
 
     alg: str = ""
     kid: str = ""
@@ -55,10 +54,10 @@ class Claims:
     """The claims of a verified token.
 
     Attributes:
-        subject: Whom it is about.
-        expires_ms: Unix time from which on it says nothing.
-        revision: The revision of users and roles at which it was issued; 0 if it tells none.
-        began_ms: Unix time of the login that it goes back to, at the latest that of its issue.
+        subject: The user's name.
+        expires_ms: Unix time at which the token expires.
+        revision: The revision of users and roles at which it was issued; 0 if it has no such claim.
+        began_ms: Unix time of the original login; never later than the time of issue.
     """
 
     subject: str
@@ -73,7 +72,7 @@ class Issuer:
 
     Attributes:
         name: Its name, ``iss``.
-        audience: For whom its tokens are, ``aud``.
+        audience: The audience of its tokens, ``aud``.
         keys: Its keys, by their names.
         subject: The claim that names the user.
     """
@@ -85,15 +84,15 @@ class Issuer:
 
 
 def looks_like_jwt(text: str) -> bool:
-    """Tell whether a credential has the form of a JSON Web Token."""
+    """Return whether a credential has the form of a JSON Web Token."""
     return text.count(".") == 2
 
 
 def kid_of(token: str) -> str:
-    """Give the name of the key that a token says to be signed with.
+    """Return the key id in a token's header, without verifying the token.
 
     Raises:
-        CredentialRefused: It is no token that could be believed.
+        CredentialRefused: The token or its header is malformed.
     """
     return _header_of(token).kid
 
@@ -120,15 +119,10 @@ def _header_of(token: str) -> _TokenHeader:
 
 
 def verify(token: str, issuer: Issuer, now_seconds: float) -> Claims:
-    """Verify a token.
-
-    Args:
-        token: The token.
-        issuer: Who must have issued it.
-        now_seconds: Unix time.
+    """Verify that a token comes from ``issuer`` and is valid at the Unix time ``now_seconds``.
 
     Raises:
-        CredentialRefused: It proves nothing.
+        CredentialRefused: The token is not valid.
     """
     from jose import jws
 
@@ -141,16 +135,16 @@ def verify(token: str, issuer: Issuer, now_seconds: float) -> Claims:
     try:
         payload = jws.verify(token, key.verifying, [key.algorithm])
     except Exception as error:
-        # Of an attacker's bytes anything may come; nothing of it says more than this.
+        # Untrusted bytes can cause any exception; they all mean the same.
         raise CredentialRefused("its signature is wrong") from error
     try:
         claims = _claims.decode(payload)
     except (ValueError, RecursionError):
         raise CredentialRefused("its claims are no JSON object") from None
-    return _believed(claims, issuer, now_seconds)
+    return _check_claims(claims, issuer, now_seconds)
 
 
-def _believed(claims: dict[str, Any], issuer: Issuer, now_seconds: float) -> Claims:
+def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) -> Claims:
     if claims.get("iss") != issuer.name:
         raise CredentialRefused("of another issuer")
     audience = claims.get("aud")
@@ -198,24 +192,24 @@ def issue(
     """Issue a token.
 
     Args:
-        issuer: Who issues it.
-        key: What it is signed with.
-        user: Whom it is about.
-        revision: The revision of users and roles at which that was proved.
+        issuer: The issuer.
+        key: The signing key.
+        user: The user's name.
+        revision: The revision of users and roles at which the user was authenticated.
         now_seconds: Unix time.
-        life_seconds: How long it is good for.
-        began_ms: Unix time of the login that it goes back to; 0 for now.
+        life_seconds: The token's lifetime.
+        began_ms: Unix time of the original login; 0 for now.
 
     Returns:
-        The token, and the Unix time in ms from which on it is void.
+        The token, and the Unix time in ms at which it expires.
 
     Raises:
-        WrongKey: The key only verifies.
+        InvalidKey: The key only verifies.
     """
     from jose import jws
 
     if key.signing is None:
-        raise WrongKey("the key only verifies")
+        raise InvalidKey("the key only verifies")
     expires = math.ceil(now_seconds + life_seconds)
     claims = {
         "iss": issuer.name,

@@ -1,7 +1,7 @@
-"""Holds the keys that sign and verify tokens, and reads them again where they may change.
+"""Holds the keys that sign and verify tokens, and reloads those that may change.
 
-They come from the files of ``--auth-token`` or from a secret that all members share; tokens of an
-outside issuer are verified with the keys that it publishes.
+They come from the files of ``--auth-token`` or from a secret that all members share. Tokens of an
+external issuer are verified with the keys that it publishes.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from coordinator.credentials.jwt import kid_of, looks_like_jwt
 from coordinator.credentials.oidc import FETCH_SECONDS, fetch_key_set, load_key_set
 from coordinator.credentials.proof import CredentialRefused
 from coordinator.credentials.shared_secrets import choose_secret, is_due, new_secret
-from coordinator.credentials.token_key import TokenKey, WrongKey
+from coordinator.credentials.token_key import InvalidKey, TokenKey
 from coordinator_sdk.errors import Conflict, Unavailable
 from coordinator_sdk.trust import pem_of
 
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger("coordinator.credentials")
 
 REFRESH_MS: Final = 60_000
-"""Pause between two looks at the files and URLs that keys come from."""
+"""Interval at which key files and URLs are reloaded."""
 RETRY_MS: Final = 5_000
-"""The same after a failure, or for a key that a token names and that is not here."""
+"""The interval after a failure, and between reloads caused by an unknown key id."""
 
 
 class KeyRing:
@@ -39,17 +39,17 @@ class KeyRing:
 
     Args:
         config: The settings.
-        setting: That of tokens.
-        secrets: Gives the secrets that the members share, by name.
-        clock_ms: Gives Unix time.
-        share: Has all members share a secret; called with its name and itself.
-        on_refresh: Called whenever files and URLs have been read again.
+        setting: The parsed ``--auth-token``.
+        secrets: Returns the secrets that the members share, by name.
+        clock_ms: Returns Unix time.
+        share: Replicates a secret to all members, given its name and value.
+        on_refresh: Called after each reload of files and URLs.
 
     Attributes:
-        outside: The keys of the outside issuer, by name.
+        external: The keys of the external issuer, by name.
 
     Raises:
-        WrongKey: A key that the settings name can't be used.
+        InvalidKey: A key that the settings name can't be used.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class KeyRing:
         self._clock_ms = clock_ms
         self._share = share
         self._on_refresh = on_refresh
-        self.outside: dict[str, TokenKey] = {}
+        self.external: dict[str, TokenKey] = {}
         self._from_files: dict[str, TokenKey] = {}
         self._signing: TokenKey | None = None
         self._shared: dict[str, TokenKey] = {}
@@ -81,7 +81,7 @@ class KeyRing:
     # ------------------------------------------------------------ the keys
 
     def own(self) -> dict[str, TokenKey]:
-        """Give the keys of this cluster by name."""
+        """Return the keys of this cluster by name."""
         if not self._setting.is_shared:
             return self._from_files
         if self.has_new_secrets():
@@ -92,23 +92,23 @@ class KeyRing:
         return self._shared
 
     def has_new_secrets(self) -> bool:
-        """Tell whether the members share other secrets than when `own` was last asked."""
+        """Return whether the shared secrets have changed since the last call of `own`."""
         return list(self._secrets()) != list(self._shared)
 
     def has(self, kid: str) -> bool:
-        """Tell whether there is a key of this name."""
-        return kid in self.outside or kid in self.own()
+        """Return whether there is a key of this name."""
+        return kid in self.external or kid in self.own()
 
     def public_keys(self) -> dict[str, Any]:
-        """Give the public keys that tokens are verified with, as a JSON Web Key Set."""
+        """Return the public keys that tokens are verified with, as a JSON Web Key Set."""
         return {"keys": [key.public for key in self.own().values() if key.public is not None]}
 
     def signing_key(self) -> TokenKey:
-        """Give the key to sign tokens with.
+        """Return the key to sign tokens with.
 
         Raises:
             Conflict: The settings name none.
-            Unavailable: The secret that the members share has not come here yet.
+            Unavailable: The shared secret has not reached this member yet.
         """
         if self._setting.is_shared:
             return self.own()[self.secret_name()]
@@ -119,10 +119,10 @@ class KeyRing:
         return self._signing
 
     def secret_name(self) -> str:
-        """Give the name of the shared secret to sign tokens with.
+        """Return the name of the shared secret to sign tokens with.
 
         Raises:
-            Unavailable: It has not come here yet.
+            Unavailable: The shared secret has not reached this member yet.
         """
         name = choose_secret(self._secrets(), self._clock_ms())
         if not name:
@@ -132,7 +132,7 @@ class KeyRing:
     # ------------------------------------------------------------ sharing a secret
 
     async def ensure_shared_secret(self) -> None:
-        """Have the members share a secret if they need one to sign tokens."""
+        """Create and replicate a signing secret, if one is needed or due for rotation."""
         secrets = self._secrets()
         if not self._setting.is_shared or not is_due(secrets, self._clock_ms()):
             return
@@ -151,27 +151,27 @@ class KeyRing:
         finally:
             self._sharing = None
 
-    # ------------------------------------------------------------ reading keys again
+    # ------------------------------------------------------------ reloading
 
     def tick(self) -> None:
-        """Read the keys again now and then, as they may have changed; never blocks."""
+        """Start a reload of the keys if one is due; never blocks."""
         if _is_over(self._clock_ms(), self._refresh_ms, REFRESH_MS):
             self._refresh()
 
-    def look_for_new(self) -> None:
-        """Read the keys again for a token that names one that is not here: it may be new.
+    def reload_for_unknown_key(self) -> None:
+        """Reload the keys because a token names an unknown one, which may be new.
 
-        At most once per `RETRY_MS`, so that made-up names can't cause constant reading.
+        At most once per `RETRY_MS`, so that made-up key ids can't cause constant reloads.
         """
         now_ms = self._clock_ms()
         if _is_over(now_ms, self._retry_ms, RETRY_MS):
             self._retry_ms = now_ms + RETRY_MS
-            # What is being read at this moment may be from before the key was published.
+            # A reload in progress may have started before the key was published.
             self._refreshes_again = self._refreshing is not None
             self._refresh()
 
     async def wait_for_key(self, credential: str) -> None:
-        """Wait for the keys that are being read, if a token names one that is not here yet."""
+        """Wait for a reload in progress, if a token names a key that is not known yet."""
         for _ in range(2):
             refreshing = self._refreshing
             if refreshing is None or not looks_like_jwt(credential):
@@ -195,9 +195,9 @@ class KeyRing:
             await asyncio.to_thread(self._load)
             url = self._config.oidc_jwks_url
             if url:
-                self.outside = await asyncio.to_thread(fetch_key_set, url)
-        except WrongKey as error:
-            # What was good goes on being good: nobody is locked out by a file half written.
+                self.external = await asyncio.to_thread(fetch_key_set, url)
+        except InvalidKey as error:
+            # Keep the previous keys, so that a half-written file locks nobody out.
             logger.warning("could not read the keys of tokens, keeping the former: %s", error)
             pause_ms = RETRY_MS
         finally:
@@ -213,19 +213,19 @@ class KeyRing:
         file = self._config.oidc_jwks_file
         if file:
             try:
-                self.outside = load_key_set(file)
-            except WrongKey as error:
-                raise WrongKey(f"--oidc-jwks-file {file}: {error}") from None
+                self.external = load_key_set(file)
+            except InvalidKey as error:
+                raise InvalidKey(f"--oidc-jwks-file {file}: {error}") from None
 
     def close(self) -> None:
-        """Cancel what is in progress."""
+        """Cancel the background tasks."""
         for task in (self._refreshing, self._sharing):
             if task is not None:
                 task.cancel()
 
 
 def _is_over(now_ms: int, until_ms: int, pause_ms: int) -> bool:
-    """Whether a pause is over, also if the clock was ahead when it began."""
+    """Return whether a pause is over; also True if the clock was set back since it began."""
     return not now_ms < until_ms <= now_ms + pause_ms
 
 
@@ -233,10 +233,10 @@ def load_keys(setting: TokenSetting) -> tuple[dict[str, TokenKey], TokenKey | No
     """Read the keys that a setting names.
 
     Returns:
-        Those that verify by their names, and the one that signs; None if none does.
+        The verification keys by name, and the signing key, or None if there is none.
 
     Raises:
-        WrongKey: One can't be used; names its file.
+        InvalidKey: A key can't be used; the message names its file.
     """
     keys: dict[str, TokenKey] = {}
     signing: TokenKey | None = None
@@ -252,9 +252,9 @@ def load_keys(setting: TokenSetting) -> tuple[dict[str, TokenKey], TokenKey | No
             else:
                 key = read.public_key(pem_of(data), setting.sign_method)
         except OSError as error:
-            raise WrongKey(f"--auth-token {file}: {error.strerror or error}") from None
-        except WrongKey as error:
-            raise WrongKey(f"--auth-token {file}: {error}") from None
+            raise InvalidKey(f"--auth-token {file}: {error.strerror or error}") from None
+        except InvalidKey as error:
+            raise InvalidKey(f"--auth-token {file}: {error}") from None
         if key.signing is not None and (file == setting.priv_key or not setting.priv_key):
             signing = signing or key
         if key.kid not in keys or key.signing is not None:

@@ -1,7 +1,6 @@
-"""Reads and makes the keys that sign and verify tokens, each for one algorithm.
+"""Parses the keys that sign and verify tokens; each key is for one algorithm.
 
-Loads a library for cryptography, so it is imported where it is needed and not before: a member
-without users does without.
+This module loads ``cryptography``, so it is imported lazily: a member without users never needs it.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from jose import jwk
 from jose.exceptions import JOSEError
 from jose.utils import long_to_base64
 
-from coordinator.credentials.token_key import KID_CHARACTERS_MAX, TokenKey, WrongKey
+from coordinator.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -37,17 +36,17 @@ def secret_key(secret: bytes, kid: str = "") -> TokenKey:
     """Make a key for HS256.
 
     Args:
-        secret: At least `SECRET_BYTES_MIN` bytes, and no asymmetric key in disguise: whoever knows
-            a public key could sign with it.
-        kid: Its name; worked out of the secret, without giving it away, by default.
+        secret: At least `SECRET_BYTES_MIN` bytes. It must not be an asymmetric key, because anybody
+            who knows a public key could then sign with it.
+        kid: The key id; by default an HMAC derived from the secret, which does not reveal it.
 
     Raises:
-        WrongKey: It is too short, or an asymmetric key.
+        InvalidKey: It is too short, or an asymmetric key.
     """
     if len(secret) < SECRET_BYTES_MIN:
-        raise WrongKey(f"a secret for HS256 has at least {SECRET_BYTES_MIN} bytes")
+        raise InvalidKey(f"a secret for HS256 has at least {SECRET_BYTES_MIN} bytes")
     if _is_asymmetric(secret):
-        raise WrongKey("an asymmetric key or a certificate is no secret for HS256")
+        raise InvalidKey("an asymmetric key or a certificate is no secret for HS256")
     name = kid or _unpadded(hmac.digest(secret, b"kid", "sha256")[:12])
     key = _construct(secret, "HS256")
     return TokenKey(name, "HS256", key, key)
@@ -57,14 +56,14 @@ def private_key(data: bytes, algorithm: str) -> TokenKey:
     """Read a private key, PEM without a password.
 
     Raises:
-        WrongKey: It is none, or not for this algorithm.
+        InvalidKey: It is not a private key, or not for this algorithm.
     """
     try:
         key = serialization.load_pem_private_key(data, None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise WrongKey("it must be a private key, PEM, without a password") from None
+        raise InvalidKey("it must be a private key, PEM, without a password") from None
     if not isinstance(key, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey):
-        raise WrongKey(f"it must be a key for {algorithm}")
+        raise InvalidKey(f"it must be a key for {algorithm}")
     return _asymmetric(key.public_key(), algorithm, _construct(key, algorithm))
 
 
@@ -72,7 +71,7 @@ def public_key(data: bytes, algorithm: str) -> TokenKey:
     """Read a public key or a certificate, PEM.
 
     Raises:
-        WrongKey: It is neither, or not for this algorithm.
+        InvalidKey: It is neither, or not for this algorithm.
     """
     try:
         if b"CERTIFICATE" in data:
@@ -80,40 +79,40 @@ def public_key(data: bytes, algorithm: str) -> TokenKey:
         else:
             key = serialization.load_pem_public_key(data)
     except (ValueError, UnsupportedAlgorithm):
-        raise WrongKey("it must be a public key or a certificate, PEM") from None
+        raise InvalidKey("it must be a public key or a certificate, PEM") from None
     return _asymmetric(key, algorithm)
 
 
-def from_jwk(facts: Mapping[str, Any]) -> TokenKey:
+def from_jwk(fields: Mapping[str, Any]) -> TokenKey:
     """Read one key of a JSON Web Key Set.
 
     Raises:
-        WrongKey: It is none that signatures are verified with here.
+        InvalidKey: It is not a valid RS256 or ES256 signature key.
     """
-    algorithm = {"RSA": "RS256", "EC": "ES256"}.get(str(facts.get("kty")), "")
-    if not algorithm or facts.get("alg", algorithm) != algorithm:
-        raise WrongKey("keys are for RS256 or ES256")
-    if facts.get("use", "sig") != "sig":
-        raise WrongKey("it is not for signatures")
-    kid = facts.get("kid")
+    algorithm = {"RSA": "RS256", "EC": "ES256"}.get(str(fields.get("kty")), "")
+    if not algorithm or fields.get("alg", algorithm) != algorithm:
+        raise InvalidKey("keys are for RS256 or ES256")
+    if fields.get("use", "sig") != "sig":
+        raise InvalidKey("it is not for signatures")
+    kid = fields.get("kid")
     if not isinstance(kid, str) or not 0 < len(kid) <= KID_CHARACTERS_MAX:
-        raise WrongKey("it has no kid")
+        raise InvalidKey("it has no kid")
     try:
-        key = (_rsa_of if algorithm == "RS256" else _ec_of)(facts)
+        key = (_rsa_of if algorithm == "RS256" else _ec_of)(fields)
     except (KeyError, TypeError, ValueError, AttributeError):
-        raise WrongKey("it is broken") from None
+        raise InvalidKey("it is broken") from None
     return _asymmetric(key, algorithm, kid=kid)
 
 
-def _rsa_of(facts: Mapping[str, Any]) -> _PublicKey:
-    return rsa.RSAPublicNumbers(_number(facts["e"]), _number(facts["n"])).public_key()
+def _rsa_of(fields: Mapping[str, Any]) -> _PublicKey:
+    return rsa.RSAPublicNumbers(_number(fields["e"]), _number(fields["n"])).public_key()
 
 
-def _ec_of(facts: Mapping[str, Any]) -> _PublicKey:
-    if facts["crv"] != "P-256":
+def _ec_of(fields: Mapping[str, Any]) -> _PublicKey:
+    if fields["crv"] != "P-256":
         raise ValueError
     numbers = ec.EllipticCurvePublicNumbers(
-        _number(facts["x"]), _number(facts["y"]), ec.SECP256R1()
+        _number(fields["x"]), _number(fields["y"]), ec.SECP256R1()
     )
     return numbers.public_key()
 
@@ -128,7 +127,7 @@ def _asymmetric(key: object, algorithm: str, signing: Key | None = None, kid: st
     public: dict[str, str]
     if algorithm == "RS256" and isinstance(key, rsa.RSAPublicKey):
         if key.key_size < RSA_BITS_MIN:
-            raise WrongKey(f"an RSA key has at least {RSA_BITS_MIN} bits")
+            raise InvalidKey(f"an RSA key has at least {RSA_BITS_MIN} bits")
         rsa_numbers = key.public_numbers()
         public = {
             "e": long_to_base64(rsa_numbers.e).decode(),
@@ -148,7 +147,7 @@ def _asymmetric(key: object, algorithm: str, signing: Key | None = None, kid: st
             "y": _unpadded(numbers.y.to_bytes(32, "big")),
         }
     else:
-        raise WrongKey(f"it must be a key for {algorithm}")
+        raise InvalidKey(f"it must be a key for {algorithm}")
     # The thumbprint of RFC 7638: the members in the order of their names, without spaces.
     canonical = json.dumps(public, sort_keys=True, separators=(",", ":")).encode()
     name = kid or _unpadded(hashlib.sha256(canonical).digest())
@@ -160,7 +159,7 @@ def _construct(key: object, algorithm: str) -> Key:
     try:
         return jwk.construct(key, algorithm)  # type: ignore[arg-type]
     except JOSEError:
-        raise WrongKey(f"it must be a key for {algorithm}") from None
+        raise InvalidKey(f"it must be a key for {algorithm}") from None
 
 
 def _is_asymmetric(secret: bytes) -> bool:
@@ -184,7 +183,7 @@ def _is_asymmetric(secret: bytes) -> bool:
 
 
 def _is_jwk(text: bytes) -> bool:
-    # Random bytes may begin as JSON does, so what begins so isn't yet refused.
+    # A random secret may begin like JSON, so only a complete JSON object counts.
     try:
         return isinstance(json.loads(text), dict)
     except (ValueError, RecursionError):

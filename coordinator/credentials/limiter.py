@@ -1,12 +1,12 @@
 """Limits failed logins: per user, per address, and per user from one address.
 
-A bucket of tokens each: a failure takes one, time gives them back. The buckets are in tables of a
-fixed size, found by a keyed hash: nobody can push out the bucket of another, nor choose to share
-it, and names that do not exist take no memory.
+Each limit is a token bucket: a failure takes a token, and tokens refill over time. The buckets are
+in fixed-size tables indexed by a keyed hash. So an attacker can neither evict another's bucket nor
+choose to share it, and made-up names take no memory.
 
-Nobody locks out somebody else: one address alone can't empty the bucket of a user, because it gets
-fewer tries at one user than a user has altogether. Where a user has logged in before, it has a
-bucket that only who comes from there can empty, whatever others do at other places.
+One address alone can't lock a user out, because it gets fewer attempts per user than the user's own
+bucket holds. At an address where the user has logged in before, only the bucket of that pair
+applies, so failures elsewhere have no effect.
 """
 
 from __future__ import annotations
@@ -25,52 +25,54 @@ if TYPE_CHECKING:
 BUCKETS: Final = 8192
 USER_BURST: Final = 50
 USER_SECONDS: Final = 5.0
-"""After so long, a user may fail once more."""
+"""Time in which a user's bucket regains one token."""
 ADDRESS_BURST: Final = 20
 ADDRESS_SECONDS: Final = 2.0
 PAIR_BURST: Final = 20
 PAIR_SECONDS: Final = 10.0
-"""After so long, a user may fail once more from one address: later than from all together."""
+"""Time in which the bucket of a user and address regains one token; longer than `USER_SECONDS`."""
 LOGGED_IN_MAX: Final = 16_384
-"""Users with an address where they have logged in; of more, those are forgotten that were first."""
+"""How many pairs of user and address with a successful login are kept; the oldest are dropped."""
 
 
 class Buckets:
-    """A table of buckets, all alike.
+    """A fixed-size table of token buckets with the same settings.
 
     Args:
-        burst: What a full one holds.
-        seconds: After so long, one token comes back.
+        burst: The capacity of a bucket.
+        seconds: Time in which a bucket regains one token.
     """
 
     def __init__(self, burst: int, seconds: float) -> None:
         self._burst = burst
         self._seconds = seconds
         self._key = secrets.token_bytes(16)
-        self._left = [float(burst)] * BUCKETS
-        self._at = [0.0] * BUCKETS
+        self._tokens = [float(burst)] * BUCKETS
+        self._updated_at = [0.0] * BUCKETS
 
     def take(self, name: str, now: float) -> float:
         """Take a token.
 
         Returns:
-            0, or the seconds until there is one.
+            0 if a token was taken, else the seconds until one is available.
         """
-        place = self._place(name)
-        left = min(self._burst, self._left[place] + (now - self._at[place]) / self._seconds)
-        self._at[place] = now
-        if left < 1:
-            self._left[place] = left
-            return (1 - left) * self._seconds
-        self._left[place] = left - 1
+        index = self._index(name)
+        tokens = min(
+            self._burst, self._tokens[index] + (now - self._updated_at[index]) / self._seconds
+        )
+        self._updated_at[index] = now
+        if tokens < 1:
+            self._tokens[index] = tokens
+            return (1 - tokens) * self._seconds
+        self._tokens[index] = tokens - 1
         return 0.0
 
-    def give_back(self, name: str) -> None:
-        """Give a token back that was taken for what turned out well."""
-        place = self._place(name)
-        self._left[place] = min(self._burst, self._left[place] + 1)
+    def refund(self, name: str) -> None:
+        """Return a token to its bucket, for an attempt that does not count as a failure."""
+        index = self._index(name)
+        self._tokens[index] = min(self._burst, self._tokens[index] + 1)
 
-    def _place(self, name: str) -> int:
+    def _index(self, name: str) -> int:
         return int.from_bytes(_digest(name, self._key, 4), "big") % BUCKETS
 
 
@@ -90,10 +92,10 @@ class LoginLimiter:
         self._logged_in: dict[bytes, None] = {}
 
     def admit(self, user: str, address: str) -> LoginAttempt:
-        """Count a try as one that failed; `succeeded` takes that back.
+        """Count an attempt as failed in advance; `succeeded` reverses that.
 
         Raises:
-            Exhausted: Too many have failed, of that user or from that address.
+            Exhausted: Too many attempts have failed for that user or from that address.
         """
         now, network = self._clock(), network_of(address)
         pair = f"{network} {user}"
@@ -104,7 +106,7 @@ class LoginLimiter:
         for buckets, name in wanted:
             wait = buckets.take(name, now)
             if wait:
-                attempt.give_back()
+                attempt.refund()
                 raise Exhausted(
                     f"too many failed logins; try again in {int(wait) + 1} s",
                     limit="logins",
@@ -114,8 +116,8 @@ class LoginLimiter:
         return attempt
 
     def succeeded(self, attempt: LoginAttempt) -> None:
-        """Take an attempt back that succeeded, and remember its user at its address."""
-        attempt.give_back()
+        """Refund a successful attempt, and remember that its user has logged in from there."""
+        attempt.refund()
         digest = _digest(attempt.pair, self._key, 16)
         self._logged_in.pop(digest, None)
         self._logged_in[digest] = None
@@ -125,20 +127,20 @@ class LoginLimiter:
 
 @dataclass(frozen=True)
 class LoginAttempt:
-    """One attempt to log in, with what it took from each limit.
+    """One login attempt, with the tokens that it took.
 
     Attributes:
-        pair: Where it comes from, and the user.
-        taken: The buckets of which it took a token, and their names.
+        pair: The client's network and the user.
+        taken: The table and name of each bucket from which it took a token.
     """
 
     pair: str
     taken: list[tuple[Buckets, str]]
 
-    def give_back(self) -> None:
-        """Give back what it took."""
+    def refund(self) -> None:
+        """Refund the tokens that it took."""
         for buckets, name in self.taken:
-            buckets.give_back(name)
+            buckets.refund(name)
 
 
 def _digest(name: str, key: bytes, size: int) -> bytes:
@@ -146,7 +148,7 @@ def _digest(name: str, key: bytes, size: int) -> bytes:
 
 
 def network_of(address: str) -> str:
-    """Give what counts as one address: of IPv6 a /64, which is what one machine may have."""
+    """Return the unit in which addresses are counted: for IPv6 the /64, which one host may own."""
     if ":" not in address:
         return address
     try:

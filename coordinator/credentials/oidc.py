@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from coordinator import __version__
-from coordinator.credentials.token_key import TokenKey, WrongKey
+from coordinator.credentials.token_key import InvalidKey, TokenKey
 from coordinator_sdk.files import text_of
 from coordinator_sdk.trust import dialling_context
 
@@ -30,26 +30,26 @@ _decode = msgspec.json.Decoder(_IssuerKeys).decode
 
 
 def read_key_set(data: bytes) -> dict[str, TokenKey]:
-    """Read a JSON Web Key Set; keys that are of no use here are left out.
+    """Parse a JSON Web Key Set, skipping the keys that are not supported.
 
     Raises:
-        WrongKey: It is none, or none of its keys can be used.
+        InvalidKey: It is not a key set, or none of its keys can be used.
     """
     from coordinator.credentials.keys import from_jwk
 
     try:
         entries = _decode(text_of(data)).keys
     except (ValueError, RecursionError):
-        raise WrongKey("it must be a JSON Web Key Set") from None
+        raise InvalidKey("it must be a JSON Web Key Set") from None
     keys: dict[str, TokenKey] = {}
-    for facts in entries[:KEYS_MAX]:
+    for entry in entries[:KEYS_MAX]:
         try:
-            key = from_jwk(facts)
-        except WrongKey:
+            key = from_jwk(entry)
+        except InvalidKey:
             continue
         keys[key.kid] = key
     if not keys:
-        raise WrongKey("it holds no key for RS256 or ES256 with a kid")
+        raise InvalidKey("it holds no key for RS256 or ES256 with a kid")
     return keys
 
 
@@ -57,12 +57,12 @@ def load_key_set(file: str) -> dict[str, TokenKey]:
     """Read a JSON Web Key Set from a file.
 
     Raises:
-        WrongKey: It can't be read or used.
+        InvalidKey: It can't be read or used.
     """
     try:
         return read_key_set(Path(file).read_bytes()[: SET_BYTES_MAX + 1])
     except OSError as error:
-        raise WrongKey(f"{error.strerror or error}") from None
+        raise InvalidKey(f"{error.strerror or error}") from None
 
 
 class _RefuseRedirects(urllib.request.HTTPRedirectHandler):
@@ -73,18 +73,18 @@ class _RefuseRedirects(urllib.request.HTTPRedirectHandler):
 
 
 def fetch_key_set(url: str) -> dict[str, TokenKey]:
-    """Fetch a JSON Web Key Set. Blocks; redirections are not followed.
+    """Fetch a JSON Web Key Set. Blocks, and does not follow redirects.
 
     Raises:
-        WrongKey: It can't be had or used.
+        InvalidKey: It can't be fetched or used.
     """
-    secure = urllib.request.HTTPSHandler(context=dialling_context())
-    opener = urllib.request.build_opener(_RefuseRedirects, secure)
+    https_handler = urllib.request.HTTPSHandler(context=dialling_context())
+    opener = urllib.request.build_opener(_RefuseRedirects, https_handler)
     try:
-        # Filters in front of some issuers turn away what names itself as Python's library does.
+        # Some issuers' firewalls reject urllib's default User-Agent.
         request = urllib.request.Request(url, headers=_HEADERS)
         with opener.open(request, timeout=FETCH_SECONDS) as answer:
             data = answer.read(SET_BYTES_MAX + 1)
     except (OSError, ValueError) as error:
-        raise WrongKey(f"it could not be fetched: {type(error).__name__}") from None
+        raise InvalidKey(f"it could not be fetched: {type(error).__name__}") from None
     return read_key_set(data)

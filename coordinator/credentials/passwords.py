@@ -1,8 +1,7 @@
-"""Hashes passwords, and verifies them without telling by the time taken whether a user exists.
+"""Hashes and verifies passwords, without revealing through timing whether a user exists.
 
-What is kept is ``scrypt$<log2 n>$<r>$<p>$<salt>$<hash>``. Hashing takes long on purpose. It runs in
-a few threads of its own, and only so many wait for them, so that logins can take neither the
-processor nor the memory away from everything else.
+The stored form is ``scrypt$<log2 n>$<r>$<p>$<salt>$<hash>``. Hashing is slow on purpose. It runs in
+a small thread pool with a bounded queue, so that logins can't exhaust the CPU or the memory.
 """
 
 from __future__ import annotations
@@ -31,14 +30,14 @@ HASH_BYTES: Final = 32
 PASSWORD_BYTES_MAX: Final = 1024
 THREADS: Final = 2
 WAITING_MAX: Final = 256
-"""Passwords that wait for a thread; more are refused."""
-REMEMBERED_MAX: Final = 4096
-"""Users whose password was right and is compared quickly the next time."""
+"""How many hash computations may be pending; more are refused."""
+CACHED_MAX: Final = 4096
+"""How many users' verified passwords are cached."""
 _SCHEME: Final = "scrypt"
 
 
 def hash_password(password: str, salt: bytes, cost: int = COST_DEFAULT) -> str:
-    """Hash a password. Takes long.
+    """Hash a password; slow on purpose.
 
     Args:
         password: The password.
@@ -46,11 +45,11 @@ def hash_password(password: str, salt: bytes, cost: int = COST_DEFAULT) -> str:
         cost: log2 of the memory it takes, in KiB.
     """
     digest = _scrypt(password, salt, cost, BLOCK, PASSES)
-    return f"{_SCHEME}${cost}${BLOCK}${PASSES}${_text(salt)}${_text(digest)}"
+    return f"{_SCHEME}${cost}${BLOCK}${PASSES}${_base64(salt)}${_base64(digest)}"
 
 
 def verify_password(password: str, stored_hash: str) -> bool:
-    """Tell whether a password matches a stored hash. Takes long.
+    """Return whether a password matches a stored hash; slow on purpose.
 
     A hash in a form that this release does not know matches no password.
     """
@@ -65,7 +64,7 @@ def verify_password(password: str, stored_hash: str) -> bool:
 
 
 def check_password(password: str) -> None:
-    """Refuse a password that nobody can have.
+    """Validate the length of a password.
 
     Raises:
         InvalidRequest: It is empty, or too long.
@@ -89,7 +88,7 @@ def _scrypt(password: str, salt: bytes, cost: int, block: int, passes: int) -> b
     )
 
 
-def _text(data: bytes) -> str:
+def _base64(data: bytes) -> str:
     return b64encode(data).decode()
 
 
@@ -105,21 +104,22 @@ class Passwords:
         self._threads: ThreadPoolExecutor | None = None
         self._waiting = 0
         self._secret = secrets.token_bytes(32)
-        # Compared with when there is no such user, so that it takes as long as a wrong password.
-        self._nobody = f"{_SCHEME}${cost}${BLOCK}${PASSES}${'A' * 22}==${'A' * 43}="
-        self._right: dict[str, tuple[str, bytes]] = {}
+        # A dummy hash for unknown users, so that they take as long as a wrong password.
+        self._dummy_hash = f"{_SCHEME}${cost}${BLOCK}${PASSES}${'A' * 22}==${'A' * 43}="
+        self._verified: dict[str, tuple[str, bytes]] = {}
 
     async def hashed(self, password: str, client: int = 0, request: int = 0) -> str:
         """Hash a password.
 
         Args:
             password: The password.
-            client: The client that asks; 0 if it has no id.
-            request: Its request: a retry gets the same hash again.
+            client: The id of the client; 0 if it has none.
+            request: The id of the request. With ``client`` it seeds the salt, so a retry gets the
+                same hash.
 
         Raises:
             InvalidRequest: It is empty, or too long.
-            Exhausted: Too many passwords wait already.
+            Exhausted: Too many hash computations are pending.
         """
         check_password(password)
         salt = secrets.token_bytes(SALT_BYTES)
@@ -129,36 +129,35 @@ class Passwords:
         return await self._run(hash_password, password, salt, self._cost)
 
     async def matches(self, user: str, password: str, stored_hash: str) -> bool:
-        """Tell whether a password is right.
+        """Return whether a password is correct.
 
-        Takes as long for a user that does not exist, whose ``stored_hash`` is empty, or one whose
-        hash this release can't read, as for a wrong password.
-        A password that was right is compared quickly the next time: what is remembered of it is
-        keyed with a secret of this process, and forgotten when the password changes.
+        An unknown user, whose ``stored_hash`` is empty, and a hash of an unknown scheme take as
+        long as a wrong password. A correct password is cached as an HMAC under a secret of this
+        process, so that the next check is fast; the entry is void once the password changes.
 
         Raises:
-            Exhausted: Too many passwords wait already.
+            Exhausted: Too many hash computations are pending.
         """
         if len(password) > PASSWORD_BYTES_MAX:
             return False
         text = password.encode("utf-8", "surrogatepass") + b"\0" + stored_hash.encode()
-        quick = hmac.digest(self._secret, text, "sha256")
-        remembered = self._right.get(user)
+        digest = hmac.digest(self._secret, text, "sha256")
+        cached = self._verified.get(user)
         if (
-            remembered is not None
-            and remembered[0] == stored_hash
-            and hmac.compare_digest(remembered[1], quick)
+            cached is not None
+            and cached[0] == stored_hash
+            and hmac.compare_digest(cached[1], digest)
         ):
             return True
         is_known = stored_hash.startswith(f"{_SCHEME}$")
-        is_right = await self._run(
-            verify_password, password, stored_hash if is_known else self._nobody
+        is_correct = await self._run(
+            verify_password, password, stored_hash if is_known else self._dummy_hash
         )
-        if not is_right or not is_known:
+        if not is_correct or not is_known:
             return False
-        if len(self._right) >= REMEMBERED_MAX:
-            self._right.clear()
-        self._right[user] = (stored_hash, quick)
+        if len(self._verified) >= CACHED_MAX:
+            self._verified.clear()
+        self._verified[user] = (stored_hash, digest)
         return True
 
     async def _run(self, work: Callable[..., ResultT], *arguments: object) -> ResultT:
@@ -174,7 +173,7 @@ class Passwords:
             self._waiting -= 1
 
     def close(self) -> None:
-        """Let go of the threads."""
+        """Shut down the thread pool."""
         if self._threads is not None:
             self._threads.shutdown(wait=False, cancel_futures=True)
             self._threads = None

@@ -1,4 +1,4 @@
-"""What a credential proves."""
+"""The result of verifying a credential."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """What a valid credential proves: which user it is, and within which limits.
+    """The identity that a valid credential proves: a user, and the limits of the credential.
 
     Attributes:
         user: The user.
-        auth_revision: The revision of users and roles at which it did.
-        scope: What limits it: see `coordinator.access.rights`; empty for nothing.
-        expires_ms: Unix time from which on it proves nothing; 0 for never.
-        began_ms: Unix time of the login that it goes back to; 0 if that is not known.
-        is_login: Whether it is by the token of a login to this cluster.
+        auth_revision: The revision of users and roles at which the user was authenticated.
+        scope: Restricts the user's permissions, see `coordinator.access.rights`; empty for none.
+        expires_ms: Unix time at which the credential expires; 0 for never.
+        began_ms: Unix time of the original login; 0 if unknown.
+        is_login: Whether the credential is a token from a login to this cluster.
     """
 
     user: str
@@ -31,4 +31,4 @@ class CredentialRefused(Exception):
 
 
 class CredentialTooLong(CredentialRefused):
-    """A credential is longer than any may be."""
+    """A credential exceeds the maximum length."""

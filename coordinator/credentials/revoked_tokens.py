@@ -1,7 +1,7 @@
 """Remembers the tokens that were revoked by a logout, until they would have expired.
 
-Each member remembers only the logouts made at itself. The number for each user is limited, so
-that no user can push out the revoked tokens of another.
+Each member knows only the logouts that it served. The limit is per user, so that no user can evict
+another user's revoked tokens.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ import hashlib
 from typing import Final
 
 from coordinator.credentials.jwt import looks_like_jwt
-from coordinator.credentials.simple_tokens import sealed_part
+from coordinator.credentials.simple_tokens import payload_of
 
-OF_USER_MAX: Final = 256
-"""Tokens of one user that are remembered; of more, those that were first are forgotten."""
+PER_USER_MAX: Final = 256
+"""How many revoked tokens are kept for one user; the oldest are dropped."""
 
 
 class RevokedTokens:
@@ -28,33 +28,33 @@ class RevokedTokens:
         Args:
             user: The user of the token.
             token: The token, which was valid until now.
-            expires_ms: Unix time from which on it need not be remembered.
+            expires_ms: Unix time at which the token expires, and can be forgotten.
             now_ms: Unix time.
         """
         self._sweep(now_ms)
-        marks = self._by_user.setdefault(user, {})
-        marks[_mark(token)] = expires_ms
-        if len(marks) > OF_USER_MAX:
-            del marks[next(iter(marks))]
+        expiries = self._by_user.setdefault(user, {})
+        expiries[_fingerprint(token)] = expires_ms
+        if len(expiries) > PER_USER_MAX:
+            del expiries[next(iter(expiries))]
 
     def holds(self, user: str, token: str) -> bool:
-        """Tell whether a token was revoked."""
-        marks = self._by_user.get(user)
-        return marks is not None and _mark(token) in marks
+        """Return whether a token was revoked."""
+        expiries = self._by_user.get(user)
+        return expiries is not None and _fingerprint(token) in expiries
 
     def __len__(self) -> int:
         return sum(map(len, self._by_user.values()))
 
     def _sweep(self, now_ms: int) -> None:
         kept = {
-            user: {mark: until for mark, until in marks.items() if until > now_ms}
-            for user, marks in self._by_user.items()
+            user: {fingerprint: until for fingerprint, until in expiries.items() if until > now_ms}
+            for user, expiries in self._by_user.items()
         }
-        self._by_user = {user: marks for user, marks in kept.items() if marks}
+        self._by_user = {user: expiries for user, expiries in kept.items() if expiries}
 
 
-def _mark(token: str) -> bytes:
-    """Give what all texts of a token have in common: a signature can be written in several ways."""
+def _fingerprint(token: str) -> bytes:
+    """Return a digest of a token's payload; its signature has several valid encodings."""
     if looks_like_jwt(token):
         return hashlib.sha256(token.rpartition(".")[0].encode()).digest()
-    return hashlib.sha256(b"simple\0" + sealed_part(token)).digest()
+    return hashlib.sha256(b"simple\0" + payload_of(token)).digest()

@@ -11,20 +11,20 @@ if TYPE_CHECKING:
 KID_CHARACTERS_MAX: Final = 128
 
 
-class WrongKey(ValueError):
-    """A key can't be used; says why, and never quotes it."""
+class InvalidKey(ValueError):
+    """A key can't be used; the message says why, and never quotes the key."""
 
 
 @dataclass(eq=False, slots=True)
 class TokenKey:
-    """A key.
+    """A key for one signature algorithm.
 
     Attributes:
-        kid: Its name in the header of tokens.
+        kid: The key id in the header of tokens.
         algorithm: The one algorithm that it is for.
         verifying: Verifies signatures.
-        signing: Makes them; None if this key only verifies.
-        public: It as a JSON Web Key; None for a secret.
+        signing: Creates signatures; None if this key only verifies.
+        public: The public key as a JSON Web Key; None for a secret.
     """
 
     kid: str

@@ -41,7 +41,7 @@ class Line:
 class OneRoot(Quotas):
     """Knows root without a member."""
 
-    def is_favoured(self, caller: Caller) -> bool:
+    def is_privileged(self, caller: Caller) -> bool:
         """Tell whether it is root."""
         return caller.actor == "root"
 
@@ -192,7 +192,7 @@ async def test_refused_connections_stay_to_read_the_error(tmp_path: Path) -> Non
             async with member.raw() as third:
                 with contextlib.suppress(ConnectionError):
                     assert await third.reader.read() == b""
-        await until(lambda: connection_slots._open_refused == 0)
+        await until(lambda: connection_slots._lingering == 0)
         assert connection_slots.refused == 3
         async with member.raw() as late:
             assert (await late.answer("GET")).status == 429

@@ -42,8 +42,8 @@ def copy_records(member: Running, first: int, end: int) -> None:
 
 def costliest_tick(member: Running, monkeypatch: pytest.MonkeyPatch) -> int:
     """Give the steps of the costliest of some ticks, in each of which all is due."""
-    monkeypatch.setattr(monitor, "LOOK_MS", 0)
-    monkeypatch.setattr(monitor, "DEEP_LOOK_MS", 0)
+    monkeypatch.setattr(monitor, "CHECK_MS", 0)
+    monkeypatch.setattr(monitor, "DEEP_CHECK_MS", 0)
     monkeypatch.setattr(monitor, "SAMPLE_MS", 0)
     return max(steps_of(member.node._tick) for _ in range(TICKS))
 

@@ -19,7 +19,7 @@ from coordinator.credentials.credentials import Credentials
 from coordinator.credentials.key_ring import RETRY_MS
 from coordinator.credentials.keys import private_key
 from coordinator.credentials.proof import CredentialRefused
-from coordinator.credentials.token_key import WrongKey
+from coordinator.credentials.token_key import InvalidKey
 from coordinator_sdk.errors import Conflict
 from tests.credentials.forgeries import parts_of
 from tests.credentials.keys import (
@@ -174,7 +174,7 @@ async def test_keys_change_without_a_gap(tmp_path: Path) -> None:
 def test_a_wrong_key_stops_the_start(tmp_path: Path, method: str) -> None:
     """A key that can't be used is refused at start, with its file and without its content."""
     file = written(tmp_path, "key", b"-----BEGIN nonsense")
-    with pytest.raises(WrongKey, match="key") as refused:
+    with pytest.raises(InvalidKey, match="key") as refused:
         Member(auth_token=f"jwt,priv-key={file},sign-method={method}")
     assert file in str(refused.value)
     assert "nonsense" not in str(refused.value)
@@ -384,7 +384,7 @@ async def test_keys_are_fetched_off_the_hot_path(
     from coordinator.credentials import key_ring as room
 
     key = private_key(private_pem(rsa_key("first")), "RS256")
-    answers: list[Any] = [WrongKey("down"), {key.kid: key}, WrongKey("down")]
+    answers: list[Any] = [InvalidKey("down"), {key.kid: key}, InvalidKey("down")]
 
     def fetch(url: str) -> Any:
         assert url == "https://id/keys"

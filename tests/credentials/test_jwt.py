@@ -10,7 +10,7 @@ import pytest
 from coordinator.credentials import keys as made
 from coordinator.credentials.jwt import Issuer, issue, kid_of, verify
 from coordinator.credentials.proof import CredentialRefused
-from coordinator.credentials.token_key import TokenKey, WrongKey
+from coordinator.credentials.token_key import InvalidKey, TokenKey
 from tests.credentials.forgeries import forgeries, parts_of
 from tests.credentials.keys import (
     SECRET,
@@ -65,7 +65,7 @@ def test_the_public_half_verifies(algorithm: str) -> None:
     assert public.kid == key.kid
     text, _ = issue(issuer(key), key, "ana", 1, NOW, 60)
     assert verify(text, issuer(public), NOW).subject == "ana"
-    with pytest.raises(WrongKey):
+    with pytest.raises(InvalidKey):
         issue(issuer(public), public, "ana", 1, NOW, 60)
 
 
@@ -169,7 +169,7 @@ def test_a_header_without_end(depth: int) -> None:
 )
 def test_short_secrets_and_public_keys_are_refused(secret: bytes) -> None:
     """A secret is long, and no asymmetric key in any form; the refusal does not quote it."""
-    with pytest.raises(WrongKey) as refused:
+    with pytest.raises(InvalidKey) as refused:
         made.secret_key(secret)
     assert not secret or secret.decode() not in str(refused.value)
 
@@ -189,7 +189,7 @@ def test_a_public_key_in_der_is_no_secret() -> None:
     for key in (rsa_key(), ec_key()):
         der = public_bytes(key, Encoding.DER)
         for secret in (der, base64.b64encode(der)):
-            with pytest.raises(WrongKey, match="asymmetric"):
+            with pytest.raises(InvalidKey, match="asymmetric"):
                 made.secret_key(secret)
 
 
@@ -206,10 +206,10 @@ def test_weak_and_wrong_keys() -> None:
         (private_pem(ec_key()), "RS256"),
         (b"no key", "RS256"),
     ):
-        with pytest.raises(WrongKey):
+        with pytest.raises(InvalidKey):
             made.private_key(data, algorithm)
     for data in (public_bytes(weak), private_pem(rsa_key()), b""):
-        with pytest.raises(WrongKey):
+        with pytest.raises(InvalidKey):
             made.public_key(data, "RS256")
 
 
@@ -244,5 +244,5 @@ def test_keys_of_others(change: dict[str, object]) -> None:
     """Of a key set only signing keys of the two algorithms are taken, whole and with a name."""
     public = keys()["RS256"].public
     assert public is not None
-    with pytest.raises(WrongKey):
+    with pytest.raises(InvalidKey):
         made.from_jwk({**public, **change})

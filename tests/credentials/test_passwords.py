@@ -73,7 +73,7 @@ async def test_a_right_password_is_quick_the_next_time(monkeypatch: pytest.Monke
     assert not await room.matches("ana", "right", other)
     assert not await room.matches("eve", "right", kept)
     assert len(runs) == 3
-    assert "right" not in repr(room._right)
+    assert "right" not in repr(room._verified)
     room.close()
 
 

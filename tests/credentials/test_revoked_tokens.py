@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coordinator.credentials.revoked_tokens import OF_USER_MAX, RevokedTokens
+from coordinator.credentials.revoked_tokens import PER_USER_MAX, RevokedTokens
 
 
 def test_what_is_remembered_is_bounded_and_forgotten_in_time() -> None:
@@ -10,9 +10,9 @@ def test_what_is_remembered_is_bounded_and_forgotten_in_time() -> None:
     is remembered beyond its time."""
     revoked = RevokedTokens()
     revoked.add("ben", "a.b.c", 2000, 1000)
-    for number in range(3 * OF_USER_MAX):
+    for number in range(3 * PER_USER_MAX):
         revoked.add("ana", f"a.{number}.c", 2000, 1000)
-    assert len(revoked) == OF_USER_MAX + 1
+    assert len(revoked) == PER_USER_MAX + 1
     assert revoked.holds("ben", "a.b.c")
     assert revoked.holds("ben", "a.b.another")
     assert not revoked.holds("ben", "a.c.c")

@@ -1,1 +1,1 @@
-"""Who is calling, and what they may ask: credentials, logins, origins, permissions of streams."""
+"""Authentication and authorization of requests: credentials, logins, origins, open streams."""

@@ -22,7 +22,7 @@ from coordinator.credentials.credentials import Credentials
 from coordinator.credentials.jwt import TOKEN_BYTES_MAX
 from coordinator.credentials.limiter import LoginLimiter
 from coordinator.credentials.proof import CredentialRefused, CredentialTooLong, Proof
-from coordinator.credentials.token_key import WrongKey
+from coordinator.credentials.token_key import InvalidKey
 from coordinator.metrics import by_label
 from coordinator.tls.names import certificate_names
 from coordinator.wire.command import TokenKeyAdd
@@ -44,8 +44,8 @@ if TYPE_CHECKING:
 audit = logging.getLogger("coordinator.audit")
 
 LOGIN_MS_MAX: Final = 12 * 3_600_000
-"""After so long since the login, a token is not followed by another without the password."""
-NOT_YET: Final = (
+"""This long after the login, a token can no longer be renewed without the password."""
+AUTH_REQUIRED: Final = (
     "authentication is required here and not turned on yet; `coordctl auth init` on the member's "
     "own machine makes the user root and turns it on"
 )
@@ -54,13 +54,10 @@ NOT_YET: Final = (
 class Authenticator:
     """Identifies callers by their credentials, and logs users in and out.
 
-    Args:
-        node: The member.
-
     Attributes:
-        credentials: What believes tokens and issues them.
-        logins: How many there were by what came of them.
-        logouts: How many tokens were made void here.
+        credentials: Verifies and issues tokens.
+        logins: The number of login attempts by result.
+        logouts: How many tokens were revoked on this member.
 
     Raises:
         ConfigError: A key that the settings name can't be used.
@@ -78,9 +75,9 @@ class Authenticator:
                 lambda: node.machine.auth,
                 lambda: node.cluster_id,
                 now_ms,
-                self._share,
+                self._share_secret,
             )
-        except WrongKey as error:
+        except InvalidKey as error:
             raise ConfigError([str(error)]) from None
         node.on_tick.append(self.credentials.keys.tick)
 
@@ -94,7 +91,7 @@ class Authenticator:
             ("result",),
         )
 
-    # ------------------------------------------------------------ who asks
+    # ------------------------------------------------------------ identifying callers
 
     def identify(
         self,
@@ -106,8 +103,8 @@ class Authenticator:
 
         Args:
             credential: The value of ``Authorization`` or, over gRPC, of ``token``; empty without.
-            origin: Where the client is, ``host:port``.
-            connection: The TLS of the connection, for the client's certificate.
+            origin: The client's ``host:port``.
+            connection: The TLS connection, which has the client's certificate.
 
         Returns:
             The caller; without a user if there is no credential, or authentication is off.
@@ -117,11 +114,11 @@ class Authenticator:
         """
         if not self._node.machine.auth.enabled:
             if self._is_required and not is_this_machine(address_of(origin)):
-                raise Unauthenticated(NOT_YET)
+                raise Unauthenticated(AUTH_REQUIRED)
             return Caller(origin=origin)
         proof: Proof | None
         if credential:
-            proof = self._prove(_bare(credential))
+            proof = self._verify(_without_bearer(credential))
         else:
             proof = self.credentials.verify_certificate(certificate_names(connection))
         if proof is None:
@@ -136,7 +133,7 @@ class Authenticator:
             proof.is_login,
         )
 
-    def _prove(self, credential: str) -> Proof:
+    def _verify(self, credential: str) -> Proof:
         try:
             return self.credentials.verify(credential)
         except CredentialTooLong:
@@ -152,7 +149,7 @@ class Authenticator:
         origin: str,
         connection: ssl.SSLObject | ssl.SSLSocket | None = None,
     ) -> Caller:
-        """Identify a caller as `identify` does, by every change acknowledged before the call.
+        """Identify a caller like `identify`, but take all acknowledged changes into account.
 
         A credential that seems wrong is checked again once this member has caught up, as its user
         or key may be new.
@@ -166,23 +163,18 @@ class Authenticator:
             return self.identify(credential, origin, connection)
 
     async def learn(self, credential: bytes | str) -> None:
-        """Learn whatever may prove a credential that seems wrong: new keys, users and API keys."""
-        await self.credentials.keys.wait_for_key(_bare(credential))
+        """Fetch what could make a rejected credential valid: new keys, users and API keys."""
+        await self.credentials.keys.wait_for_key(_without_bearer(credential))
         await self._catch_up()
 
     async def _catch_up(self) -> None:
-        with contextlib.suppress(CoordinatorError):  # Then it goes by what it knows.
+        with contextlib.suppress(CoordinatorError):  # Fall back to the local state.
             await fresh(self._node)
 
     # ------------------------------------------------------------ logins
 
     async def login(self, user: str, password: str, origin: str) -> LoginResult:
-        """Log a user in by a password, and issue a token.
-
-        Args:
-            user: The user.
-            password: The password.
-            origin: Where the client is, ``host:port``.
+        """Verify a user's password and issue a token; ``origin`` is the client's ``host:port``.
 
         Raises:
             Conflict: Authentication is off.
@@ -196,19 +188,19 @@ class Authenticator:
         try:
             attempt = self._limiter.admit(user, address_of(origin))
         except CoordinatorError:
-            self._note(user, origin, "too many failures")
+            self._record_login(user, origin, "too many failures")
             raise
         try:
-            is_right, revision = await self._compare(user, password)
+            is_correct, revision = await self._check_password(user, password)
         except Exhausted:
-            attempt.give_back()  # Nothing was compared.
-            self._note(user, origin, "busy")
+            attempt.refund()  # Nothing was compared.
+            self._record_login(user, origin, "busy")
             raise
-        if not is_right:
-            self._note(user, origin, "refused")
+        if not is_correct:
+            self._record_login(user, origin, "refused")
             raise Unauthenticated(AUTH_FAILED)
         self._limiter.succeeded(attempt)
-        self._note(user, origin, "ok")
+        self._record_login(user, origin, "ok")
         token, expires_ms = await self.credentials.issue(user, revision)
         return LoginResult(token, user, expires_ms, revision, now_ms())
 
@@ -217,11 +209,11 @@ class Authenticator:
 
         Args:
             credential: The value of ``Authorization`` or of the cookie.
-            origin: Where the client is, ``host:port``.
+            origin: The client's ``host:port``.
         """
         if not self._node.machine.auth.enabled:
             return
-        revoked = self.credentials.revoke(_bare(credential))
+        revoked = self.credentials.revoke(_without_bearer(credential))
         if revoked is not None:
             self.logouts += 1
             audit.info("logout user=%r origin=%s", revoked.user, origin)
@@ -231,23 +223,23 @@ class Authenticator:
 
         Args:
             credential: The token.
-            origin: Where the client is, ``host:port``.
+            origin: The client's ``host:port``.
 
         Raises:
             Conflict: Authentication is off.
-            Unauthenticated: The token is wrong, of another issuer, or goes back to a login of more
-                than `LOGIN_MS_MAX` ago.
+            Unauthenticated: The token is invalid, comes from another issuer, or stems from a login
+                more than `LOGIN_MS_MAX` ago.
         """
         if not self._node.machine.auth.enabled:
             raise Conflict(AUTH_NOT_ENABLED)
-        token = _bare(credential)
-        proof = self._prove(token)
-        if proof.scope or not (proof.began_ms or self.credentials.are_simple):
+        token = _without_bearer(credential)
+        proof = self._verify(token)
+        if proof.scope or not (proof.began_ms or self.credentials.issues_simple_tokens):
             raise Unauthenticated(INVALID_TOKEN)
         caller = Caller(proof.user, origin, auth_revision=proof.auth_revision)
         authorize(self._node, caller, AuthStatus())
         expires_ms = proof.expires_ms
-        if not self.credentials.are_simple:
+        if not self.credentials.issues_simple_tokens:
             if now_ms() >= proof.began_ms + LOGIN_MS_MAX:
                 raise Unauthenticated(INVALID_TOKEN, reason="expired")
             token, expires_ms = await self.credentials.issue(
@@ -255,8 +247,8 @@ class Authenticator:
             )
         return LoginResult(token, proof.user, expires_ms, proof.auth_revision, now_ms())
 
-    async def _compare(self, user: str, password: str) -> tuple[bool, int]:
-        """Compare a password with the stored one; if it differs, again after catching up."""
+    async def _check_password(self, user: str, password: str) -> tuple[bool, int]:
+        """Verify a password; on a mismatch, catch up and retry if the stored hash has changed."""
         matches = self.credentials.passwords.matches
         revision, stored_hash = self._node.machine.auth.revision, self._stored_hash(user)
         if await matches(user, password, stored_hash):
@@ -270,18 +262,18 @@ class Authenticator:
         record = self._node.machine.auth.users.get(user)
         return "" if record is None or record.no_password else record.password_hash
 
-    def _note(self, user: str, origin: str, result: str) -> None:
+    def _record_login(self, user: str, origin: str, result: str) -> None:
         # An unknown name may be a password that was typed into the wrong field.
         name = repr(user) if user in self._node.machine.auth.users else "(unknown)"
         audit.info("login user=%s origin=%s result=%s", name, origin, result)
         self.logins[result] += 1
 
-    async def _share(self, name: str, secret: bytes) -> None:
+    async def _share_secret(self, name: str, secret: bytes) -> None:
         await self._node.execute(TokenKeyAdd(name, secret))
 
 
 def now_ms() -> int:
-    """Give Unix time."""
+    """Return Unix time in milliseconds."""
     return time.time_ns() // 1_000_000
 
 
@@ -290,8 +282,8 @@ def address_of(origin: str) -> str:
     return origin.rpartition(":")[0]
 
 
-def _bare(credential: bytes | str) -> str:
-    """Give a credential without the word ``Bearer`` before it."""
+def _without_bearer(credential: bytes | str) -> str:
+    """Strip the ``Bearer`` prefix from a credential."""
     text = credential.decode("latin-1") if isinstance(credential, bytes) else credential
     text = text.strip()
     if text[:7].lower() == "bearer ":

@@ -1,7 +1,7 @@
 """Authorize requests before they are served, by the rules of `coordinator.access.core_rules`.
 
-Reads and streams are authorized here, by the state that they read. Commands are authorized by the
-state machine when they are applied; here only those without a user are refused, before the log.
+Reads and streams are authorized here, against the state that they read. Commands are authorized by
+the state machine when they are applied; before the log, only anonymous ones are refused.
 """
 
 from __future__ import annotations
@@ -21,15 +21,11 @@ ResultT = TypeVar("ResultT")
 
 
 def authorize(node: Node, caller: Caller, request: Any) -> Requester | None:
-    """Check that a caller may make a request, by the state that this member has applied.
-
-    Args:
-        node: The member.
-        caller: Who asks.
-        request: The struct of the operation.
+    """Check that a caller may make a request, against the state that this member has applied.
 
     Returns:
-        The caller's rights, for `redact`; None if everybody may, or authentication is off.
+        The caller's permissions, for `redact`; None if the request is open to everybody, or
+        authentication is off.
 
     Raises:
         Unauthenticated: The caller has to log in.

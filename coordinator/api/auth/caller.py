@@ -1,4 +1,4 @@
-"""Who makes a request."""
+"""The identity behind a request."""
 
 from __future__ import annotations
 
@@ -7,16 +7,17 @@ from dataclasses import dataclass, replace
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """Who makes a request: user, address, and the credential's limits.
+    """The sender of a request: its user, its address, and the limits of its credential.
 
     Attributes:
         actor: The user's name, empty while authentication is off.
         origin: The address of the peer, ``host:port``.
         client: Client id given by the greeting, 0 for plain HTTP.
-        auth_revision: The revision of users and roles at which it proved to be that user.
-        scope: What limits it beside what the user may: ``role:NAME`` or ``key:ID``, or empty.
-        expires_ms: Unix time from which on it has to prove it again; 0 for never.
-        is_login: Whether it came with the token of a login to this cluster.
+        auth_revision: The revision of users and roles at which the caller was authenticated.
+        scope: Restricts the user's permissions: ``role:NAME`` or ``key:ID``; empty for no
+            restriction.
+        expires_ms: Unix time at which the credential expires; 0 for never.
+        is_login: Whether the credential is a token from a login to this cluster.
     """
 
     actor: str = ""
@@ -28,5 +29,5 @@ class Caller:
     is_login: bool = False
 
     def greeted(self, client: int) -> Caller:
-        """Give the same caller with the client id that the greeting gave it."""
+        """Return a copy with the client id assigned by the greeting."""
         return replace(self, client=client)

@@ -1,4 +1,4 @@
-"""The credential that an HTTP request brings along: a header, a cookie or a client certificate."""
+"""Extract the credential of an HTTP request: a header, a cookie or a client certificate."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 COOKIE: Final = "coordinator_session"
 CHALLENGE: Final = ("www-authenticate", 'Bearer realm="coordinator"')
-"""The header that goes with every answer of 401, as HTTP demands: Java's client fails without."""
+"""HTTP requires this header on every 401 response, and Java's client fails without it."""
 CSRF_HEADER: Final = "x-coordinator-csrf"
 SAFE_METHODS: Final = ("GET", "HEAD", "OPTIONS")
 
@@ -29,24 +29,24 @@ Headers = Sequence[tuple[bytes, bytes]]
 
 
 def request_credential(scope: Scope, origin_check: OriginCheck) -> str:
-    """Give the credential of an ASGI request, as `credential_of` does."""
+    """Return the credential of an ASGI request, as `credential_of` does."""
     return credential_of(
         scope["headers"], scope["method"], origin_check, is_tls=tls_of(scope) is not None
     )
 
 
 def credential_of(headers: Headers, method: str, origin_check: OriginCheck, *, is_tls: bool) -> str:
-    """Give the credential in a request's headers: a token, an API key or the dashboard's cookie.
+    """Return the credential in a request's headers: a token, an API key or the dashboard's cookie.
 
     Args:
-        headers: The headers, their names in small letters.
-        method: The method: one that changes something needs more than a cookie, which browsers
-            also send for other pages. ``WEBSOCKET`` for an upgrade.
-        origin_check: Knows the member's own pages.
-        is_tls: Whether it came by TLS.
+        headers: The headers, with lowercase names.
+        method: The HTTP method, or ``WEBSOCKET`` for an upgrade. For unsafe methods a cookie alone
+            is not enough, because browsers also send it on behalf of other pages.
+        origin_check: Recognizes the member's own origins.
+        is_tls: Whether the request came over TLS.
 
     Raises:
-        Unauthenticated: There are several.
+        Unauthenticated: There are several ``Authorization`` headers.
         PermissionDenied: It is a cookie, and a page of another origin may have sent the request.
     """
     credentials = [value for name, value in headers if name == b"authorization"]
@@ -56,7 +56,7 @@ def credential_of(headers: Headers, method: str, origin_check: OriginCheck, *, i
         return credentials[0].decode("latin-1")
     cookie = _cookie(headers)
     if cookie and method not in SAFE_METHODS:
-        _check_page(headers, method, origin_check, is_tls=is_tls)
+        _check_csrf(headers, method, origin_check, is_tls=is_tls)
     return cookie
 
 
@@ -71,20 +71,20 @@ def _cookie(headers: Headers) -> str:
 
 
 def cookie_header(request: Request, token: str, life_s: int) -> str:
-    """Write the ``Set-Cookie`` that gives the dashboard a token; scripts can't read it.
+    """Build the ``Set-Cookie`` value that gives the dashboard a token which scripts can't read.
 
     Args:
         request: The request that is answered.
         token: The token; empty to delete the cookie.
         life_s: For how long the browser keeps it; 0 to delete it.
     """
-    # Behind a proxy that ends TLS the page knows what the browser speaks.
+    # Behind a proxy that terminates TLS, only the Origin header shows the browser's scheme.
     is_tls = "https" in (request.scope["scheme"], request.headers.get("origin", "")[:5])
     secure = "; Secure" if is_tls else ""
     return f"{COOKIE}={token}; Path=/; Max-Age={life_s}; HttpOnly; SameSite=Strict{secure}"
 
 
-def _check_page(headers: Headers, method: str, origin_check: OriginCheck, *, is_tls: bool) -> None:
+def _check_csrf(headers: Headers, method: str, origin_check: OriginCheck, *, is_tls: bool) -> None:
     values = {name: value.decode("latin-1") for name, value in headers}
     if not origin_check.is_own(values.get(b"origin", ""), values.get(b"host", ""), is_tls=is_tls):
         raise PermissionDenied(
@@ -95,13 +95,13 @@ def _check_page(headers: Headers, method: str, origin_check: OriginCheck, *, is_
 
 
 def origin_of(scope: Scope) -> str:
-    """Tell where the client of a request is, ``host:port``."""
+    """Return the ``host:port`` of a request's client."""
     client = scope.get("client")
     return f"{client[0]}:{client[1]}" if client else ""
 
 
 def tls_of(scope: Scope) -> ssl.SSLObject | None:
-    """Give the TLS of the connection that a request came on; None if it has none."""
+    """Return the TLS connection of a request; None for plain HTTP."""
     tls: ssl.SSLObject | None = scope.get("state", {}).get("tls")
     return tls
 
@@ -110,7 +110,7 @@ def count_connection(scope: Scope, caller: Caller) -> None:
     """Count a request's connection against the quota of its caller.
 
     Raises:
-        Exhausted: Its user has too many connections, or only root gets one more.
+        Exhausted: The user has too many connections, or the slot is reserved for root.
     """
     slot: ConnectionSlot | None = scope.get("state", {}).get("slot")
     if slot is not None:
@@ -121,9 +121,9 @@ async def caller_of(request: Request) -> Caller:
     """Identify the caller of a request.
 
     Raises:
-        Unauthenticated: What it brings along to prove it is wrong.
-        PermissionDenied: It comes from a page that may not send it.
-        Exhausted: Its user has too many connections, or only root gets one more.
+        Unauthenticated: The credential is invalid.
+        PermissionDenied: The request has a cookie and may come from a foreign page.
+        Exhausted: The user has too many connections, or the slot is reserved for root.
     """
     scope = request.scope
     identified: Caller | None = scope.setdefault("state", {}).get("caller")
@@ -141,8 +141,8 @@ async def require_user(request: Request) -> None:
     """Refuse a request without a valid credential, before anything else of it is read.
 
     Raises:
-        Unauthenticated: It has not.
-        PermissionDenied: It comes from a page that may not send it.
+        Unauthenticated: The credential is missing or invalid.
+        PermissionDenied: The request has a cookie and may come from a foreign page.
     """
     caller = await caller_of(request)
     if not caller.actor:

@@ -1,15 +1,13 @@
 """Check the ``Host`` and ``Origin`` headers of requests, against attacks from web pages.
 
-A web page that an operator has open can make the browser send requests anywhere. Two checks
-keep it out: the ``Host`` must be an address or a known name, so that a foreign name that was
-made to resolve to this machine (DNS rebinding) is refused; and an ``Origin``, which browsers
-add to WebSockets and to requests that change something, must be that same host, with the scheme
-that it is reached by here, another member of the cluster (its dashboard goes on here when that
-member is gone), or allowed. Where a proxy ends TLS, the origin of its pages has to be allowed.
+Any web page that an operator has open can make the browser send requests anywhere. Two checks keep
+such requests out. First, the ``Host`` must be an IP address or a known name, which defeats DNS
+rebinding. Second, the ``Origin`` that browsers add to WebSockets and unsafe requests must be this
+host with this connection's scheme, another member (whose dashboard may fail over to this one), or
+an allowed origin. Behind a proxy that terminates TLS, the proxy's origin has to be allowed.
 
-Probes and Prometheus call a member by names and addresses that nobody tells it. What they ask for
-is open to everybody and names nothing that is stored, so a page that got it would learn no secret:
-`PROBED_PATHS` are answered whatever the ``Host`` says.
+Probes and Prometheus reach a member under names that it does not know, so `PROBED_PATHS` are
+answered for any ``Host``. These paths are public and reveal no stored data.
 """
 
 from __future__ import annotations
@@ -23,11 +21,11 @@ from coordinator_sdk.errors import InvalidRequest, NotApplied, PermissionDenied
 
 _PORTS: Final = {"http": ":80", "https": ":443"}
 PROBED_PATHS: Final = frozenset((b"/health", b"/livez", b"/metrics", b"/readyz", b"/version"))
-"""What tells how a member is, and nothing of what is stored; so does what lies below them."""
+"""Paths, with their subpaths, that report a member's health and reveal no stored data."""
 
 
 def is_probed(path: bytes) -> bool:
-    """Tell whether a path is one of `PROBED_PATHS`, or below one, as single checks are."""
+    """Return whether a path is one of `PROBED_PATHS` or below one, such as a single check."""
     return b".." not in path and b"/" + path[1:].partition(b"/")[0] in PROBED_PATHS
 
 
@@ -39,7 +37,7 @@ def host_name(host: str) -> str:
 
 
 def is_address(name: str) -> bool:
-    """Tell whether a name is an IP address."""
+    """Return whether a name is an IP address."""
     try:
         ipaddress.ip_address(name)
     except ValueError:
@@ -48,7 +46,7 @@ def is_address(name: str) -> bool:
 
 
 def is_this_machine(address: str) -> bool:
-    """Tell whether an address is a loopback address; False for what is no address."""
+    """Return whether a string is a loopback IP address."""
     try:
         return ipaddress.ip_address(address).is_loopback
     except ValueError:
@@ -56,7 +54,7 @@ def is_this_machine(address: str) -> bool:
 
 
 def is_same_host(origin: str, host: str) -> bool:
-    """Tell whether an origin names the host of the request, with any scheme."""
+    """Return whether an origin names the host of the request, with any scheme."""
     scheme, _, rest = origin.strip().lower().partition("://")
     default = _PORTS.get(scheme)
     if default is None or not host:
@@ -65,13 +63,13 @@ def is_same_host(origin: str, host: str) -> bool:
 
 
 def is_same_origin(origin: str, host: str, *, is_tls: bool) -> bool:
-    """Tell whether an origin names the host and the scheme of the request."""
+    """Return whether an origin names the host and the scheme of the request."""
     scheme = "https" if is_tls else "http"
     return origin.strip().lower().startswith(f"{scheme}://") and is_same_host(origin, host)
 
 
-def as_browsers_write(url: str) -> str:
-    """Write the URL of a server as the origin of its pages: without the port that goes unsaid."""
+def canonical_origin(url: str) -> str:
+    """Convert a server's URL to its origin as browsers send it: lowercase, no default port."""
     scheme, _, rest = url.strip().lower().rstrip("/").partition("://")
     return f"{scheme}://{rest.removesuffix(_PORTS.get(scheme, ''))}" if rest else scheme
 
@@ -81,18 +79,18 @@ class OriginCheck:
 
     Args:
         config: Names the hosts and origins that are allowed.
-        members: Gives the client URLs of the members.
+        members: Returns the client URLs of the members.
     """
 
     def __init__(self, config: Config, members: Callable[[], Iterable[str]] = tuple) -> None:
         self._members = members
         urls = (*config.listen_client_urls, *config.advertise_client_urls)
         self._hosts = {"localhost", *(parse_url(url).host.lower() for url in urls)}
-        # Whoever gives a URL or a port as well means the name.
+        # An allowed host may be given as a URL or with a port; only the name counts.
         self._hosts |= {host_name(host.rpartition("://")[2]) for host in config.allowed_hosts}
         # *.db.example stands for every name below db.example.
         self._domains = tuple(host[1:] for host in self._hosts if host.startswith("*."))
-        self._origins = {as_browsers_write(origin) for origin in config.allowed_origins}
+        self._origins = {canonical_origin(origin) for origin in config.allowed_origins}
 
     def refusal(
         self,
@@ -103,19 +101,19 @@ class OriginCheck:
         needs_host: bool = True,
         is_probe: bool = False,
     ) -> NotApplied | None:
-        """Check the headers of a request; gives the error, or None.
+        """Check the headers of a request; return the error to refuse it with, or None.
 
         Args:
             hosts: The values of its ``Host`` headers.
             origins: The values of its ``Origin`` headers, if they are to be checked.
-            is_tls: Whether it came by TLS.
-            needs_host: Whether there must be a host.
+            is_tls: Whether the request came over TLS.
+            needs_host: Whether a ``Host`` header is required.
             is_probe: Whether it reads one of `PROBED_PATHS`, which any host name may do.
         """
         if len(hosts) > 1 or (needs_host and not hosts):
             return InvalidRequest("host: exactly one Host header is needed", field="host")
         host = hosts[0].strip().lower() if hosts else ""
-        if hosts and not is_probe and not self._knows(host_name(host)):
+        if hosts and not is_probe and not self._is_known_host(host_name(host)):
             return PermissionDenied(
                 f"host: {host[:200]!r} is no name of this member; --allowed-hosts adds names",
                 field="host",
@@ -130,28 +128,28 @@ class OriginCheck:
         return None
 
     def allows(self, origin: str) -> bool:
-        """Tell whether the pages of an origin are allowed, whatever host they turn to."""
-        named = as_browsers_write(origin) in self._origins or "*" in self._origins
+        """Return whether pages of an origin are allowed, whichever host they request."""
+        named = canonical_origin(origin) in self._origins or "*" in self._origins
         return named or self.is_member(origin)
 
     def is_member(self, origin: str) -> bool:
-        """Tell whether an origin is the client URL of a member."""
-        origin = as_browsers_write(origin)
-        return any(origin == as_browsers_write(url) for url in self._members())
+        """Return whether an origin is the client URL of a member."""
+        origin = canonical_origin(origin)
+        return any(origin == canonical_origin(url) for url in self._members())
 
     def is_own(self, origin: str, host: str, *, is_tls: bool) -> bool:
-        """Tell whether a page comes from this host, and so may use the dashboard's cookie.
+        """Return whether a page comes from this host, and so may use the dashboard's cookie.
 
-        With another scheme than the connection's it must be named by the settings or be the URL of
-        a member: a proxy ends TLS then.
+        If its scheme differs from the connection's, as behind a proxy that terminates TLS, the
+        origin must be allowed by the settings or be a member's URL.
         """
         if is_same_origin(origin, host, is_tls=is_tls):
             return True
-        is_named = as_browsers_write(origin) in self._origins or self.is_member(origin)
+        is_named = canonical_origin(origin) in self._origins or self.is_member(origin)
         return is_named and is_same_host(origin, host)
 
-    def _knows(self, name: str) -> bool:
-        # No page can make a browser send somebody else's address as the host.
+    def _is_known_host(self, name: str) -> bool:
+        # An IP address is safe: DNS rebinding needs a name.
         if name in self._hosts or "*" in self._hosts or is_address(name):
             return True
         return name.endswith(self._domains)

@@ -22,24 +22,25 @@ if TYPE_CHECKING:
 STREAMS_PER_TICK: Final = 5000
 """How many open streams one tick re-authorizes after users or roles have changed."""
 CONNECTION_STREAMS: Final = 10
-"""What identifying a connection's user again counts as in `STREAMS_PER_TICK`."""
+"""The cost of identifying a connection's user again, counted in streams."""
 EXPIRY_GRACE_SECONDS: Final = 3.0
-"""How long streams go on after their token has expired, for the client to send a new one."""
+"""How long streams stay open after their token has expired, so that the client can send a new
+one."""
 
 
 class Reauthorizable(Protocol):
     """Has open streams that end when its caller loses the permission for them."""
 
     def reauthorize(self) -> int:
-        """End what the caller may not have any more; returns how much work that was."""
+        """End the streams that the caller has lost permission for; return the cost in streams."""
 
 
 class Reauthorizer:
-    """Ends streams whose callers have lost the permission: when users or roles change, or a logout.
+    """Ends streams whose callers have lost permission by a logout or a change of users or roles.
 
     Args:
         node: The member.
-        authenticator: Tells who has logged out.
+        authenticator: Counts the logouts.
         connections: Lists every connection that may have streams.
 
     Attributes:
@@ -77,16 +78,16 @@ def reauthorize(connection: Connection) -> int:
     """Identify a connection's user again, and end the streams that this user may not have.
 
     Returns:
-        How much work that was, by `CONNECTION_STREAMS`.
+        The cost, in streams; see `CONNECTION_STREAMS`.
     """
     if connection.identify is not None:
         try:
-            connection.go_on_as(connection.identify())
+            connection.set_caller(connection.identify())
         except CoordinatorError as error:
             is_enabled = connection.node.machine.auth.enabled
             if is_enabled and connection.is_awaiting_token:
                 return CONNECTION_STREAMS
-            connection.go_on_as(Caller(origin=connection.caller.origin))
+            connection.set_caller(Caller(origin=connection.caller.origin))
             if not is_enabled:
                 connection.refuse(error)
                 return CONNECTION_STREAMS
@@ -94,17 +95,17 @@ def reauthorize(connection: Connection) -> int:
 
 
 def expire(connection: Connection) -> None:
-    """End a connection's login, and soon its streams, unless its token has been renewed."""
+    """Log a connection out unless its token was renewed; its streams end after a grace period."""
     try:
-        # A token may have got more time meanwhile, or may have been looked at too early.
+        # The token may have been extended meanwhile, or the timer may have fired early.
         caller = connection.identify() if connection.identify is not None else Caller()
     except CoordinatorError:
         caller = Caller()
     caller = replace(caller, origin=connection.caller.origin)
-    connection.go_on_as(caller)
+    connection.set_caller(caller)
     if not caller.actor and connection.streams:
         connection.is_awaiting_token = True
-        connection.wake_after(EXPIRY_GRACE_SECONDS, _end_expired_streams, connection)
+        connection.set_expiry_timer(EXPIRY_GRACE_SECONDS, _end_expired_streams, connection)
 
 
 def _end_expired_streams(connection: Connection) -> None:
@@ -115,14 +116,14 @@ def _end_expired_streams(connection: Connection) -> None:
 def end_unauthorized_streams(connection: Connection, reason: CoordinatorError | None = None) -> int:
     """End the streams of a connection for which its caller has no permission any more.
 
-    To be called as well after a login or logout on the connection.
+    Also call this after a login or logout on the connection.
 
     Args:
         connection: The connection.
         reason: The error that ends the streams; `PermissionDenied` by default.
 
     Returns:
-        How many streams there were.
+        The number of streams that were checked.
     """
     streams = list(connection.streams)
     for id in streams:

@@ -39,24 +39,24 @@ ENUMS: dict[tuple[str, str], type[Any]] = {
     ("Event", "type"): kv.EventType,
     ("KeyPermission", "access"): auth.Access,
 }
-"""Numbers of the contract that are words in JSON."""
+"""Integer fields that are words in JSON, by struct and field name."""
 
 _MAIN_BYTES = ("value", "payload")
-"""Fields of bytes whose encoding is told by plain ``encoding``; else ``<field>_encoding``."""
+"""Bytes fields whose encoding is in ``encoding``; the others use ``<field>_encoding``."""
 
 
-# ---------------------------------------------------------------- plans: how a struct is an object
+# ---------------------------------------------------------------- conversion plans
 
 
 @dataclass(slots=True)
 class _Plan:
-    """One struct type: its fields, and how each becomes JSON and back."""
+    """How one struct type is converted to JSON and back."""
 
     kind: type[Struct]
     tag: str | None
     fields: list[FieldPlan] = field(default_factory=list)
     parts: list[str] = field(default_factory=list)
-    """Fields with lists of requests, which are in the namespace of this one."""
+    """Fields that hold lists of nested requests, which inherit this request's namespace."""
 
 
 @dataclass(slots=True)
@@ -66,7 +66,7 @@ class FieldPlan:
     name: str
     type: inspect.Type
     encoding: str = ""
-    """Name of the field that tells the encoding, for bytes."""
+    """For bytes, the name of the field that holds the encoding."""
     to_json: Callable[[Any], Any] | None = None
     from_json: Callable[[Any], Any] | None = None
     default: Callable[[], Any] | None = None
@@ -98,7 +98,7 @@ def field_names(kind: type[Struct]) -> list[str]:
 
 
 def is_part(info: inspect.Type) -> bool:
-    """Tell whether something within a request is a request with a namespace itself."""
+    """Return whether a nested type is itself a request with a namespace."""
     return (
         isinstance(info, inspect.StructType)
         and issubclass(info.cls, BaseRequest)
@@ -198,7 +198,7 @@ def format_id(number: int) -> str:
 
 
 def text_of(raw: bytes) -> tuple[str, str]:
-    """Encode bytes as text; gives the text and its encoding."""
+    """Encode bytes as text; return the text and its encoding."""
     try:
         return raw.decode(), "utf-8"
     except UnicodeDecodeError:
@@ -223,22 +223,22 @@ def to_json(value: Struct, *, named: bool = False) -> dict[str, Any]:
     """Convert a struct to plain values for JSON.
 
     Args:
-        value: Any struct of the contract.
-        named: Whether to say its kind in ``type``, as in a union.
+        value: Any struct of the protocol.
+        named: Whether to add its tag as ``type``, as in a union.
     """
     return _object(plan_of(type(value)), value, named=named)
 
 
 async def to_json_in_turns(node: Node, value: Struct, *, named: bool = False) -> dict[str, Any]:
-    """Convert a struct as `to_json` does; a long list in it is encoded already."""
+    """Convert a struct like `to_json`; a long list is pre-encoded in turns with other requests."""
     name = long_list_of(value)
     if not name:
         return to_json(value, named=named)
     items = getattr(value, name)
     parts: list[bytes] = []
     for start in range(0, len(items), ITEMS_PER_TURN):
-        portion = items[start : start + ITEMS_PER_TURN]
-        parts.append(_encode([to_json(item) for item in portion])[1:-1])
+        batch = items[start : start + ITEMS_PER_TURN]
+        parts.append(_encode([to_json(item) for item in batch])[1:-1])
         await node.turns.next()
     plain = to_json(msgspec.structs.replace(value, **{name: []}), named=named)
     return plain | {name: Raw(b"[%b]" % b",".join(parts))}
@@ -271,15 +271,15 @@ def _put_bytes(result: dict[str, Any], part: FieldPlan, value: Any) -> None:
 
 
 def struct_of(kind: type[StructT], body: BaseModel | None = None, **rest: Any) -> StructT:
-    """Build a struct from a checked body and from what the path or the query said.
+    """Build a struct from a validated body and from path and query parameters.
 
     Args:
-        kind: The struct.
-        body: A model that `body_model` made for it.
+        kind: The struct type.
+        body: An instance of its `models.body_model`.
         rest: Fields that the body does not carry.
 
     Raises:
-        InvalidRequest: Text that is not in the encoding it claims.
+        InvalidRequest: A text is not in its declared encoding.
     """
     plan = plan_of(kind)
     result: StructT = _struct(plan, body, rest)

@@ -35,7 +35,7 @@ In a path, a slash that belongs to a name is written `%2F`. Query parameters tha
 know are refused, but for those that begin with `_`.
 """
 CORE_TAGS: Final = ("Keys", "Leases", "Sessions", "Cluster", "Maintenance", "Auth", "Health")
-"""The groups of operations that are no domain's, in the order in which they are shown."""
+"""The OpenAPI tags that belong to no domain, in display order."""
 BEARER: Final = {
     "type": "http",
     "scheme": "bearer",
@@ -45,11 +45,11 @@ BEARER: Final = {
 
 
 class Description:
-    """Describes the routes of a member to those who ask, while it serves everybody else.
+    """Builds the OpenAPI document on first request, without blocking other requests.
 
     Args:
-        routes: All of them.
-        turns: Those in which they are described, unless a request has needed them before.
+        routes: All routes of the member.
+        turns: Used to build the routes that no request has needed yet, one per turn.
     """
 
     def __init__(self, routes: Sequence[BaseRoute], turns: Turns) -> None:
@@ -58,19 +58,19 @@ class Description:
         self._task: asyncio.Task[bytes] | None = None
 
     async def answer(self, _request: Request) -> Response:
-        """Serve the description; it is made once, for the first who asks."""
+        """Serve the document, which is built once."""
         if self._task is None:
             self._task = asyncio.create_task(self._write(), name="description")
         return Response(await asyncio.shield(self._task), media_type=JSON_TYPE)
 
     async def _write(self) -> bytes:
         routes = await describe_in_turns(self._routes, self._turns)
-        # No request makes a model any more, so a thread may, which takes its time.
+        # All routes are built, so no request creates models now, and a thread can safely do so.
         return await asyncio.to_thread(_describe, routes)
 
 
 async def describe_in_turns(routes: Iterable[BaseRoute], turns: Turns) -> list[APIRoute]:
-    """Give routes as FastAPI knows them; others are served between two that nobody has needed."""
+    """Return the FastAPI routes, yielding to other requests before each one that must be built."""
     described = []
     for endpoint in lazy_endpoints(routes):
         if not endpoint.is_described:
@@ -92,9 +92,9 @@ def _describe(routes: Sequence[BaseRoute]) -> bytes:
 
 
 def _complete(schema: dict[str, Any]) -> None:
-    """Add to what FastAPI says of the routes what it can't know.
+    """Add to the OpenAPI document what FastAPI can't derive from the routes.
 
-    These are the answers, the credentials, and an order: first what applications use.
+    That is the schemas of answers, the security scheme, and the order of tags: domains first.
     """
     components = schema.setdefault("components", {})
     schemas = components.setdefault("schemas", {})

@@ -1,4 +1,4 @@
-"""Answers a request with an error: for every error the same JSON body and headers."""
+"""HTTP error responses; all errors have the same JSON body and headers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 JSON_TYPE = "application/json"
 NO_GUESSING = {"x-content-type-options": "nosniff"}
-"""A browser takes an answer for JSON, whatever names and values in it look like."""
+"""Stops browsers from sniffing the content type, whatever names and values a response contains."""
 
 
 class ErrorFacts(BaseModel):
@@ -35,12 +35,12 @@ class ErrorBody(BaseModel):
 
 
 def answer_error(error: CoordinatorError) -> Response:
-    """Answer a request of the application with an error."""
+    """Build the ASGI response for an error."""
     return Response(error_body(error), error.http_status, error_headers(error), JSON_TYPE)
 
 
 def raw_answer(error: CoordinatorError, code: int | None = None) -> bytes:
-    """Build the whole HTTP response for an error, after which the connection closes."""
+    """Build the raw bytes of an error response, after which the connection closes."""
     body = error_body(error)
     status = HTTPStatus(code or error.http_status)
     headers = error_headers(error) | {
@@ -53,7 +53,7 @@ def raw_answer(error: CoordinatorError, code: int | None = None) -> bytes:
 
 
 def error_headers(error: CoordinatorError) -> dict[str, str]:
-    """Build the headers that go with an error, whoever sends it."""
+    """Build the headers of an error response."""
     headers = dict(NO_GUESSING)
     if error.http_status in (429, 503):
         headers["retry-after"] = str(error.details.get("retry_after_s", 1))
@@ -63,11 +63,11 @@ def error_headers(error: CoordinatorError) -> dict[str, str]:
 
 
 def error_body(error: CoordinatorError) -> bytes:
-    """Encode the body of an error's answer."""
-    facts = {
+    """Encode the body of an error response."""
+    fields = {
         "code": error.code,
         "message": error.message,
         "details": error.details,
         "retryable": error.retryable,
     }
-    return msgspec.json.encode({"error": facts}, enc_hook=str)
+    return msgspec.json.encode({"error": fields}, enc_hook=str)

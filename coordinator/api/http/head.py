@@ -1,4 +1,4 @@
-"""Answer a HEAD request as the GET request that it stands for, without the body."""
+"""Serve a HEAD request like the corresponding GET request, without the body."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ if TYPE_CHECKING:
 
 
 def without_body(app: ASGIApp) -> ASGIApp:
-    """Let an application serve HEAD wherever it serves GET; a stream ends once it has begun."""
+    """Wrap an application to serve HEAD as GET; a stream ends right after its headers."""
 
     async def answer(scope: Scope, receive: Receive, send: Send) -> None:
         async def send_head(message: Message) -> None:
             if message["type"] == "http.response.start":
                 await send(message)
-                # The server tells the application from now on that the client has gone.
+                # This completes the response; the application then sees a disconnect.
                 await send({"type": "http.response.body", "body": b""})
 
         await app({**scope, "method": "GET"}, receive, send_head)

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 ETCD_VERSION: Final = "3.6.14"
-"""The version of etcd whose behaviour its calls have here."""
+"""The version of etcd whose API behaviour is implemented."""
 ETCD_CLUSTER_VERSION: Final = "3.6.0"
-"""The same without a patch: what all members of a cluster have in common."""
+"""The cluster version, which etcd reports with patch level 0."""
 _NO_STORE = {"cache-control": "no-store"}
 
 ETCD_CHECKS: Final = {
@@ -26,7 +26,7 @@ ETCD_CHECKS: Final = {
     "linearizable_read": "leader",
     "data_corruption": "corruption",
 }
-"""The checks of etcd, by name, and those that tell the same here."""
+"""Maps the names of etcd's checks to the equivalent checks here."""
 
 router = LazyRouter(tags=["Health"])
 Excluded = Annotated[
@@ -47,7 +47,7 @@ def _text(content: str, status: int = 200) -> Response:
 
 
 def checks(node: Node) -> dict[str, str]:
-    """Run every readiness check: ``ok``, or what is wrong."""
+    """Run all readiness checks; each result is ``ok`` or a description of the problem."""
     has_leader = node.is_ready() or (node.machine.differs_from and node.replica.standing.lead)
     return {
         "running": "stopping" if node.is_stopping else "ok" if node.failure is None else "failed",
@@ -59,7 +59,7 @@ def checks(node: Node) -> dict[str, str]:
 def _corruption(node: Node) -> str:
     """Report whether this member's state differs from the others'; ``ok`` if not.
 
-    Another member that differs is no reason not to be ready: those that do not go on without it.
+    This member stays ready if another one differs: the majority continues without that one.
     """
     tie = node.group.comparison.tie
     if node.machine.differs_from:
@@ -80,12 +80,12 @@ async def health(
         del results["leader"]
     if "CORRUPT" in exclude:
         del results["corruption"]
-    wrong = [what for what in results.values() if what != "ok"]
+    problems = [result for result in results.values() if result != "ok"]
     if "NOSPACE" in node.alarms() and "NOSPACE" not in exclude:
-        wrong.append("NOSPACE alarm")
-    request.app.state.serving.health_answers[not wrong] += 1
-    if wrong:
-        return _json({"health": "false", "reason": "; ".join(wrong)}, 503)
+        problems.append("NOSPACE alarm")
+    request.app.state.serving.health_answers[not problems] += 1
+    if problems:
+        return _json({"health": "false", "reason": "; ".join(problems)}, 503)
     return _json({"health": "true"})
 
 
@@ -106,11 +106,12 @@ async def readyz(
     results = checks(request.app.state.node)
     for name in exclude:
         results.pop(ETCD_CHECKS.get(name, name), None)
-    is_ready = all(what == "ok" for what in results.values())
+    is_ready = all(result == "ok" for result in results.values())
     lines = "ok\n" if is_ready else "not ready\n"
     if verbose is not None or not is_ready:
         lines = "".join(
-            f"[{'+' if what == 'ok' else '-'}]{name} {what}\n" for name, what in results.items()
+            f"[{'+' if result == 'ok' else '-'}]{name} {result}\n"
+            for name, result in results.items()
         )
     return _text(lines, 200 if is_ready else 503)
 
@@ -144,9 +145,9 @@ def _one_check(results: dict[str, str], name: str) -> Response:
 
 @router.get("/version", summary="Versions", operation_id="version")
 async def version(request: Request) -> Response:
-    """Tell the version of etcd that it behaves like; this program's is in a header.
+    """Return the version of etcd that the member behaves like; its own is in a header.
 
-    Some of etcd's clients do without a member whose answer has one more field.
+    Some etcd clients reject a member whose answer has an additional field.
     """
     answer = _json({"etcdserver": ETCD_VERSION, "etcdcluster": ETCD_CLUSTER_VERSION})
     answer.headers["coordinator-version"] = __version__
@@ -155,7 +156,7 @@ async def version(request: Request) -> Response:
 
 @router.get("/metrics", summary="Metrics for Prometheus", operation_id="metrics")
 async def metrics(request: Request) -> Response:
-    """Write every metric in the text format; the first time, what is stored is counted."""
+    """Render all metrics in the text format; the first request counts the stored records."""
     registry: Metrics = request.app.state.metrics
     request.app.state.dispatcher.times.begin()
     await request.app.state.totals.catch_up()

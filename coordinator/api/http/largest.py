@@ -1,6 +1,6 @@
-"""What the domains have most of, by name: for Prometheus, and for those who may read the cluster.
+"""Prometheus metrics of each domain's largest objects, for callers who may read the cluster.
 
-`/metrics` is open to everybody and names nothing that users have stored.
+They are not part of ``/metrics``, which is public and so must not contain names that users stored.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from coordinator.metrics import CONTENT_TYPE
 from coordinator_sdk.protocol.cluster import ClusterStatus
 
 COUNT_MAX = 100
-"""Of each domain: each name is a time series of Prometheus."""
+"""Objects per domain; bounded, because each name becomes a Prometheus time series."""
 
 router = new_router("Cluster")
 
@@ -34,7 +34,7 @@ async def largest(
     request: Request,
     count: Annotated[Int64, Query(strict=False, description="So many of each domain.")] = 10,
 ) -> Response:
-    """Write the longest queues, the busiest topics, and the groups and services that lack most."""
+    """Report the longest queues, the busiest topics, and the groups and services that lack most."""
     check_between("count", count, 1, COUNT_MAX)
     authorize(request.app.state.node, await caller_of(request), ClusterStatus())
     totals = request.app.state.totals

@@ -1,7 +1,7 @@
-"""Routes that FastAPI describes when they are first needed.
+"""Routes that are built on first use.
 
-To find out what a route takes costs FastAPI milliseconds, there are nearly two hundred routes, and
-what comes over a WebSocket or from etcd's clients needs none of them.
+FastAPI needs milliseconds to analyse a route, there are nearly two hundred routes, and neither
+WebSocket clients nor etcd's clients need any of them.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 
 class LazyRouter(APIRouter):
-    """A router whose routes are described when they are first needed.
+    """A router whose routes are built on first use.
 
-    Their methods and paths are known from the beginning, so that each request finds its route.
+    Methods and paths are registered at once, so that each request finds its route.
     """
 
     def add_api_route(self, path: str, endpoint: Callable[..., Any], **options: Any) -> None:
@@ -38,12 +38,12 @@ class LazyRouter(APIRouter):
     def add_lazily(
         self, path: str, methods: Collection[str], describe: Callable[[APIRouter], None]
     ) -> None:
-        """Add a route whose very endpoint is made later.
+        """Add a route whose endpoint function is also created on first use.
 
         Args:
-            path: Its path, below that of this router.
+            path: Its path, relative to this router's prefix.
             methods: Its methods.
-            describe: Adds it to a router that is otherwise like this one.
+            describe: Adds the real route to a temporary router with this one's settings.
         """
         served = LazyEndpoint(partial(self._describe, describe))
         self.routes.append(TargetRoute(self.prefix + path, served, methods=methods))
@@ -57,10 +57,10 @@ class LazyRouter(APIRouter):
 
 
 class LazyEndpoint:
-    """Serves the requests of one route, which the first of them describes.
+    """The ASGI application of one route; the first request builds the route.
 
     Args:
-        describe: Makes the route.
+        describe: Builds the route.
     """
 
     def __init__(self, describe: Callable[[], APIRoute]) -> None:
@@ -68,12 +68,12 @@ class LazyEndpoint:
 
     @cached_property
     def route(self) -> APIRoute:
-        """The route as FastAPI knows it."""
+        """The FastAPI route."""
         return self._describe()
 
     @property
     def is_described(self) -> bool:
-        """Whether anybody has needed it so far."""
+        """Whether the route has been built."""
         return "route" in self.__dict__
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -82,7 +82,7 @@ class LazyEndpoint:
 
 
 def lazy_endpoints(routes: Iterable[BaseRoute]) -> Iterator[LazyEndpoint]:
-    """Yield the endpoints of those routes that are described when they are needed."""
+    """Yield the endpoints of the lazy routes among ``routes``."""
     for route in routes:
         endpoint = getattr(route, "endpoint", None)
         if isinstance(endpoint, LazyEndpoint):

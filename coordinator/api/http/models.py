@@ -51,9 +51,9 @@ class _Answer(BaseModel):
 
 
 _MODELS: dict[str, type[BaseModel]] = {}
-"""Every model by name; also what forward references are resolved in."""
+"""All models by name; also the namespace in which forward references are resolved."""
 _UNFINISHED: list[str] = []
-"""Names of the models that are being made, the outermost first."""
+"""Names of the models under construction, the outermost first."""
 
 
 def body_model(
@@ -68,13 +68,13 @@ def body_model(
     Args:
         kind: The struct that the body becomes.
         exclude: Fields that come from the path or the query.
-        descriptions: What to say about fields in the documentation.
-        example: A body to show there.
+        descriptions: The descriptions of fields in the documentation.
+        example: An example body for the documentation.
     """
     model: type[BaseModel] = _model(
         kind, f"{kind.__name__}Body", True, frozenset(exclude), descriptions or {}
     )
-    if example is not None:  # Another body may have had this one within it before.
+    if example is not None:  # The model may be cached, as part of another body.
         model.model_config["json_schema_extra"] = {"examples": [dict(example)]}
     return model
 
@@ -87,11 +87,11 @@ def answer_model(kind: type[Struct]) -> type[BaseModel]:
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """A field as a path or a query carries it.
+    """A struct field as a path or query parameter.
 
     Attributes:
         annotation: Its type.
-        read: What turns it into the struct's value; None if it is that already.
+        read: Converts it to the struct's value; None if no conversion is needed.
         default: Makes its default; None if the field is required.
     """
 
@@ -101,7 +101,7 @@ class Parameter:
 
 
 def parameter(kind: type[Struct], name: str) -> Parameter:
-    """Describe one field as a path or a query carries it, where all is text."""
+    """Describe a struct field as a path or query parameter, whose value is always text."""
     (part,) = [part for part in plan_of(kind).fields if part.name == name]
     info = part.type
     default = None if part.default is None else _shown_default(part)
@@ -216,7 +216,7 @@ def _type(info: inspect.Type, is_body: bool) -> Any:
         return dict[str, _type(info.value_type, is_body)]  # type: ignore[misc]
     if isinstance(info, inspect.StructType):
         if is_body and is_part(info):
-            # Alone, it has some of its fields in the path.
+            # As a request of its own it has another model, with some fields in the path.
             return _model(info.cls, f"{info.cls.__name__}Part", True, frozenset({"namespace"}))
         suffix = "Body" if is_body else ""
         return _model(info.cls, info.cls.__name__ + suffix, is_body)
@@ -236,7 +236,7 @@ def _union(info: inspect.UnionType, is_body: bool) -> Any:
 
 
 def union_model(kinds: Sequence[type[Struct]], *, is_body: bool = False) -> Any:
-    """Give the annotation of a value that is one of several structs, told apart by ``type``."""
+    """Return the annotation for a union of structs, discriminated by ``type``."""
     suffix = "Operation" if is_body else "Item"
     parts = tuple(
         _model(kind, kind.__name__ + suffix, is_body, tag=plan_of(kind).tag) for kind in kinds

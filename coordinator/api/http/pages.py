@@ -1,8 +1,8 @@
 """Serve the files of the dashboard and of the manual from memory, with an ETag.
 
-No byte ranges, no directory listing, no following of links out of the folder. What is served
-may only load from here, talk to the members of the cluster, run no foreign script, and not be
-framed.
+There are no byte ranges or directory listings, and links out of the folder are not followed. A
+content security policy lets pages load only from here and connect only to the cluster's members,
+and forbids foreign scripts and framing.
 """
 
 from __future__ import annotations
@@ -34,17 +34,17 @@ _INLINE = re.compile(rb"<(script|style)>(.*?)</\1>", re.DOTALL)
 _HOST = re.compile(r"[A-Za-z0-9.:\[\]-]{1,255}")
 _ORIGIN = re.compile(r"http(s?://[A-Za-z0-9.:\[\]-]{1,255})/?")
 MANUAL = "/manual/"
-"""Where the manual is."""
+"""The URL prefix of the manual."""
 EXPLORER = "docs"
-"""The path of the page that tries operations out; without a dashboard it is the page at ``/``."""
+"""The path of the API explorer; without a dashboard, the page at ``/`` is served there."""
 FILE_BYTES_MAX = 8 << 20
-KEPT_MAX = 256
-"""Files that are kept in memory; the dashboard has fewer."""
+CACHED_MAX = 256
+"""The number of files cached in memory; the dashboard has fewer."""
 _HASHED = re.compile(r"assets/[\w.-]+-[\w-]{8}\.\w+")
-"""Files whose name changes with their content, so that nobody need ask for them twice."""
+"""Files with a content hash in their name, which browsers may cache for ever."""
 _NO_PAGES = ("v1", "v3", "assets")
-"""What addresses begin with that are not those of pages."""
-_SQUEEZED = (".html", ".js", ".css", ".svg", ".json")
+"""First path segments that never name a dashboard page."""
+_COMPRESSED = (".html", ".js", ".css", ".svg", ".json")
 _TYPES = {
     ".html": "text/html; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
@@ -83,7 +83,7 @@ def page_folder() -> Path | None:
 
 
 def has_dashboard() -> bool:
-    """Tell whether the page at ``/`` is the dashboard, not one that says how to get it."""
+    """Return whether the page at ``/`` is the dashboard, and not the placeholder."""
     folder = page_folder()
     return folder is not None and folder.name == "dist"
 
@@ -96,13 +96,13 @@ def manual_folder() -> Path | None:
 def content_policy(
     content: bytes, host: str, members: Iterable[str] = (), *, may_style: bool = False
 ) -> str:
-    """Write the policy of a page: what it may load and run.
+    """Build the ``Content-Security-Policy`` of a page.
 
     Args:
         content: The page; its own inline scripts and styles are allowed by their hashes.
-        host: The ``Host`` it was asked from, whose WebSocket it may use.
-        members: Client URLs of members, whose WebSocket it may use when that one is gone.
-        may_style: Whether it may have inline styles, as other people's components do.
+        host: The request's ``Host``; the page may open a WebSocket to it.
+        members: Client URLs of the other members, to which the page may fail over.
+        may_style: Whether to allow all inline styles, which third-party components need.
     """
     allowed = {b"script": "'self'", b"style": "'self'"}
     for kind, text in _INLINE.findall(content):
@@ -122,66 +122,66 @@ def content_policy(
 
 @dataclass(frozen=True, slots=True)
 class _File:
-    """The content and headers of a file in memory."""
+    """A cached file, with its gzipped content and its ETag."""
 
     changed_ns: int
     content: bytes
-    squeezed: bytes
-    tag: str
+    gzipped: bytes
+    etag: str
 
 
 class Pages:
-    """Serves the files of one folder, or of the first existing of several.
+    """Serves the files of one folder.
 
     Args:
-        folder: Finds the folder; asked until there is one, so that a dashboard that is built
-            while the server runs is served at once.
-        place: The path of the folder, which begins and ends with a slash.
+        folder: Finds the folder. Called for each request, so that a dashboard that is built while
+            the server runs is served at once.
+        prefix: The URL prefix of the files; it begins and ends with a slash.
     """
 
-    def __init__(self, folder: Callable[[], Path | None], place: str = "/") -> None:
+    def __init__(self, folder: Callable[[], Path | None], prefix: str = "/") -> None:
         self._find_folder = folder
-        self._place = place
-        self._kept: dict[Path, _File] = {}
+        self._prefix = prefix
+        self._cache: dict[Path, _File] = {}
 
     async def answer(self, request: Request) -> Response | None:
         """Serve the file that a GET or HEAD names; None if there is none."""
         if request.method not in ("GET", "HEAD"):
             return None
         path = request.scope["path"]
-        if f"{path}/" == self._place:
-            return RedirectResponse(self._place)  # The links of its pages depend on the slash.
-        if not path.startswith(self._place):
+        if f"{path}/" == self._prefix:
+            return RedirectResponse(self._prefix)  # Relative links need the slash.
+        if not path.startswith(self._prefix):
             return None
-        path = path.removeprefix(self._place).lstrip("/") or "index.html"
-        if self._place == "/" and path == EXPLORER:
+        path = path.removeprefix(self._prefix).lstrip("/") or "index.html"
+        if self._prefix == "/" and path == EXPLORER:
             path = f"{EXPLORER}.html" if self._find(f"{EXPLORER}.html") else "index.html"
-        elif self._place == "/" and _is_typed(request, path):
+        elif self._prefix == "/" and _is_navigation(request, path):
             path = "index.html"
         file_path = self._find(path)
         if file_path is None:
             return None
         file = await self._read(file_path)
-        headers = {**SECURITY_HEADERS, "etag": file.tag, "cache-control": "no-cache"}
+        headers = {**SECURITY_HEADERS, "etag": file.etag, "cache-control": "no-cache"}
         if _HASHED.fullmatch(path):
             headers["cache-control"] = "public, max-age=31536000, immutable"
         if file_path.suffix == ".html":
             members = client_urls(request.app.state.node, others_only=True)
             host = request.headers.get("host", "")
-            may_style = self._place == MANUAL or file_path.stem == EXPLORER
+            may_style = self._prefix == MANUAL or file_path.stem == EXPLORER
             headers["content-security-policy"] = content_policy(
                 file.content, host, members, may_style=may_style
             )
         else:
             headers["content-security-policy"] = content_policy(b"", "")
-        if file.tag in request.headers.get("if-none-match", ""):
+        if file.etag in request.headers.get("if-none-match", ""):
             return Response(None, 304, headers)
         content = file.content
-        if file.squeezed:
+        if file.gzipped:
             headers["vary"] = "accept-encoding"
-            if _takes_gzip(request):
+            if _accepts_gzip(request):
                 headers["content-encoding"] = "gzip"
-                content = file.squeezed
+                content = file.gzipped
         kind = _TYPES.get(file_path.suffix) or mimetypes.guess_type(file_path.name)[0]
         return Response(content, 200, headers, kind or "application/octet-stream")
 
@@ -201,19 +201,19 @@ class Pages:
 
     async def _read(self, path: Path) -> _File:
         changed_ns = _changed_ns(path)
-        kept = self._kept.get(path)
-        if kept is not None and kept.changed_ns == changed_ns:
-            return kept
-        # A large file takes a tenth of a second to compress, and the member goes on meanwhile.
+        cached = self._cache.get(path)
+        if cached is not None and cached.changed_ns == changed_ns:
+            return cached
+        # Compressing a large file takes a tenth of a second, too long for the event loop.
         file = await asyncio.to_thread(_load, path, changed_ns)
-        if len(self._kept) >= KEPT_MAX:
-            self._kept.clear()
-        self._kept[path] = file
+        if len(self._cache) >= CACHED_MAX:
+            self._cache.clear()
+        self._cache[path] = file
         return file
 
 
-def _is_typed(request: Request, path: str) -> bool:
-    """Tell whether somebody has typed the address of a page of the dashboard, such as `/locks`."""
+def _is_navigation(request: Request, path: str) -> bool:
+    """Return whether a browser navigates to a page of the dashboard, such as ``/locks``."""
     first = path.partition("/")[0]
     asks_for_page = "text/html" in request.headers.get("accept", "")
     return asks_for_page and "." not in first and first not in _NO_PAGES
@@ -225,10 +225,10 @@ def _changed_ns(path: Path) -> int:
 
 def _load(path: Path, changed_ns: int) -> _File:
     content = path.read_bytes()
-    squeezed = gzip.compress(content, 6, mtime=0) if path.suffix in _SQUEEZED else b""
-    return _File(changed_ns, content, squeezed, f'"{hashlib.sha256(content).hexdigest()[:32]}"')
+    gzipped = gzip.compress(content, 6, mtime=0) if path.suffix in _COMPRESSED else b""
+    return _File(changed_ns, content, gzipped, f'"{hashlib.sha256(content).hexdigest()[:32]}"')
 
 
-def _takes_gzip(request: Request) -> bool:
+def _accepts_gzip(request: Request) -> bool:
     offered = request.headers.get("accept-encoding", "")
     return any(encoding.strip().partition(";")[0] == "gzip" for encoding in offered.split(","))

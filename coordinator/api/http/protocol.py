@@ -1,8 +1,8 @@
-"""HTTP/1.1 with limits: uvicorn's httptools protocol, with limits of size, number and time.
+"""HTTP/1.1: uvicorn's httptools protocol, with limits of size, number and time.
 
-Headers have a time, a size and a number; bodies a time and a size, declared or counted;
-connections are counted; a client that does not read is cut off. Host and Origin are checked
-before the application sees a request. Refusals have the same JSON body as all errors.
+Headers are limited in time, size and number; bodies in time and size, declared or actual.
+Connections are counted, and a client that does not read is disconnected. Host and Origin are
+checked before the application sees a request. Refusals have the same JSON body as all errors.
 """
 
 from __future__ import annotations
@@ -37,17 +37,17 @@ if TYPE_CHECKING:
 CLOSE_GRACE_SECONDS = 1.0
 """How long the other end may take to close."""
 HTTP2_PREFACE = PREFACE
-"""What a client says first that knows this port speaks HTTP/2; no request of HTTP/1.1 does."""
-_SAFE = (b"GET", b"HEAD", b"OPTIONS")
+"""The first bytes of an HTTP/2 connection; no HTTP/1.1 request starts with them."""
+_SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS")
 
 
 class _Flow(FlowControl):
-    """Lets uvicorn read on only while the connection is not held back."""
+    """Flow control that keeps uvicorn from resuming reads while the connection is held back."""
 
     is_held = False
 
     def resume_reading(self) -> None:
-        """Read on, unless the connection is held back."""
+        """Resume reading, unless the connection is held back."""
         if not self.is_held:
             super().resume_reading()
 
@@ -56,7 +56,7 @@ class HttpProtocol(HttpToolsProtocol):
     """One HTTP connection.
 
     Attributes:
-        is_for_probes: Whether it came to an address that only tells how the member is.
+        is_for_probes: Whether the listening address only serves health, version and metrics.
     """
 
     is_for_probes = False
@@ -75,11 +75,11 @@ class HttpProtocol(HttpToolsProtocol):
         self._address = ""
         self._slot: ConnectionSlot | None = None
         self._is_refused = False
-        self._is_reading = False
+        self._is_lingering = False
         self._is_in_request = False
         self._in_headers = False
-        self._is_framing = False
-        """Whether the parser reads a head of `_head_for_body`, which no client sent."""
+        self._in_synthetic_head = False
+        """Whether the parser is reading the synthetic head from `_head_for_body`."""
         self._begun_requests = 0
         """How many requests began in the bytes that are being parsed."""
         self._raw_bytes = 0
@@ -87,18 +87,18 @@ class HttpProtocol(HttpToolsProtocol):
         self._body_bytes = 0
         self._refusal: tuple[CoordinatorError, int | None] | None = None
         self._first_bytes: bytes | None = b"" if serving.http2 is not None else None
-        """What came while it could still become the preface of HTTP/2; None from then on."""
-        self._arrival: asyncio.TimerHandle | None = None
-        self._stall: asyncio.TimerHandle | None = None
+        """The bytes received while they could still be the HTTP/2 preface; None afterwards."""
+        self._deadline: asyncio.TimerHandle | None = None
+        self._stall_timer: asyncio.TimerHandle | None = None
 
-    # ------------------------------------------------------------- coming and going
+    # ------------------------------------------------------------- opening and closing
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         """Accept a connection if there is a slot, and refuse it with an error if not."""
         super().connection_made(transport)
         self.flow = self._flow = _Flow(transport)
         if self.client is None:
-            # It is reset already, and nobody knows whose requests would be served.
+            # The connection is already reset, so the client's address is unknown.
             transport.abort()
             return
         self.app_state["tls"] = transport.get_extra_info("ssl_object")
@@ -106,36 +106,36 @@ class HttpProtocol(HttpToolsProtocol):
         self._address = self.client[0]
         self._slot = self._serving.connection_slots.admit(self._address, transport)
         if self._slot is None:
-            self._is_reading = self._serving.connection_slots.keep_refused()
-            if not self._is_reading:
-                transport.abort()  # Each that stays keeps a file open.
+            self._is_lingering = self._serving.connection_slots.may_linger()
+            if not self._is_lingering:
+                transport.abort()  # Each lingering connection costs a file descriptor.
                 return
             self._refuse(Exhausted("too many connections", limit="connections"))
             return
         self.app_state["slot"] = self._slot
-        self._expect(self._limits.header_s, "headers")
+        self._set_deadline(self._limits.header_s, "headers")
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Free the slot and cancel all timers."""
-        self._forget_body()
-        self._expect_nothing()
+        self._release_body()
+        self._clear_deadline()
         self._unset_keepalive_if_required()
-        if self._stall is not None:
-            self._stall.cancel()
+        if self._stall_timer is not None:
+            self._stall_timer.cancel()
         if self._slot is not None:
             self._slot.leave()
-        if self._is_reading:
-            self._is_reading = False
-            self._serving.connection_slots.refused_closed()
+        if self._is_lingering:
+            self._is_lingering = False
+            self._serving.connection_slots.lingering_closed()
         super().connection_lost(exc)
 
     def _should_upgrade(self) -> bool:
-        """Tell whether to accept the upgrade: only to a WebSocket, by a GET."""
+        """Return whether to accept the upgrade: only to a WebSocket, by a GET."""
         return bool(self.parser.get_method() == b"GET") and super()._should_upgrade()
 
     def handle_websocket_upgrade(self) -> None:
         """Hand the connection and its slot over to the WebSocket."""
-        self._expect_nothing()
+        self._clear_deadline()
         self._slot = None
         self.app_state["path"] = self.url.partition(b"?")[0].decode("latin-1")
         super().handle_websocket_upgrade()
@@ -146,7 +146,7 @@ class HttpProtocol(HttpToolsProtocol):
         assert make is not None
         assert self.client is not None
         assert slot is not None
-        self._expect_nothing()
+        self._clear_deadline()
         self._slot = None
         self.connections.discard(self)
         protocol = make(self.connections, self.client, slot)
@@ -154,21 +154,21 @@ class HttpProtocol(HttpToolsProtocol):
         protocol.connection_made(self.transport)
         protocol.data_received(data)
 
-    # ------------------------------------------------------------- time
+    # ------------------------------------------------------------- timeouts
 
-    def _expect(self, seconds: float, what: str) -> None:
-        self._expect_nothing()
-        self._arrival = self.loop.call_later(seconds, self._too_late, what)
+    def _set_deadline(self, seconds: float, what: str) -> None:
+        self._clear_deadline()
+        self._deadline = self.loop.call_later(seconds, self._on_deadline, what)
 
-    def _expect_nothing(self) -> None:
-        if self._arrival is not None:
-            self._arrival.cancel()
-            self._arrival = None
+    def _clear_deadline(self) -> None:
+        if self._deadline is not None:
+            self._deadline.cancel()
+            self._deadline = None
 
-    def _too_late(self, what: str) -> None:
-        self._arrival = None
+    def _on_deadline(self, what: str) -> None:
+        self._deadline = None
         if not self._in_headers and what == "headers":
-            self.transport.close()  # Nothing came: nobody waits for an answer.
+            self.transport.close()  # No request has started, so no response is due.
         else:
             error = InvalidRequest(f"{what}: did not arrive in time", field=what)
             self._refuse(error, HTTPStatus.REQUEST_TIMEOUT)
@@ -176,15 +176,15 @@ class HttpProtocol(HttpToolsProtocol):
     def pause_writing(self) -> None:
         """Start the timer that closes the connection unless the client reads again."""
         super().pause_writing()
-        if self._stall is None:
-            self._stall = self.loop.call_later(self._limits.silence_s, self.transport.abort)
+        if self._stall_timer is None:
+            self._stall_timer = self.loop.call_later(self._limits.silence_s, self.transport.abort)
 
     def resume_writing(self) -> None:
-        """Cancel that timer, as the client reads again."""
+        """Cancel the stall timer, as the client reads again."""
         super().resume_writing()
-        if self._stall is not None:
-            self._stall.cancel()
-            self._stall = None
+        if self._stall_timer is not None:
+            self._stall_timer.cancel()
+            self._stall_timer = None
 
     # ------------------------------------------------------------- reading
 
@@ -202,14 +202,14 @@ class HttpProtocol(HttpToolsProtocol):
             self._first_bytes = None
         self._unset_keepalive_if_required()
         cycle: RequestResponseCycle | None = self.cycle
-        if self._arrival is None and (cycle is None or cycle.response_complete):
-            self._expect(self._limits.header_s, "headers")
+        if self._deadline is None and (cycle is None or cycle.response_complete):
+            self._set_deadline(self._limits.header_s, "headers")
         rest = memoryview(data)
         while rest and not self._is_refused:
             rest = self._parse(rest)
 
     def _parse(self, data: memoryview) -> memoryview:
-        """Parse bytes; returns the rest, as the parser stops after every upgrade."""
+        """Parse bytes and return the rest; the parser stops after every upgrade request."""
         was_in_request = self._is_in_request
         self._begun_requests = 0
         try:
@@ -234,7 +234,7 @@ class HttpProtocol(HttpToolsProtocol):
 
     def _count_unfinished_header(self, size: int, was_in_request: bool) -> None:
         """Count the bytes of an unfinished header, for which there is no callback."""
-        # All of these bytes are the header's, unless it began somewhere amid them.
+        # All these bytes belong to the header, unless it began in the middle of them.
         if self._begun_requests == 0 or (self._begun_requests == 1 and not was_in_request):
             self._raw_bytes += size
         if self._raw_bytes > self._limits.header_bytes:
@@ -243,17 +243,18 @@ class HttpProtocol(HttpToolsProtocol):
     def _head_for_body(self) -> memoryview:
         """Build a request head with which the parser reads the body after a refused upgrade.
 
-        HTTP lets a server pass over such an offer and serve the request as it is. The parser takes
-        every offer for accepted, and what follows the headers for the other protocol's.
+        HTTP lets a server ignore an upgrade and serve the request as it is. But the parser assumes
+        that every upgrade is accepted, and that the bytes after the headers belong to the new
+        protocol.
         """
         framing = (b"content-length", b"transfer-encoding")
         lines = [b"%s: %s\r\n" % header for header in self.headers if header[0] in framing]
-        self._is_framing = True
+        self._in_synthetic_head = True
         return memoryview(b"".join((b"POST / HTTP/1.1\r\n", *lines, b"\r\n")))
 
     def on_message_begin(self) -> None:
         """Reset the counters for a new request."""
-        if self._is_framing:
+        if self._in_synthetic_head:
             return
         super().on_message_begin()
         self._is_in_request = self._in_headers = True
@@ -264,14 +265,14 @@ class HttpProtocol(HttpToolsProtocol):
 
     def on_url(self, url: bytes) -> None:
         """Count a part of the URL."""
-        if self._is_framing:
+        if self._in_synthetic_head:
             return
         super().on_url(url)
         self._count_header(len(url))
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Count a header."""
-        if self._is_framing:
+        if self._in_synthetic_head:
             return
         super().on_header(name, value)
         self._count_header(len(name) + len(value) + 4)
@@ -292,15 +293,15 @@ class HttpProtocol(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         """Check size, host and origin before the application gets the request."""
-        if self._is_framing:
-            self._is_framing = False
+        if self._in_synthetic_head:
+            self._in_synthetic_head = False
             return
         self._in_headers = False
-        self._expect(self._limits.body_s, "body")
+        self._set_deadline(self._limits.body_s, "body")
         declared = [value for name, value in self.headers if name == b"content-length"]
         if declared:
             self._check_body_size(int(declared[0]))
-        is_safe = self.parser.get_method() in _SAFE
+        is_safe = self.parser.get_method() in _SAFE_METHODS
         refusal = self._serving.origin_check.refusal(
             [value.decode("latin-1") for name, value in self.headers if name == b"host"],
             [
@@ -332,20 +333,20 @@ class HttpProtocol(HttpToolsProtocol):
         self._refuse(error)
 
     def hold_back(self) -> None:
-        """Read nothing more, as the large changes of all clients take too much memory."""
+        """Pause reading, as large changes in flight use too much memory."""
         self._flow.is_held = True
         self._flow.pause_reading()
-        self._expect_nothing()
+        self._clear_deadline()
 
     def go_on(self) -> None:
-        """Read on."""
+        """Resume reading after `hold_back`."""
         if self._flow.is_held and not self.transport.is_closing():
             self._flow.is_held = False
             self._flow.resume_reading()
             if self._body_bytes:  # Else the request is complete.
-                self._expect(self._limits.body_s, "body")
+                self._set_deadline(self._limits.body_s, "body")
 
-    def _forget_body(self) -> None:
+    def _release_body(self) -> None:
         if self._body_bytes:
             self._body_bytes = 0
             self._serving.partial_requests.hold(self, self._address, 0)
@@ -360,8 +361,8 @@ class HttpProtocol(HttpToolsProtocol):
         if self.parser.should_upgrade() and not self._should_upgrade():
             return
         self._is_in_request = False
-        self._forget_body()
-        self._expect_nothing()
+        self._release_body()
+        self._clear_deadline()
         super().on_message_complete()
 
     # ------------------------------------------------------------- refusing
@@ -373,9 +374,9 @@ class HttpProtocol(HttpToolsProtocol):
 
     def _refuse(self, error: CoordinatorError, status: int | None = None) -> None:
         """Answer with an error if no answer has begun, and close the connection."""
-        self.go_on()  # What is left unread would reset the connection.
-        self._forget_body()
-        self._expect_nothing()
+        self.go_on()  # Closing with unread bytes would reset the connection.
+        self._release_body()
+        self._clear_deadline()
         if self._is_refused or self.transport.is_closing():
             return
         cycle: RequestResponseCycle | None = self.cycle
@@ -392,10 +393,10 @@ class HttpProtocol(HttpToolsProtocol):
 
 
 def close_gracefully(transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
-    """Close a connection in such a way that the client can read the last answer.
+    """Close a connection so that the client can still read the last response.
 
-    Closing with bytes unread would reset the connection, and what was just written might never
-    be seen. So only our half is closed; what still comes is read and forgotten for a moment.
+    Closing with unread bytes would reset the connection, and the client might never see what was
+    just written. So only the write side is closed, and incoming bytes are discarded for a moment.
     """
     if transport.can_write_eof():
         transport.write_eof()

@@ -1,16 +1,16 @@
 """Build HTTP routes from operations.
 
-A route stands with its operation; where each field travels follows from that::
+A route is declared with its operation::
 
     TopicCreate: Change(
         _check_create, route=Route("PUT /topics/{topic}", "Create a topic, or change its retention")
     ),
 
-Fields named in the path come from there. Of the others, a GET or DELETE takes all from the
-query, any other method ``namespace`` from the query and the rest from a JSON body. Answers,
+Fields named in the path are taken from there. A GET or DELETE takes all other fields from the
+query; any other method takes ``namespace`` from the query and the rest from a JSON body. Answers,
 errors and their documentation follow the conventions of `coordinator.api.http.conversion`.
 
-What does not fit is written by hand on the router, with `call` and `answer_json`.
+Routes that do not fit this scheme are written by hand, with `call` and `answer_json`.
 """
 
 from __future__ import annotations
@@ -65,20 +65,20 @@ ALWAYS: tuple[type[CoordinatorError], ...] = (
 )
 """Errors that any operation may answer with."""
 CHANGES: tuple[type[CoordinatorError], ...] = (errors.NoSpace, errors.OutcomeUnknown)
-"""Errors that any change may answer with besides."""
+"""Additional errors of any change."""
 HISTORIC: tuple[type[CoordinatorError], ...] = (errors.Compacted, errors.FutureRevision)
-"""Errors that any read of a past revision may answer with besides."""
+"""Additional errors of any read of a past revision."""
 NOT_OVER_HTTP = frozenset(
     ("follow", "credit", "after", "seen_revision", "password_hash", "secret_hash")
 )
-"""Fields that keep their default: what streams of a WebSocket need, and what the member fills."""
+"""Fields that HTTP clients can't set: only WebSocket streams or the member itself use them."""
 
 OPEN_ROUTES = frozenset(("auth_login", "auth_logout", "auth_jwks", "auth_whoami"))
-"""Routes that do not ask who it is before they look at the request: how to become somebody."""
+"""Routes that do not require a credential up front, such as the login."""
 
 
 class _StrictRequest(Request):
-    """Reads JSON as RFC 8259 has it: no NaN, no infinity, no lone surrogates."""
+    """A request that parses JSON strictly by RFC 8259: no NaN, infinity or lone surrogates."""
 
     async def json(self) -> Any:
         if not hasattr(self, "_json"):
@@ -87,10 +87,10 @@ class _StrictRequest(Request):
 
 
 def decode_json(raw: bytes) -> Any:
-    """Read a JSON text.
+    """Parse a JSON body.
 
     Raises:
-        InvalidRequest: It is none, or nested too deeply.
+        InvalidRequest: It is not valid JSON, or is nested too deeply.
     """
     try:
         return _decode(raw)
@@ -129,7 +129,7 @@ class JsonRoute(APIRoute):
             except (CoordinatorError, HTTPException, ValidationException):
                 raise
             except ClientDisconnect:
-                return Response()  # It went before its request was whole: nobody reads this.
+                return Response()  # The client left in mid-request; nobody reads this.
             except Exception as error:
                 return answer_error(internal_error(error))
             return response
@@ -156,7 +156,7 @@ async def call(request: Request, body: Struct) -> tuple[int, Any]:
         The revision that the answer carries, and the result struct.
 
     Raises:
-        CoordinatorError: As the operation does; the error handler turns it into an answer.
+        CoordinatorError: The operation failed; the application's error handler builds the response.
     """
     dispatcher: Dispatcher = request.app.state.dispatcher
     return await dispatcher.call(body, await caller_of(request))
@@ -165,7 +165,7 @@ async def call(request: Request, body: Struct) -> tuple[int, Any]:
 def answer_json(
     request: Request, result: Struct | Mapping[str, Any] | None, revision: int, status: int = 200
 ) -> Response:
-    """Answer with a struct as JSON; the headers tell who answers and where it stands."""
+    """Answer with a struct as JSON, and with the headers of `standing`."""
     plain = conversion.to_json(result) if isinstance(result, Struct) else dict(result or {})
     headers = standing(request) | NO_GUESSING
     headers["coordinator-revision"] = str(revision)
@@ -192,14 +192,14 @@ def standing(request: Request) -> dict[str, str]:
 def documented(
     answer: Any, status: int, kinds: Iterable[type[CoordinatorError]]
 ) -> dict[int | str, dict[str, Any]]:
-    """Document the answers of a route: the good one, and its errors by status.
+    """Build the OpenAPI responses of a route: its success, and its errors by status.
 
-    Answers are named only; their models are made when somebody asks for the documentation.
+    Answer types are only referenced here; their models are built when the document is requested.
 
     Args:
-        answer: The struct of the good answer, or its OpenAPI content, or None.
-        status: The status of the good answer.
-        kinds: The errors.
+        answer: The struct type of a successful answer, or its OpenAPI content, or None.
+        status: The status of a successful answer.
+        kinds: The error types.
     """
     responses: dict[int | str, dict[str, Any]] = {status: {"description": "Done."}}
     if isinstance(answer, type):
@@ -222,7 +222,7 @@ def _content(name: str) -> dict[str, Any]:
 
 
 def answer_schemas() -> dict[str, Any]:
-    """Describe every answer that `documented` named, as OpenAPI components."""
+    """Return the OpenAPI schemas of all answer types that `documented` has referenced."""
     from pydantic.json_schema import models_json_schema
 
     wanted: list[type[BaseModel]] = [ErrorBody]
@@ -237,18 +237,19 @@ def answer_schemas() -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class Route:
-    """Where an operation is served over HTTP, and what the documentation says of it.
+    """The HTTP route of an operation, with its documentation.
 
     Attributes:
         place: The method and the path below ``/v1``; ``{field}`` or ``{field:path}`` names fields.
-        summary: One line; more of it is the docstring of the request.
-        raises: The errors of this operation besides those that all of its kind have.
-        status: The status of a good answer.
-        example: A request body.
-        descriptions: What to say about fields.
-        position: Where a stream is, so that a browser can go on there; None if it can't.
+        summary: A one-line summary; the description is the docstring of the request type.
+        raises: The operation's errors in addition to `ALWAYS`, `CHANGES` and `HISTORIC`.
+        status: The status of a successful answer.
+        example: An example request body.
+        descriptions: The descriptions of fields.
+        position: Tracks a stream's position, so that a browser can resume it; None if it can't be
+            resumed.
         adjust: Changes the request in place before it is served.
-        serve: Answers the request itself, given the HTTP request and the struct.
+        serve: Replaces the default handler; takes the HTTP request and the struct.
     """
 
     place: str
@@ -269,7 +270,7 @@ def new_router(tag: str, prefix: str = "/v1") -> LazyRouter:
 
 
 def router_of(tag: str, operations: Mapping[type[Any], Operation]) -> LazyRouter:
-    """Make the router that serves those of a group of operations that have a route."""
+    """Make a router for those operations of a group that have a route."""
     router = new_router(tag)
     for kind, operation in operations.items():
         if operation.route is not None:
@@ -291,7 +292,7 @@ def _describe(
     serve = route.serve or partial(_serve_stream if is_stream else _serve_call, route)
     router.add_api_route(
         path,
-        _Shape(method, path, kind).endpoint(serve, route.descriptions, route.example),
+        _FieldLayout(method, path, kind).endpoint(serve, route.descriptions, route.example),
         methods=[method],
         summary=route.summary,
         description=kind.__doc__ or "",
@@ -327,7 +328,7 @@ LAST_EVENT_ID: dict[str, Any] = {
         }
     ]
 }
-"""What the documentation says of a stream that can go on after a break."""
+"""The OpenAPI parameter of streams that can be resumed."""
 
 
 def stream_content(items: Sequence[type[Struct]]) -> dict[str, Any]:
@@ -341,12 +342,12 @@ def stream_content(items: Sequence[type[Struct]]) -> dict[str, Any]:
 
 
 def operation_id(kind: type[Struct]) -> str:
-    """Name an operation for the documentation, after its tag."""
+    """Derive the OpenAPI id of an operation from its tag."""
     return str(kind.__struct_config__.tag).replace(".", "_")
 
 
-class _Shape:
-    """Where each field of one operation travels."""
+class _FieldLayout:
+    """Assigns each field of a request to the path, the query or the body."""
 
     def __init__(self, method: str, path: str, kind: type[Struct]) -> None:
         self.kind = kind
@@ -366,7 +367,7 @@ class _Shape:
         descriptions: Mapping[str, str],
         example: Mapping[str, Any] | None,
     ) -> Callable[..., Any]:
-        """Make the function that FastAPI calls; it reads its signature to know the fields."""
+        """Build the endpoint function, with a signature from which FastAPI learns the fields."""
         arguments = [
             Argument("request", Argument.KEYWORD_ONLY, annotation=Request),
             *(self._argument(name, descriptions.get(name)) for name in (*self.path, *self.query)),

@@ -1,7 +1,7 @@
 """Streams over plain HTTP: server-sent events, or one JSON object per line.
 
-The same operation that opens a stream on the WebSocket opens it here; its items become
-events. What a slow reader has not taken yet is bounded.
+Streams are opened by the same operations as on the WebSocket, and their items become events. The
+buffer for a slow reader is bounded.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 
 _encode = msgspec.json.Encoder(enc_hook=str).encode
 UNREAD_MAX = 1 << 20
-"""Bytes from which on a reader counts as slow."""
-PAUSE_SECONDS = 10.0
-"""Without an event for so long, a sign of life is sent."""
+"""A reader with this many unread bytes counts as slow."""
+KEEP_ALIVE_SECONDS = 10.0
+"""A keep-alive is sent after this long without an event."""
 EVENTS_TYPE = "text/event-stream"
 LINES_TYPE = "application/x-ndjson"
 
@@ -47,10 +47,10 @@ class StandsStill(Struct, tag="standstill"):
 class StreamPosition:
     """The position of a stream, sent as the ``id`` of its events, from which it can resume.
 
-    A browser whose connection broke connects anew by itself, and names the last id that it saw.
+    After a broken connection, a browser reconnects by itself and sends the last id that it saw.
 
     Args:
-        body: What opens the stream.
+        body: The request that opens the stream.
     """
 
     def __init__(self, body: Any) -> None:
@@ -60,18 +60,19 @@ class StreamPosition:
         """Make the request resume after a revision.
 
         Args:
-            last: The revision.
-            compacted: History begins here; what begins with the present state begins anew then.
+            last: The last revision that the client saw.
+            compacted: The compact revision. If ``last`` is older, the stream restarts with the
+                current state.
         """
         self.body.start_revision = last if last >= compacted else 0
 
     def id_of(self, item: Any) -> int | None:
-        """Give the revision from which a client with this item can resume; None if unknown."""
+        """Return the revision from which a client with this item can resume; None if unknown."""
         revision: int | None = getattr(item, "revision", None)
         return revision
 
     def wanted(self, item: Struct) -> Struct | None:
-        """Give the part of an item that comes after the position; None if nothing does."""
+        """Return the part of an item that comes after the position; None if nothing does."""
         return item
 
 
@@ -141,7 +142,7 @@ class HttpStream(Connection):
             self._wake.set()
 
     def defer(self, work: Callable[[], None]) -> bool:
-        """Call ``work`` once the client has read what was sent; False, and no call, if it has."""
+        """Call ``work`` once the client has caught up; False, without a call, if it already has."""
         if self.is_full:
             self._deferred.append(work)
         return self.is_full
@@ -166,7 +167,7 @@ class HttpStream(Connection):
                 return
             self._wake.clear()
             try:
-                async with asyncio.timeout(PAUSE_SECONDS):
+                async with asyncio.timeout(KEEP_ALIVE_SECONDS):
                     await self._wake.wait()
             except TimeoutError:
                 yield None
@@ -179,8 +180,8 @@ async def answer_stream(
 
     Args:
         request: The HTTP request; its ``Accept`` chooses the format.
-        body: What opens the stream.
-        position: Tells where it is, and goes on there; None if it always begins anew.
+        body: The request that opens the stream.
+        position: Tracks and resumes the stream's position; None if it can't be resumed.
 
     Raises:
         CoordinatorError: The stream was refused.
@@ -206,13 +207,13 @@ async def answer_stream(
         raise
     as_lines = LINES_TYPE in request.headers.get("accept", "")
     return StreamingResponse(
-        _written(serving, stream, position, as_lines),
+        _response_body(serving, stream, position, as_lines),
         media_type=LINES_TYPE if as_lines else EVENTS_TYPE,
         headers={"cache-control": "no-store", "x-accel-buffering": "no"},
     )
 
 
-async def _written(
+async def _response_body(
     serving: Any, stream: HttpStream, position: StreamPosition | None, as_lines: bool
 ) -> AsyncIterator[bytes]:
     try:
@@ -225,8 +226,8 @@ async def _written(
                 plain = await to_json_in_turns(stream.node, wanted, named=True)
                 yield _encode(plain) + b"\n" if as_lines else _event(plain, wanted, position)
         error = stream.error or Stopping("the stream has ended")
-        facts = {"code": error.code, "message": error.message, "details": error.details}
-        last = _encode({"type": "error", "error": facts})
+        fields = {"code": error.code, "message": error.message, "details": error.details}
+        last = _encode({"type": "error", "error": fields})
         yield last + b"\n" if as_lines else b"event: error\ndata: " + last + b"\n\n"
     finally:
         serving.forget_stream(stream)

@@ -18,25 +18,25 @@ if TYPE_CHECKING:
     from starlette.types import Scope
 
 _QUOTED_SLASH: Final = re.compile(rb"%2[Ff]")
-_STAND_IN: Final = "\udc2f"
-"""For a slash that is quoted, while routes are compared; no decoded path holds it."""
+_SLASH_PLACEHOLDER: Final = "\udc2f"
+"""Replaces an escaped slash while routes are matched; no decoded path contains it."""
 NAME_CHARACTERS_MAX: Final = 100
 
 
 class TargetRoute(Route):
     """A route in whose path an escaped slash is part of a name.
 
-    So the lock ``jobs/tickets/5`` can be read as ``/locks/jobs%2Ftickets%2F5``, and not only what
-    would be ticket 5 of the lock ``jobs``.
+    So ``/locks/jobs%2Ftickets%2F5`` is the lock ``jobs/tickets/5``, and not ticket 5 of the lock
+    ``jobs``.
     """
 
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
-        """Tell whether the route serves a request."""
+        """Match a request, without splitting its path at escaped slashes."""
         if b"%2" not in scope["raw_path"]:
             return super().matches(scope)
         plain = scope["path"]
         parts = _QUOTED_SLASH.split(scope["raw_path"])
-        scope["path"] = _STAND_IN.join(unquote(part.decode("latin-1")) for part in parts)
+        scope["path"] = _SLASH_PLACEHOLDER.join(unquote(part.decode("latin-1")) for part in parts)
         try:
             match, child_scope = super().matches(scope)
         finally:
@@ -44,7 +44,7 @@ class TargetRoute(Route):
         if match is not Match.NONE:
             names = child_scope["path_params"]
             child_scope["path_params"] = {
-                name: names[name].replace(_STAND_IN, "/") for name in names
+                name: names[name].replace(_SLASH_PLACEHOLDER, "/") for name in names
             }
         return match, child_scope
 
@@ -53,7 +53,7 @@ class Parameters:
     """The query parameters of a route.
 
     Args:
-        dependant: What FastAPI has found out about the route.
+        dependant: FastAPI's analysis of the route.
     """
 
     def __init__(self, dependant: Dependant) -> None:
@@ -65,7 +65,7 @@ class Parameters:
         """Check that the route knows every query parameter.
 
         Raises:
-            InvalidRequest: There is one; its name does not begin with ``_``.
+            InvalidRequest: A parameter is unknown, and its name does not begin with ``_``.
         """
         if query:
             check_parameters(query, self._query_names, self._in_body)
@@ -78,11 +78,11 @@ def check_parameters(
 
     Args:
         query: The query of a request.
-        names: The names that mean something.
-        in_body: Names that do so in the body.
+        names: The route's query parameters.
+        in_body: The fields of the route's body.
 
     Raises:
-        InvalidRequest: There is one; its name does not begin with ``_``.
+        InvalidRequest: A parameter is unknown, and its name does not begin with ``_``.
     """
     for name, _ in parse_qsl(query.decode("latin-1"), keep_blank_values=True):
         if name in names or name.startswith("_"):

@@ -1,6 +1,6 @@
-"""Tells in the log what became of requests that belong to a recorded trace.
+"""Log the status and duration of requests that belong to a sampled trace.
 
-Where OpenTelemetry is set up, FastAPI makes their spans.
+If OpenTelemetry is configured, FastAPI creates their spans.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ async def traced(operation: str, parent: str, answer: Awaitable[Response]) -> Re
     """Serve a request as a part of its trace.
 
     Args:
-        operation: What it asks for.
+        operation: The name of the operation.
         parent: Its trace parent.
-        answer: Serves it.
+        answer: Produces the response.
     """
     TRACE.set(parent)
     began = time.perf_counter()
@@ -48,7 +48,7 @@ async def traced(operation: str, parent: str, answer: Awaitable[Response]) -> Re
         raise
     finally:
         if is_sampled(parent):
-            facts = {"operation": operation, "status": status}
-            facts["seconds"] = round(time.perf_counter() - began, 6)
-            logger.info("%s: %d", operation, status, extra=facts)
+            fields = {"operation": operation, "status": status}
+            fields["seconds"] = round(time.perf_counter() - began, 6)
+            logger.info("%s: %d", operation, status, extra=fields)
     return response

@@ -1,1 +1,1 @@
-"""What each client, user and address may use of a member."""
+"""Limits on the resources that each client, user and address may use."""

@@ -26,8 +26,8 @@ class ConnectionSlot:
     """The slot that one open connection occupies, whatever protocol it speaks.
 
     Attributes:
-        pool: The slots it is one of.
-        address: The client's address, or its network as `network_of` gives it.
+        pool: The pool that it belongs to.
+        address: The client's address or network; see `network_of`.
         transport: The connection; it is aborted if another one needs the slot.
         quota_use: Counts it against the connections of its user.
     """
@@ -68,7 +68,7 @@ class ConnectionSlot:
         Raises:
             Exhausted: The slot is reserved, and the caller is not root.
         """
-        if self in self.pool.awaiting_root and not self.pool.quotas.is_favoured(caller):
+        if self in self.pool.awaiting_root and not self.pool.quotas.is_privileged(caller):
             most = self.pool.limits.connections
             raise Exhausted(
                 f"connections: there are too many, at most {most} of all clients, and what is "
@@ -86,7 +86,7 @@ class ConnectionSlots:
     """The connection slots of a member: admits connections up to the limits.
 
     Args:
-        limits: How many connections there may be.
+        limits: The connection limits.
         quotas: How many connections and streams each user has.
 
     Attributes:
@@ -97,12 +97,12 @@ class ConnectionSlots:
         self.limits = limits
         self.quotas = quotas
         self.refused = 0
-        self._open_refused = 0
+        self._lingering = 0
         """Refused connections that stay open until the client has read the error."""
         self._by_address: Counter[str] = Counter()
         self._slots: set[ConnectionSlot] = set()
         self.awaiting_root: dict[ConnectionSlot, None] = {}
-        """Slots reserved for root on which nobody has logged in as root yet, the oldest first."""
+        """Reserved slots on which root has not logged in yet, the oldest first."""
 
     @property
     def connections(self) -> int:
@@ -110,7 +110,7 @@ class ConnectionSlots:
         return len(self._slots)
 
     def admit(self, address: str, transport: Any) -> ConnectionSlot | None:
-        """Give a new connection a slot; None if there is none left."""
+        """Assign a slot to a new connection; None if there is none left."""
         limits = self.limits
         is_local, address = is_this_machine(address), network_of(address)
         count, of_address = len(self._slots), self._by_address[address]
@@ -130,30 +130,30 @@ class ConnectionSlots:
             self.awaiting_root[slot] = None
         return slot
 
-    def keep_refused(self) -> bool:
-        """Tell whether a refused connection may stay open until the client has read the error.
+    def may_linger(self) -> bool:
+        """Return whether a refused connection may stay open until the client has read the error.
 
-        If so, `refused_closed` has to be called once it is closed.
+        If so, `lingering_closed` has to be called once it is closed.
         """
-        if self._open_refused >= self.limits.refusals:
+        if self._lingering >= self.limits.refusals:
             return False
-        self._open_refused += 1
+        self._lingering += 1
         return True
 
-    def refused_closed(self) -> None:
-        """Note that a connection is closed that `keep_refused` had allowed to stay."""
-        self._open_refused -= 1
+    def lingering_closed(self) -> None:
+        """Record that a connection kept open by `may_linger` has closed."""
+        self._lingering -= 1
 
     def _make_room(self, address: str) -> bool:
         """Find or free a slot among those reserved for root; False if there is none."""
         limits = self.limits
-        if not self.quotas.knows_users:
+        if not self.quotas.is_auth_enabled:
             return False
         most = limits.connections + limits.connections_reserve + limits.connections_for_root
         waiting = self.awaiting_root
         if len(self._slots) < most and len(waiting) < limits.connections_for_root:
             return True
-        # Replace one of the same address first, so that many attempts hinder only each other.
+        # Evict a connection of the same address first, so that a flood only displaces itself.
         same_address = next((slot for slot in waiting if slot.address == address), None)
         replaced = same_address or next(iter(waiting), None)
         if replaced is None:

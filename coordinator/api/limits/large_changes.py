@@ -1,8 +1,8 @@
 """Limit the memory of large changes that are in flight, by pausing the clients that send them.
 
-A change is in memory several times until it is applied: as a request, an entry and a record. While
-all large ones together exceed the limit, the member reads nothing more from connections that send
-large messages, whatever they speak. Nothing is refused.
+Until it is applied, a change is in memory several times: as a request, an entry and a record. While
+the large ones together exceed the limit, the member stops reading from connections that send large
+messages, whatever their protocol. Nothing is refused.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.codec import Request
 
 SMALL_BYTES = 16_384
-"""Messages up to this size are not counted, as the number of requests in flight bounds them; and
-joining their head and body pays."""
+"""Messages up to this size are not counted, because the limit on requests in flight bounds them.
+They are also small enough to copy when a frame's header and body are joined."""
 COUNTED_CHANGES = (Put, Txn, TopicPublish, TopicPublishMany)
 """The changes that may be large and are answered as soon as the log has them."""
 
@@ -31,10 +31,10 @@ class LargeSender(Protocol):
     """A connection that sends large messages."""
 
     def hold_back(self) -> None:
-        """Read nothing more from the client."""
+        """Pause reading from the client."""
 
     def go_on(self) -> None:
-        """Read on; does nothing if the client is gone."""
+        """Resume reading; does nothing if the client is gone."""
 
 
 class LargeChangeBudget:
@@ -43,7 +43,7 @@ class LargeChangeBudget:
     Attributes:
         held_bytes: The size of all large changes in flight.
         bytes_max: Above this size, connections that send large messages are paused.
-        waiting: The paused connections, the first of which goes on first.
+        waiting: The paused connections, in the order in which they are resumed.
     """
 
     def __init__(self, bytes_max: int) -> None:
@@ -52,19 +52,19 @@ class LargeChangeBudget:
         self.waiting: dict[LargeSender, None] = {}
 
     def take(self, size: int, sender: LargeSender | None = None) -> None:
-        """Count a large change, and pause its connection if that was too much."""
+        """Count a large change, and pause its connection if the budget is exceeded."""
         self.held_bytes += size
         if sender is not None:
             self.check(sender)
 
     def check(self, sender: LargeSender) -> None:
-        """Pause a connection that sends a large message, while there is no room for more."""
+        """Pause a connection that sends a large message, if the budget is exceeded."""
         if self.held_bytes > self.bytes_max and sender not in self.waiting:
             self.waiting[sender] = None
             sender.hold_back()
 
     def release(self, size: int) -> None:
-        """Give back the bytes of a change that is answered, or whose client is gone."""
+        """Release the bytes of a change that is answered, or whose client is gone."""
         self.held_bytes -= size
         while self.waiting and self.held_bytes <= self.bytes_max:
             sender = next(iter(self.waiting))
@@ -73,12 +73,7 @@ class LargeChangeBudget:
 
 
 class ConnectionLargeChanges:
-    """The large changes of one WebSocket.
-
-    Args:
-        connection: The connection.
-        budget: The count that all connections share.
-    """
+    """Tracks one WebSocket's share of the `LargeChangeBudget`."""
 
     def __init__(self, connection: WebSocketConnection, budget: LargeChangeBudget) -> None:
         self._connection = connection
@@ -98,7 +93,7 @@ class ConnectionLargeChanges:
         self._budget.take(size, self._connection)
 
     def answered(self, id: int) -> None:
-        """Note that one of the connection's `opening` requests is answered."""
+        """Release the bytes counted for one of the connection's `opening` requests, if any."""
         self._connection.opening.discard(id)
         if size := self._sizes.pop(id, 0):
             self._budget.release(size)

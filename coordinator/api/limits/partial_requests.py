@@ -23,7 +23,8 @@ class PartialRequests:
 
     Args:
         bytes_max: The limit of all of them together.
-        large_changes: What is in flight; while that is too much, large requests do not go on.
+        large_changes: The budget of large changes; while it is exceeded, large partial requests are
+            paused.
 
     Attributes:
         held_bytes: The size of all partial requests.
@@ -41,7 +42,7 @@ class PartialRequests:
     def hold(self, connection: PartialRequestHolder, address: str, size: int) -> None:
         """Set the size of a connection's partial request; 0 if it has none.
 
-        This may evict others, and this one.
+        This may evict any partial request, including this one.
 
         Args:
             connection: The connection.
@@ -63,9 +64,9 @@ class PartialRequests:
         elif previous:
             del self._held[connection]
         while self.held_bytes > self._bytes_max:
-            self._drop()
+            self._evict()
 
-    def _drop(self) -> None:
+    def _evict(self) -> None:
         largest = max(self._by_address, key=self._by_address.__getitem__)
         oldest = next(holder for holder, (address, _) in self._held.items() if address == largest)
         self.hold(oldest, largest, 0)

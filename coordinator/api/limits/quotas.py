@@ -1,8 +1,8 @@
 """Limit how many connections and streams each user may have at this member.
 
-They are counted for an actor: a user or, where nobody has logged in, the client's address, of which
-a whole /64 network counts as one with IPv6. Above the limit of all actors there is a reserve for
-root and, while authentication is off, for clients on this machine.
+They are counted per actor: the user or, without a login, the client's address; an IPv6 /64 network
+counts as one address. Above the total limit there is a reserve for root and, while authentication
+is off, for clients on this machine.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Quota:
     """Limits one kind of resource, such as streams, in all and for each actor.
 
     Attributes:
-        field: The name of the limit of all actors in errors and metrics.
+        field: The name of the total limit in errors and metrics.
         what: The resource's name in error messages.
         most: How many all actors may have together.
         reserve: How many more root may have.
@@ -57,18 +57,18 @@ class Quota:
         self._counts: dict[Actor, int] = {}
 
     def count(self, actor: Actor) -> int:
-        """Tell how many an actor has."""
+        """Return how many an actor has."""
         return self._counts.get(actor, 0)
 
     def check(
-        self, actor: Actor, is_favoured: Callable[[], bool], more: int = 1, moved: int = 0
+        self, actor: Actor, is_privileged: Callable[[], bool], more: int = 1, moved: int = 0
     ) -> None:
         """Check that an actor may have more.
 
         Args:
-            actor: Who wants more.
-            is_favoured: Tells whether the actor may use the reserve and exceed the limit of one
-                actor; only called when a limit is reached.
+            actor: The actor that wants more.
+            is_privileged: Returns whether the actor may use the reserve and exceed the per-actor
+                limit; only called when a limit is reached.
             more: How many more it wants.
             moved: How many of these are taken over from another actor.
 
@@ -81,21 +81,21 @@ class Quota:
         if not (is_over or is_full):
             return
         all_flag, actor_flag = self.flags
-        if is_favoured():
+        if is_privileged():
             if total <= self.most + self.reserve:
                 return
         elif is_over:
             self.refused += 1
             kind, name = actor
-            words = f"{self.what}: {kind} {name!r} may have at most {self.per_actor}"
-            raise Exhausted(_advised(words, actor_flag), limit=f"{self.field}_per_user")
+            message = f"{self.what}: {kind} {name!r} may have at most {self.per_actor}"
+            raise Exhausted(_with_flag_hint(message, actor_flag), limit=f"{self.field}_per_user")
         if is_full:
             self.refused += 1
-            words = f"{self.what}: there are too many, at most {self.most} of all clients"
-            raise Exhausted(_advised(words, all_flag), limit=self.field)
+            message = f"{self.what}: there are too many, at most {self.most} of all clients"
+            raise Exhausted(_with_flag_hint(message, all_flag), limit=self.field)
 
     def add(self, actor: Actor, amount: int) -> None:
-        """Add to an actor's count; a negative amount gives back."""
+        """Add to an actor's count; a negative amount releases."""
         left = self._counts.get(actor, 0) + amount
         self.total += amount
         if left:
@@ -104,19 +104,19 @@ class Quota:
             self._counts.pop(actor, None)
 
 
-def _advised(words: str, flag: str) -> str:
-    return f"{words}; {flag} changes that" if flag else words
+def _with_flag_hint(message: str, flag: str) -> str:
+    return f"{message}; {flag} changes that" if flag else message
 
 
 class QuotaUse:
     """Counts what one connection uses of a quota.
 
-    `hold` takes the current number rather than changes, so that nothing is given back twice.
+    `hold` takes the current count and not a difference, so that nothing is released twice.
 
     Args:
         quotas: The quotas of the member.
-        quota: The one of them that is used.
-        caller: Who uses the connection.
+        quota: The quota to count against.
+        caller: The connection's caller.
     """
 
     __slots__ = ("_actor", "_count", "_quota", "_quotas")
@@ -133,21 +133,21 @@ class QuotaUse:
         Raises:
             Exhausted: A limit is reached.
         """
-        self._quota.check(self._actor, partial(self._quotas.is_favoured, caller))
+        self._quota.check(self._actor, partial(self._quotas.is_privileged, caller))
 
     def check_move(self, caller: Caller) -> None:
-        """Check that what is in use may be counted for another user.
+        """Check that the current use can be transferred to another caller.
 
         Raises:
             Exhausted: That user would exceed a limit.
         """
         actor = self._quotas.actor(caller)
         if actor != self._actor and self._count:
-            favoured = partial(self._quotas.is_favoured, caller)
-            self._quota.check(actor, favoured, more=self._count, moved=self._count)
+            privileged = partial(self._quotas.is_privileged, caller)
+            self._quota.check(actor, privileged, more=self._count, moved=self._count)
 
     def move(self, caller: Caller) -> None:
-        """Count what is in use for another user from now on."""
+        """Transfer the current use to another caller."""
         actor = self._quotas.actor(caller)
         if actor != self._actor:
             count = self._count
@@ -164,10 +164,6 @@ class QuotaUse:
 
 class Quotas:
     """The quotas of a member.
-
-    Args:
-        node: The member.
-        limits: The numbers.
 
     Attributes:
         streams: Watches, subscriptions and the like, over any protocol.
@@ -203,7 +199,7 @@ class Quotas:
         )
 
     @property
-    def knows_users(self) -> bool:
+    def is_auth_enabled(self) -> bool:
         """Whether authentication is on."""
         return self._node.machine.auth.enabled
 
@@ -213,18 +209,18 @@ class Quotas:
         return {quota.field: quota.refused for quota in quotas}
 
     def actor(self, caller: Caller) -> Actor:
-        """Give the actor for whom a caller's connections and streams are counted."""
+        """Return the actor against which a caller's connections and streams are counted."""
         if caller.actor:
             return "user", caller.actor
         return "address", network_of(address_of(caller.origin))
 
-    def is_favoured(self, caller: Caller) -> bool:
-        """Tell whether a caller may use the reserves."""
-        return is_favoured(self._node, caller)
+    def is_privileged(self, caller: Caller) -> bool:
+        """Return whether a caller may use the reserves."""
+        return is_privileged(self._node, caller)
 
 
-def is_favoured(node: Node, caller: Caller) -> bool:
-    """Tell whether a caller is root, or on this machine while authentication is off."""
+def is_privileged(node: Node, caller: Caller) -> bool:
+    """Return whether a caller is root, or on this machine while authentication is off."""
     auth = node.machine.auth
     if not auth.enabled:
         return is_this_machine(address_of(caller.origin))

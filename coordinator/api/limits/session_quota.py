@@ -1,14 +1,14 @@
 """Limit the leases and session records that each user may have in the replicated state.
 
-They are counted in what this member has applied, so requests in flight may exceed a limit a little.
-The ``admit_`` functions are hooks for `Change.admit`.
+They are counted in the applied state, so requests in flight may exceed a limit slightly. Both
+functions are hooks for `Change.admit`.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.limits.quotas import is_favoured
+from coordinator.api.limits.quotas import is_privileged
 from coordinator.api.retries import was_decided
 from coordinator_sdk.errors import Exhausted
 
@@ -29,7 +29,7 @@ def admit_lease(connection: Connection, id: int, request: Any) -> None:
     is_over = bool(caller.actor) and leases.owned_by(caller.actor).leases >= limits.leases_per_user
     if not is_over and len(leases) < limits.leases:
         return
-    if not is_favoured(node, caller):
+    if not is_privileged(node, caller):
         if is_over:
             raise Exhausted(
                 f"leases: user {caller.actor!r} may have at most {limits.leases_per_user}, "
@@ -57,7 +57,7 @@ def admit_record(connection: Connection, id: int, request: Any) -> None:
     if (
         caller.actor
         and node.keyspace.leases.owned_by(caller.actor).records >= most
-        and not is_favoured(node, caller)
+        and not is_privileged(node, caller)
         and not was_decided(connection, id)
     ):
         raise Exhausted(

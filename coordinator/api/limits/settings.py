@@ -1,4 +1,4 @@
-"""The limits of what clients may use of a member: sizes, numbers and times."""
+"""The limits for clients: sizes, counts and timeouts."""
 
 from __future__ import annotations
 
@@ -16,37 +16,40 @@ class Limits:
         request_bytes: One request, as MessagePack.
         txn_ops: Operations in one transaction, and compares in one.
         connections: Open connections of all clients.
-        connections_reserve: More of them, for clients on this machine.
+        connections_reserve: Additional connections for clients on this machine.
         connections_per_address: Open connections of one address that is not this machine.
-        connections_for_root: More of them, for root; only with authentication.
-        handshakes: Those that have not agreed on TLS yet, and are no connections yet.
-        refusals: Those that there is no room for, and that may take a moment to read so.
-        connections_per_user: Open connections on which one user has shown who it is.
-        in_flight: Requests of one connection without an answer; more wait.
+        connections_for_root: Additional connections for root, while authentication is on.
+        handshakes: Pending TLS handshakes, which do not count as connections yet.
+        refusals: Refused connections that are kept open briefly, so that the client can read the
+            error.
+        connections_per_user: Open connections of one authenticated user.
+        in_flight: Unanswered requests of one connection; further ones wait.
         streams_per_connection: Watches, subscriptions and the like of one connection.
-        streams: Those of all connections.
-        streams_reserve: More of them, for root; without authentication, for this machine.
-        streams_per_user: Those of one user; without authentication, of one other machine.
-        http_streams: Streams over plain HTTP.
-        http_streams_reserve: More of them, as `streams_reserve`.
-        http_streams_per_user: Those of one user, as `streams_per_user`.
+        streams: Streams of all connections.
+        streams_reserve: Additional streams for root; without authentication, for clients on this
+            machine.
+        streams_per_user: Streams of one user; without authentication, of one remote address.
+        http_streams: Streams over plain HTTP, of all users.
+        http_streams_reserve: The reserve above that limit; see `streams_reserve`.
+        http_streams_per_user: HTTP streams of one user; see `streams_per_user`.
         leases: Leases, sessions included, of all users.
-        leases_reserve: More of them, as `streams_reserve`.
-        leases_per_user: Those of one user.
-        records_per_user: What one user's sessions may hold, await and register, in records.
-        output_bytes: What a client may leave unread before it is cut off.
-        unfinished_bytes: What all clients together may have sent of requests that are not whole.
-        under_way_bytes: Large changes of all WebSockets that are not decided yet; more wait.
-        fragments: Parts of one WebSocket message.
+        leases_reserve: The reserve above that limit; see `streams_reserve`.
+        leases_per_user: Leases of one user.
+        records_per_user: Records attached to one user's sessions: grants, waiters and instances.
+        output_bytes: Unread output of one client; above it, the client is disconnected.
+        unfinished_bytes: Partly received requests of all clients.
+        under_way_bytes: Large changes in flight, of all clients; above it, their senders are
+            paused.
+        fragments: Fragments of one WebSocket message.
         control_frames: WebSocket pings and pongs between two of our own pings.
-        ping_s: Pause between our pings.
-        silence_s: Without a sign of life for so long, a connection is closed.
+        ping_s: Interval of our pings.
+        silence_s: A connection that is silent for this long is closed.
         greeting_s: How long a WebSocket may take to greet.
         header_s: How long an HTTP request's headers may take.
         body_s: How long an HTTP request's body may take.
         keep_alive_s: How long an HTTP connection may idle between requests.
         header_bytes: Size of an HTTP request's headers.
-        headers: Their number.
+        headers: Number of an HTTP request's headers.
     """
 
     request_bytes: int = 1_572_864
@@ -116,7 +119,7 @@ def limits_of(config: Config) -> Limits:
         leases_per_user=config.max_leases_per_user or max(1, config.max_leases // 2),
         records_per_user=config.max_session_records_per_user,
         output_bytes=config.max_unread_bytes,
-        # Some requests of the largest size must fit in any case.
+        # A few requests of the maximum size must always fit.
         unfinished_bytes=max(config.max_unfinished_bytes, 4 * config.max_request_bytes),
         ping_s=config.ping_interval / 1000,
         silence_s=config.silence_timeout / 1000,

@@ -1,1 +1,1 @@
-"""What a member remembers of the last hour, and what it finds wrong now."""
+"""A member's self-monitoring: current findings, the last hour's events, and metrics."""

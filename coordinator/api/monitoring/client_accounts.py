@@ -1,6 +1,6 @@
-"""Counts what each client asks for, and finds one that floods the member.
+"""Count the requests of each client, and detect a client that floods the member.
 
-A client that asks for much is no trouble by itself: it is one if the member is busy with it.
+A high request rate alone is not reported: the member must also be busy.
 """
 
 from __future__ import annotations
@@ -15,28 +15,28 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 CLIENTS_MAX: Final = 10_000
-"""Clients that are counted apart between two looks; what comes later is counted together."""
+"""Clients counted individually in one interval; further ones are counted together as `OTHERS`."""
 OTHERS: Final = ""
 BUSY_SHARE: Final = 0.5
-"""The share of a core from which on the member counts as busy."""
+"""The member counts as busy from this share of a core."""
 FLOOD_SHARE: Final = 0.5
 FLOOD_PER_SECOND: Final = 200
-LOOKS: Final = 2
-"""How many looks in a row must find the same client."""
+FLOOD_INTERVALS: Final = 2
+"""A client is reported after it has flooded in this many consecutive intervals."""
 _SCHEDULING: Final = Path("/proc/thread-self/schedstat")
 
 
 class ClientAccounts:
-    """How many requests each client has made since the last look."""
+    """Counts the requests of each client since the last call of `find`."""
 
     def __init__(self) -> None:
         self._counts: dict[str, int] = {}
-        self._looked_s = time.monotonic()
-        self._wanted_s = wanted_seconds()
+        self._interval_start_s = time.monotonic()
+        self._runnable_s = _runnable_seconds()
         self._flooding: dict[str, tuple[int, int]] = {}
 
     def count(self, client: str, requests: int = 1) -> None:
-        """Count requests of a client, which is known by its address."""
+        """Count requests of a client, identified by its address."""
         counts = self._counts
         if client not in counts and len(counts) >= CLIENTS_MAX:
             client = OTHERS
@@ -45,18 +45,18 @@ class ClientAccounts:
     def find(
         self, now_ms: int, name: Callable[[str], str], member: int
     ) -> Iterator[ClusterFinding]:
-        """Find the client that keeps the member busy, and begin to count anew.
+        """Report a client that keeps the member busy, and start a new interval.
 
         Args:
             now_ms: Unix time.
-            name: Gives what people call the client at an address.
-            member: This member.
+            name: Returns the display name of the client at an address.
+            member: The id of this member.
         """
         counts, self._counts = self._counts, {}
-        now_s, wanted_s = time.monotonic(), wanted_seconds()
-        seconds = max(now_s - self._looked_s, 0.001)
-        busy = (wanted_s - self._wanted_s) / seconds
-        self._looked_s, self._wanted_s = now_s, wanted_s
+        now_s, runnable_s = time.monotonic(), _runnable_seconds()
+        seconds = max(now_s - self._interval_start_s, 0.001)
+        busy = (runnable_s - self._runnable_s) / seconds
+        self._interval_start_s, self._runnable_s = now_s, runnable_s
         before, self._flooding = self._flooding, {}
         total = sum(counts.values())
         for client, requests in counts.items():
@@ -65,15 +65,15 @@ class ClientAccounts:
                 continue
             if busy < BUSY_SHARE:
                 continue
-            since_ms, looks = before.get(client, (now_ms - round(seconds * 1000), 0))
-            self._flooding[client] = since_ms, looks + 1
-            if looks + 1 >= LOOKS:
-                who = name(client)
+            since_ms, intervals = before.get(client, (now_ms - round(seconds * 1000), 0))
+            self._flooding[client] = since_ms, intervals + 1
+            if intervals + 1 >= FLOOD_INTERVALS:
+                client_name = name(client)
                 share = f"{requests / total:.0%} of all"
                 yield ClusterFinding(
                     "client_flood",
                     WARNING,
-                    f"{who} floods this member with {rate:,.0f} requests a second, {share}",
+                    f"{client_name} floods this member with {rate:,.0f} requests a second, {share}",
                     "Look for a loop without a pause in that program, and stop it: others wait "
                     "for it.",
                     since_ms,
@@ -82,8 +82,8 @@ class ClientAccounts:
                 )
 
 
-def wanted_seconds() -> float:
-    """Give for how long this thread has run, or wanted to and had to wait for a processor."""
+def _runnable_seconds() -> float:
+    """Return the seconds for which this thread has been running or waiting for a CPU."""
     try:
         ran_ns, waited_ns, _ = _SCHEDULING.read_text().split()
     except (OSError, ValueError):

@@ -1,4 +1,4 @@
-"""How a domain tells in words what happened to its records, and what is wrong with them."""
+"""The hooks through which a domain describes its events and reports its problems."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.monitoring import ClusterFinding
 
 EXPIRY: Final = "leases.expire"
-"""The operation that ends the session of a client that is not heard of any more."""
+"""The operation that ends a session whose client has stopped renewing it."""
 
 
 class Happening(NamedTuple):
-    """Something that happened, in words.
+    """A human-readable description of an event.
 
     Attributes:
         kind: Such as ``lock_lost``.
         level: ``bad``, ``warning`` or ``info``.
-        name: What it happened to.
+        name: The name of the affected object.
         what: What happened, in a sentence.
     """
 
@@ -33,21 +33,20 @@ class Happening(NamedTuple):
 
 
 Tell = Callable[[str, "Event", "tuple[Part, ...]"], Happening | None]
-"""Tells what a change of a record means, of the operation, the change, and the record's name behind
-its kind; None if nobody would want to know."""
+"""Describes a change of a record, given the operation, the change, and the parts of the key
+after the kind; None if the change is of no interest."""
 Find = Callable[[int], "Iterable[ClusterFinding]"]
-"""Gives what is wrong now, given Unix time; called every few seconds."""
+"""Returns the current problems, given Unix time; called every few seconds."""
 
 
 @dataclass(frozen=True)
 class DomainEvents:
-    """What a domain has to tell of itself.
+    """A domain's contribution to the event log and the findings.
 
     Attributes:
-        operations: What changes its records in a way that people want to hear of, beside the end
-            of a session.
-        tells: By the kind of record, what tells of its changes.
-        find: Given the member, makes the function that finds what is wrong.
+        operations: The operations whose changes are worth an event, in addition to `EXPIRY`.
+        tells: For each record kind, the function that describes its changes.
+        find: Given the member, returns the function that finds problems.
     """
 
     operations: frozenset[str] = frozenset()

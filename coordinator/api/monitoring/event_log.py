@@ -1,7 +1,7 @@
-"""The log of what happened in the last hour, in bounded memory.
+"""A bounded log of the events of the last hour.
 
-What happens again and again is one event with a count: a service that comes and goes every second
-does not displace what happened to the others.
+Repetitions are merged into one event with a count, so that a flapping service does not displace
+other events.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 
 EVENTS_MAX: Final = 1000
 KEPT_MS: Final = 3_600_000
-SAME_MS: Final = 300_000
-"""For how long from the first one on the same is one event."""
-WORDS_MAX: Final = 400
+MERGE_MS: Final = 300_000
+"""Repetitions within this time of the first occurrence are merged."""
+TEXT_MAX: Final = 400
 
 _Key = tuple[str, str, str, str]
 
 
 class EventLog:
-    """What happened in the last hour, the oldest first."""
+    """The events of the last hour, the oldest first."""
 
     def __init__(self) -> None:
         self._events: dict[int, ClusterEvent] = {}
@@ -39,19 +39,19 @@ class EventLog:
         namespace: str = "",
         revision: int = 0,
     ) -> None:
-        """Remember that something happened.
+        """Record an event.
 
         Args:
             time_ms: When, in Unix time.
-            happening: What.
+            happening: Its description.
             domain: The domain that it is about; empty for the cluster itself.
-            namespace: Where in the domain.
+            namespace: The namespace of the affected object.
             revision: At which revision, if it has one.
         """
         key = happening.kind, domain, namespace, happening.name
         count, first_ms = 1, time_ms
         earlier = self._events.get(self._latest.get(key, 0))
-        if earlier is not None and time_ms - earlier.first_ms < SAME_MS:
+        if earlier is not None and time_ms - earlier.first_ms < MERGE_MS:
             count, first_ms = earlier.count + 1, earlier.first_ms
             del self._events[earlier.id]
         self._last_id = id = self._last_id + 1
@@ -61,7 +61,7 @@ class EventLog:
             time_ms,
             happening.kind,
             happening.level,
-            happening.what[:WORDS_MAX],
+            happening.what[:TEXT_MAX],
             count,
             first_ms,
             revision,
@@ -69,11 +69,11 @@ class EventLog:
             namespace,
             happening.name,
         )
-        self._forget(time_ms)
+        self._trim(time_ms)
 
     def after(self, id: int, now_ms: int) -> list[ClusterEvent]:
-        """Give the events with a higher id, the oldest first."""
-        self._forget(now_ms)
+        """Return the events with a higher id, the oldest first."""
+        self._trim(now_ms)
         newer = []
         for event in reversed(self._events.values()):
             if event.id <= id:
@@ -81,7 +81,7 @@ class EventLog:
             newer.append(event)
         return newer[::-1]
 
-    def _forget(self, now_ms: int) -> None:
+    def _trim(self, now_ms: int) -> None:
         while self._events:
             oldest = next(iter(self._events.values()))
             if len(self._events) <= EVENTS_MAX and now_ms - oldest.time_ms <= KEPT_MS:

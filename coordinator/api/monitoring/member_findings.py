@@ -1,4 +1,4 @@
-"""Finds what is wrong with the members: no leader, silent ones, no space, states that differ."""
+"""Detect problems of members: no leader, unreachable members, no space, differing states."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ SILENT_MS: Final = 3000
 
 
 class MemberFindings:
-    """Looks at the members, and notes who leads.
+    """Detects problems of members, and logs leader changes.
 
     Args:
         node: This member.
-        events: Takes each change of the leader.
+        events: Receives an event for each leader change.
     """
 
     def __init__(self, node: Node, events: EventLog) -> None:
@@ -33,24 +33,24 @@ class MemberFindings:
         self._silent_since_ms: dict[int, int] = {}
 
     def name(self, member: int) -> str:
-        """Give what people call a member."""
+        """Return a member's name, or its id if it has none."""
         info = self._node.machine.members.get(member)
         return info.name if info is not None and info.name else f"{member:016x}"
 
     def tick(self) -> None:
-        """Note another leader."""
+        """Log an event if the leader has changed."""
         lead = self._node.group.leader
         if lead and lead != self._leader:
             name = self.name(lead)
-            does = "leads" if self._node.group.engine == "raft" else "does the chores"
+            verb = "leads" if self._node.group.engine == "raft" else "does the chores"
             happening = Happening(
-                "leader", INFO, name, f"{name} {does} since term {self._node.term}"
+                "leader", INFO, name, f"{name} {verb} since term {self._node.term}"
             )
             self._events.note(self._node.replica.wall_ms, happening)
             self._leader = lead
 
     def find(self, now_ms: int) -> Iterator[ClusterFinding]:
-        """Find what is wrong now, given Unix time."""
+        """Yield the current problems, given Unix time."""
         node = self._node
         silent = self._silent(now_ms)
         leaderless_ms = node.group.leader_watch.leaderless_ms
@@ -69,7 +69,7 @@ class MemberFindings:
                 )
 
     def _silent(self, now_ms: int) -> dict[int, int]:
-        """Give the members that have been silent for some time, and since when."""
+        """Return the members that have been unreachable for `SILENT_MS`, and since when."""
         reached = {*self._node.group.reached(), self._node.member_id}
         self._silent_since_ms = {
             member: self._silent_since_ms.get(member, now_ms)
@@ -97,14 +97,14 @@ class MemberFindings:
         voters = node.machine.conf_state.voters
         reached = {*node.group.reached(), node.member_id}
         lost = sorted(self.name(voter) for voter in voters if voter not in reached)
-        there, own = len(voters) - len(lost), self.name(node.member_id)
-        if 2 * there > len(voters):
-            problem = f"No leader, though {there} of {len(voters)} members are there"
+        reachable, own = len(voters) - len(lost), self.name(node.member_id)
+        if 2 * reachable > len(voters):
+            problem = f"No leader, though {reachable} of {len(voters)} members are there"
             advice = "They are electing one. If this stays, see their logs and the network."
         else:
-            answer = "answers" if there == 1 else "answer"
-            problem = f"No quorum: {there} of {len(voters)} members {answer}"
-            missing = len(voters) // 2 + 1 - there
+            answer = "answers" if reachable == 1 else "answer"
+            problem = f"No quorum: {reachable} of {len(voters)} members {answer}"
+            missing = len(voters) // 2 + 1 - reachable
             names = _listed(lost, "or" if missing < len(lost) else "and")
             advice = f"Start {names}, or see why {own} can't reach them."
         return ClusterFinding("no_leader", BAD, f"{problem}. Writes are refused", advice, since_ms)

@@ -1,4 +1,4 @@
-"""Keeps how some metrics went in the last hour, for charts."""
+"""Keep the last hour's samples of selected metrics, for charts."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ METRICS: Final = (
     "process_open_fds",
     "process_resident_memory_bytes",
 )
-"""Those of ``/metrics`` that are kept, each as the sum over its labels."""
+"""The metrics that are sampled, each as the sum over its labels."""
 
 
 class MetricSamples:
@@ -43,7 +43,7 @@ class MetricSamples:
 
     Args:
         metrics: The member's metrics.
-        others: Gives further figures, by the name of each.
+        others: Functions that read additional values, by name.
     """
 
     def __init__(self, metrics: Metrics, others: Mapping[str, Callable[[], float | None]]) -> None:
@@ -60,7 +60,7 @@ class MetricSamples:
         self._samples.append((now_ms, row))
 
     def read(self, names: Sequence[str], after_ms: int) -> ClusterMetricsResult:
-        """Give the samples that were taken later than a moment, of some figures or of all."""
+        """Return the samples taken after ``after_ms``, of the named metrics or of all."""
         rows = [sample for sample in self._samples if sample[0] > after_ms]
         thousandths: dict[str, list[int | None]] = {}
         for name in names or self.names:

@@ -1,6 +1,6 @@
-"""Looks after a member: what is wrong now, what has happened, and how its figures go.
+"""Monitor a member: its current problems, recent events and metric history.
 
-All of it is made ready now and then, whether somebody asks or not; a question costs what it reads.
+All of it is collected periodically, whether or not it is requested, so a request only reads it.
 """
 
 from __future__ import annotations
@@ -29,48 +29,50 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator_sdk.errors import CoordinatorError
 
-LOOK_MS: Final = 1000
-DEEP_LOOK_MS: Final = 5000
-"""How often the domains, the clients and the other members are looked at."""
+CHECK_MS: Final = 1000
+DEEP_CHECK_MS: Final = 5000
+"""Interval of the costlier checks: of domains, clients and other members."""
 FINDINGS_MAX: Final = 100
 CHANGES_MAX: Final = 1000
-"""Changes of one revision that are told of."""
+"""How many changes of one revision are examined for events."""
 SESSIONS_MAX: Final = 5000
-"""Sessions among which that of a client is looked for."""
+"""How many sessions are scanned to name a client."""
 
 _log = logging.getLogger("coordinator.monitoring")
 _Key = tuple[str, int, str, str, str]
 
 
 class Monitor:
-    """The memory of a member for those who look after it.
+    """Collects findings, events and metric samples for the operators of a member.
 
     Args:
         node: The member.
-        domains: What each domain tells of itself, by its name.
+        domains: Each domain's hooks, by its name.
         metrics: The member's metrics.
 
     Attributes:
-        accounts: Counts what clients ask for.
-        events: What happened.
-        metrics: How figures went.
-        since_ms: Unix time since when it has looked.
+        accounts: Counts the requests of each client.
+        events: The recent events.
+        metrics: The recent samples of metrics.
+        since_ms: Unix time at which monitoring started.
     """
 
     def __init__(self, node: Node, domains: Mapping[str, DomainEvents], metrics: Metrics) -> None:
         self._node = node
         self._domains = domains
-        self._operations = frozenset({EXPIRY}.union(*(it.operations for it in domains.values())))
-        self._finds = [it.find(node) for it in domains.values() if it.find is not None]
+        self._operations = frozenset(
+            {EXPIRY}.union(*(hooks.operations for hooks in domains.values()))
+        )
+        self._finders = [hooks.find(node) for hooks in domains.values() if hooks.find is not None]
         self.accounts = ClientAccounts()
         self.events = EventLog()
         self.since_ms = node.replica.wall_ms
         self._members = MemberFindings(node, self.events)
         self._findings: dict[_Key, ClusterFinding] = {}
-        self._first_words: dict[_Key, str] = {}
-        """What each finding said when it was new."""
+        self._first_texts: dict[_Key, str] = {}
+        """The text of each finding when it first appeared."""
         self._deep_findings: list[ClusterFinding] = []
-        self._looked_ms = self._looked_deep_ms = self._sampled_ms = 0
+        self._checked_ms = self._deep_checked_ms = self._sampled_ms = 0
         self._read_ms: float | None = None
         self.metrics = MetricSamples(
             metrics,
@@ -82,10 +84,10 @@ class Monitor:
             },
         )
         node.on_tick.append(self._tick)
-        node.on_changes = self._changed
+        node.on_changes = self._on_changes
 
     def findings(self) -> list[ClusterFinding]:
-        """Give what is wrong now, here and at the other members, the worst first."""
+        """Return the current findings of this member and the reachable others, the worst first."""
         reached = set(self._node.group.reached())
         received = self._node.group.statuses.received
         findings = list(self._findings.values())
@@ -95,56 +97,56 @@ class Monitor:
         findings.sort(key=lambda finding: (finding.level != BAD, finding.since_ms))
         return findings[:FINDINGS_MAX]
 
-    # ------------------------------------------------------------- looking
+    # ------------------------------------------------------------- checks
 
     def _tick(self) -> None:
-        """Look at what is due. A mistake in here costs its news, and no more."""
+        """Run the checks that are due. An exception is logged, and does not stop the member."""
         now_ms = self._node.replica.now_ms
         try:
             self._members.tick()
-            if now_ms - self._looked_ms >= LOOK_MS:
-                self._looked_ms = now_ms
-                self._look(now_ms)
+            if now_ms - self._checked_ms >= CHECK_MS:
+                self._checked_ms = now_ms
+                self._check(now_ms)
         except Exception:
             _log.exception("looking after the member failed")
 
-    def _look(self, now_ms: int) -> None:
+    def _check(self, now_ms: int) -> None:
         wall_ms = self._node.replica.wall_ms
-        if now_ms - self._looked_deep_ms >= DEEP_LOOK_MS:
-            self._looked_deep_ms = now_ms
-            self._look_deep(wall_ms)
-        self._take([*self._members.find(wall_ms), *self._deep_findings], wall_ms)
+        if now_ms - self._deep_checked_ms >= DEEP_CHECK_MS:
+            self._deep_checked_ms = now_ms
+            self._check_deep(wall_ms)
+        self._update_findings([*self._members.find(wall_ms), *self._deep_findings], wall_ms)
         if now_ms - self._sampled_ms >= SAMPLE_MS:
             self._sampled_ms = now_ms
             self.metrics.sample(wall_ms)
             self._time_a_read()
 
-    def _look_deep(self, wall_ms: int) -> None:
+    def _check_deep(self, wall_ms: int) -> None:
         node = self._node
         others = [member for member in node.machine.members if member != node.member_id]
         if others:
             node.group.statuses.ask(others)
         self._deep_findings = [
             *self.accounts.find(wall_ms, self._client_name, node.member_id),
-            *(finding for find in self._finds for finding in find(wall_ms)),
+            *(finding for find in self._finders for finding in find(wall_ms)),
         ]
 
-    def _take(self, current: list[ClusterFinding], wall_ms: int) -> None:
-        """Take what is wrong now; what is new, or over, is an event."""
+    def _update_findings(self, current: list[ClusterFinding], wall_ms: int) -> None:
+        """Replace the findings, and log an event for each one that is new or resolved."""
         before, findings = self._findings, {}
         for finding in current[:FINDINGS_MAX]:
             key = _key(finding)
             earlier = before.pop(key, None)
             if earlier is None:
-                self._first_words[key] = finding.found
-                self._note(finding, wall_ms, finding.kind, finding.level, finding.found)
+                self._first_texts[key] = finding.found
+                self._log_finding(finding, wall_ms, finding.kind, finding.level, finding.found)
             if not finding.since_ms:
                 finding.since_ms = wall_ms if earlier is None else earlier.since_ms
             findings[key] = finding
         for key, finding in before.items():
             lasted = span(wall_ms - finding.since_ms)
-            what = f"Over after {lasted}: {self._first_words.pop(key)}"
-            self._note(finding, wall_ms, f"{finding.kind}_over", INFO, what)
+            what = f"Over after {lasted}: {self._first_texts.pop(key)}"
+            self._log_finding(finding, wall_ms, f"{finding.kind}_over", INFO, what)
         self._findings = findings
         own = self._node.member_id
         self._node.group.statuses.findings = [
@@ -153,17 +155,17 @@ class Monitor:
             if finding.member == own or finding.kind == "subscriber_stuck"
         ]
 
-    def _note(
+    def _log_finding(
         self, finding: ClusterFinding, wall_ms: int, kind: str, level: str, what: str
     ) -> None:
         name = finding.name or (self._members.name(finding.member) if finding.member else "")
         happening = Happening(kind, level, name, what)
         self.events.note(wall_ms, happening, domain=finding.domain, namespace=finding.namespace)
 
-    # ------------------------------------------------------------- what changes
+    # ------------------------------------------------------------- events
 
-    def _changed(self, revision: int, events: Events) -> None:
-        """Note what a revision did that people want to hear of."""
+    def _on_changes(self, revision: int, events: Events) -> None:
+        """Log the events that the domains derive from a revision's changes."""
         machine = self._node.machine
         operation = machine.audit_log.last_operation
         if operation not in self._operations:
@@ -174,15 +176,15 @@ class Monitor:
                     continue
                 namespace, domain, kind, *name = systemkey.unpack(event.kv.key)
                 tells = self._domains.get(str(domain))
-                tell = None if tells is None else tells.tells.get(str(kind))
-                happening = None if tell is None else tell(operation, event, tuple(name))
+                describe = None if tells is None else tells.tells.get(str(kind))
+                happening = None if describe is None else describe(operation, event, tuple(name))
                 if happening is not None:
                     where = {"domain": str(domain), "namespace": str(namespace)}
                     self.events.note(machine.clock_ms, happening, revision=revision, **where)
         except Exception:
             _log.exception("telling of revision %d failed", revision)
 
-    # ------------------------------------------------------------- figures
+    # ------------------------------------------------------------- metrics
 
     def _statuses(self) -> Iterator[Any]:
         statuses = self._node.group.statuses
@@ -205,7 +207,7 @@ class Monitor:
         self._node.read(answered)
 
     def _client_name(self, origin: str) -> str:
-        """Name the program of a client by a session that it opened, else by its address."""
+        """Name a client by the application of its session, or else by its address."""
         view = NowView(self._node.keyspace)
         for record in view.scan(*sessions.every(), limit=SESSIONS_MAX):
             session = sessions.decode(record.value)
@@ -215,5 +217,5 @@ class Monitor:
 
 
 def _key(finding: ClusterFinding) -> _Key:
-    """Tell the same trouble from another one."""
+    """Return the key that identifies a problem from one check to the next."""
     return finding.kind, finding.member, finding.domain, finding.namespace, finding.name

@@ -1,4 +1,4 @@
-"""How findings and events name people's programs and spans of time."""
+"""Format durations and holders for findings and events."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _UNITS: Final = ((86_400, "days"), (3_600, "h"), (60, "min"), (1, "s"))
 
 
 def span(milliseconds: int) -> str:
-    """Write a span of time in its largest unit that it has two of, such as ``90 min``."""
+    """Format a duration in the largest unit that fits twice, such as ``90 min``."""
     seconds = max(0, milliseconds) // 1000
     for size, unit in _UNITS:
         if seconds >= 2 * size:
@@ -20,7 +20,7 @@ def span(milliseconds: int) -> str:
 
 
 def who(holder: Holder) -> str:
-    """Name the program that holds something, and where it runs."""
+    """Describe a holder by its application, host, process and owner."""
     if not holder.application:
         return holder.owner
     place = f" on {holder.host}" if holder.host else ""

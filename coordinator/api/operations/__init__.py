@@ -1,1 +1,1 @@
-"""What the API can do, apart from the domains: keys, sessions, watches, cluster, users."""
+"""The operations that belong to no domain: keys, sessions, watches, cluster, users."""

@@ -1,4 +1,4 @@
-"""Serve alarms, and the hash of a member's keys."""
+"""Maintenance operations: alarms, defragmentation, the hash of keys, the revision at a time."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ ALARMS: Final = ("NOSPACE", "CORRUPT")
 
 
 def operations() -> dict[type[Any], Operation]:
-    """Give the operations by request type."""
+    """Return the operations by request type."""
     return {
         AlarmList: Live(
             _list,
@@ -83,7 +83,7 @@ def raised_alarms(node: Node) -> list[tuple[int, str]]:
     if (node.machine.is_full or node.is_disk_full) and (own, "NOSPACE") not in alarms:
         alarms.append((own, "NOSPACE"))
     if node.group.comparison.first_of(own) and (own, "CORRUPT") not in alarms:
-        alarms.append((own, "CORRUPT"))  # It may not have heard of what the others have raised.
+        alarms.append((own, "CORRUPT"))  # It may have missed the alarm that the others raised.
     return sorted(alarm for alarm in alarms if alarm[1] in ALARMS)
 
 
@@ -120,10 +120,10 @@ async def _disarm(connection: Connection, id: int, op: AlarmDisarm) -> None:
 
 
 async def set_alarm(connection: Responder, member: int, alarm: str, is_raised: bool) -> None:
-    """Raise or end an alarm of a member.
+    """Raise or clear an alarm of a member.
 
     Raises:
-        CoordinatorError: The caller may not, or it could not be done.
+        CoordinatorError: The caller has no permission, or the command failed.
     """
     caller = connection.caller
     await connection.node.execute(
@@ -162,8 +162,8 @@ async def hash_at(node: Node, revision: int) -> int:
     """Compute a 32-bit hash of the keys at a revision, in slices; 0 is the current one.
 
     Raises:
-        FutureRevision: The member has not come so far.
-        Compacted: The history there is gone.
+        FutureRevision: The member has not reached that revision.
+        Compacted: That revision is compacted.
     """
     steps = node.keyspace.digest_steps(revision)
     values: list[bytes | None] | None = None

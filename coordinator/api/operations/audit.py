@@ -22,17 +22,17 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 AUTH: Final = "auth"
-"""Stands for users, roles and API keys in the place of a domain."""
+"""The pseudo-domain of users, roles and API keys."""
 LINES_MAX: Final = 1000
 """Changes in one answer."""
 CHANGES_PER_TURN: Final = 1000
-"""How many changes are looked at before others get their turn."""
+"""How many changes are scanned in one turn."""
 
 _Change = tuple[int, int, str, str]
-"""Revision, position in it, kind, and what of a domain's object it was about."""
+"""A change: revision, position in the revision, kind, and the affected record of the object."""
 Parts = Mapping[str, tuple[str, Sequence[str]]]
-"""What belongs to a domain under another name, such as consumer groups: by that name the domain,
-and the kinds of its records. The first of them tells who changed it."""
+"""Maps the name of a sub-resource, such as consumer groups, to its domain and record kinds. Only
+changes of the first kind are reported."""
 
 ItemT = TypeVar("ItemT", bound=tuple[Any, ...])
 
@@ -40,11 +40,7 @@ _NO_AUTHOR: Final = AuditRecord("", "", "", "", "", 0)
 
 
 def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
-    """Give the operations of the audit trail by request type.
-
-    Args:
-        domains: What there is besides keys.
-    """
+    """Return the operation that shows who changed a key, or an object of one of ``domains``."""
     names = [domain.domain.name for domain in domains]
     parts: Parts = {
         name: (domain.domain.name, kinds)
@@ -128,7 +124,7 @@ async def authors_of(node: Node, revisions: list[int]) -> dict[int, AuditRecord]
 
 
 async def _blame_auth(node: Node, op: Blame, limit: int) -> BlameResult:
-    """Find who changed users, roles and API keys, by revisions of their own."""
+    """Find who changed users, roles and API keys, which have their own revisions."""
     newest = node.machine.auth.revision
     first = max(1, newest + 1 - AUTH_KEPT)
     before = min(op.before or newest + 1, newest + 1)
@@ -137,17 +133,17 @@ async def _blame_auth(node: Node, op: Blame, limit: int) -> BlameResult:
         start = max(first, before - LINES_MAX)
         records = await node.audit_records([-revision for revision in range(start, before)])
         for key in sorted(records):
-            by = records[key]
-            if op.name and op.name not in _names(by.about):
+            author = records[key]
+            if op.name and op.name not in _names(author.about):
                 continue
-            lines.append(_line(-key, "change", by.about, by))
+            lines.append(_line(-key, "change", author.about, author))
         before = start
     return BlameResult(lines[:limit], first if first > 1 else 0, len(lines) > limit)
 
 
-def _line(revision: int, kind: str, what: str, by: AuditRecord) -> BlameLine:
-    author = by.actor, by.origin, by.cause, by.operation, by.trace, by.clock_ms
-    return BlameLine(revision, kind, what, *author)
+def _line(revision: int, kind: str, what: str, author: AuditRecord) -> BlameLine:
+    fields = author.actor, author.origin, author.cause, author.operation, author.trace
+    return BlameLine(revision, kind, what, *fields, author.clock_ms)
 
 
 def _names(about: str) -> list[str]:
@@ -155,7 +151,7 @@ def _names(about: str) -> list[str]:
 
 
 def _of_key(store: Space, key: bytes, what: str) -> Iterator[_Change]:
-    """List the changes of one key that are in the kept history, as it is at the first of them."""
+    """Yield the changes of one key in the kept history, from a copy taken at the first step."""
     live, versions = store.live.get(key), tuple(store.history.get(key, ()))
     if live is not None:
         yield live.mod_revision, store.subs.get(key, 0), "put", what
@@ -171,7 +167,7 @@ def _of_object(node: Node, op: Blame, parts: Parts) -> Iterator[_Change]:
     others = {kind for whole, of_part in parts.values() if whole == op.domain for kind in of_part}
     start, end = systemkey.children(op.namespace, domain)
     while True:
-        # From one kind of record to the next, without walking those of other objects.
+        # Skip from one record kind to the next, without scanning the records of other objects.
         names = next(store.all_chunks(start, end, 1), None)
         if names is None:
             return

@@ -41,20 +41,18 @@ from coordinator_sdk.protocol.auth import (
 
 CERTIFICATE_NAMES_MAX = 64
 SECRET = re.compile(r"[A-Za-z0-9_-]{43,128}")
-"""What a client may choose as the secret of an API key."""
+"""The form of an API key's secret, if the client chooses it."""
 
 
-_RIGHT = {"domain": {"action": "lock:acquire", "namespace": "default", "name": "jobs/*"}}
+_EXAMPLE_PERMISSION = {
+    "domain": {"action": "lock:acquire", "namespace": "default", "name": "jobs/*"}
+}
 _MISSING = (NotFound,)
 _REFUSED = (NotFound, Conflict)
 
 
 def operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
-    """Give the operations of users, roles and keys by request type.
-
-    Args:
-        authenticator: Identifies callers.
-    """
+    """Return the operations of users, roles and API keys by request type."""
     return {
         **_auth_operations(authenticator),
         **_user_operations(authenticator),
@@ -71,13 +69,13 @@ def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
             route=Route("POST /auth/enable", "Turn it on"),
         ),
         auth.AuthDisable: Change(route=Route("POST /auth/disable", "Turn it off")),
-        auth.AuthStatus: _reading(_status, Route("GET /auth/status", "Whether it is on")),
+        auth.AuthStatus: _read_operation(_status, Route("GET /auth/status", "Whether it is on")),
         auth.AuthInit: Change(
             _check_secret,
-            prepare_secrets=partial(_hash, authenticator),
+            prepare_secrets=partial(_hash_password, authenticator),
             route=Route("POST /auth/init", "Make root and turn it on", raises=(Conflict,)),
         ),
-        auth.WhoAmI: _reading(_identity, Route("GET /auth/whoami", "Who the caller is")),
+        auth.WhoAmI: _read_operation(_identity, Route("GET /auth/whoami", "Who the caller is")),
         auth.Login: Live(
             partial(login.serve_login, authenticator),
             authorizes_itself=True,
@@ -92,7 +90,7 @@ def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
 
 
 def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
-    hashes = partial(_hash, authenticator)
+    hashes = partial(_hash_password, authenticator)
     return {
         auth.UserAdd: Change(
             _check_secret,
@@ -105,8 +103,8 @@ def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
                 example={"user": "deployer", "no_password": True},
             ),
         ),
-        auth.UserList: _reading(_user_list, Route("GET /users", "List the users")),
-        auth.UserGet: _reading(
+        auth.UserList: _read_operation(_user_list, Route("GET /users", "List the users")),
+        auth.UserGet: _read_operation(
             _user_info, Route("GET /users/{user}", "Read a user", raises=_MISSING)
         ),
         auth.UserDelete: Change(
@@ -150,29 +148,29 @@ def _role_operations() -> dict[type[Any], Operation]:
                 example={"role": "deploying"},
             ),
         ),
-        auth.RoleList: _reading(_role_list, Route("GET /roles", "List the roles")),
-        auth.RoleGet: _reading(
+        auth.RoleList: _read_operation(_role_list, Route("GET /roles", "List the roles")),
+        auth.RoleGet: _read_operation(
             _role_info, Route("GET /roles/{role}", "Read a role", raises=_MISSING)
         ),
         auth.RoleDelete: Change(
             check_names, route=Route("DELETE /roles/{role}", "Delete a role", raises=_MISSING)
         ),
         auth.RoleGrant: Change(
-            _check_right,
+            _check_permission,
             route=Route(
                 "POST /roles/{role}/grant",
                 "Let a role allow something",
                 raises=_REFUSED,
-                example=_RIGHT,
+                example=_EXAMPLE_PERMISSION,
             ),
         ),
         auth.RoleRevoke: Change(
-            _check_right,
+            _check_permission,
             route=Route(
                 "POST /roles/{role}/revoke",
                 "Take a right from a role",
                 raises=_REFUSED,
-                example=_RIGHT,
+                example=_EXAMPLE_PERMISSION,
             ),
         ),
     }
@@ -192,7 +190,7 @@ def _key_operations() -> dict[type[Any], Operation]:
                 example={"user": "deployer", "label": "pipeline"},
             ),
         ),
-        auth.ApiKeyList: _reading(_key_list, Route("GET /api-keys", "List API keys")),
+        auth.ApiKeyList: _read_operation(_key_list, Route("GET /api-keys", "List API keys")),
         auth.ApiKeyRevoke: Change(
             route=Route("DELETE /api-keys/{key}", "Revoke an API key", raises=_MISSING)
         ),
@@ -208,13 +206,13 @@ def _admit_enable(connection: Connection, id: int, op: auth.AuthEnable) -> None:
     root = state.users.get(ROOT)
     if state.enabled or root is None or ROOT not in root.roles:
         return  # The state machine answers these cases.
-    proves = (
+    can_log_in = (
         root.password_hash
         or root.certificate_names
         or connection.node.config.client_cert_auth
         or any(key.user == ROOT for key in state.api_keys.values())
     )
-    if not proves:
+    if not can_log_in:
         raise Conflict(
             "authentication can't be turned on while nobody could log in as root: give root a "
             "password, a name in certificates or an API key"
@@ -243,7 +241,9 @@ def _check_secret(op: Any) -> None:
     check_lengths(op)
 
 
-async def _hash(authenticator: Authenticator, connection: Connection, id: int, op: Any) -> None:
+async def _hash_password(
+    authenticator: Authenticator, connection: Connection, id: int, op: Any
+) -> None:
     """Replace the password in a request by its hash."""
     password, op.password = op.password, ""
     if not getattr(op, "no_password", False):
@@ -263,7 +263,7 @@ async def _ensure_token_keys(
 async def _make_secret(
     connection: Connection, id: int, op: auth.ApiKeyCreate
 ) -> Callable[[ApiKeyCreateResult], ApiKeyCreateResult]:
-    """Make the secret of an API key: the log keeps its hash, and only this answer holds it."""
+    """Create the secret of an API key: the log stores its hash, and only this answer has it."""
     secret, op.secret = op.secret or new_api_secret(), ""
     op.secret_hash = hashlib.sha256(secret.encode()).digest()
 
@@ -291,7 +291,7 @@ def _check_role(op: auth.RoleAdd) -> None:
     check_names(op)
 
 
-def _check_right(op: auth.RoleGrant | auth.RoleRevoke) -> None:
+def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
     check_names(op)
     if (op.key is None) == (op.domain is None):
         raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
@@ -369,8 +369,8 @@ def _identity(node: Node, caller: Caller, op: auth.WhoAmI) -> Identity:
     )
 
 
-def _reading(find: Callable[[Node, Caller, Any], Struct], route: Route) -> Live:
-    """Make an operation that reads users or roles."""
+def _read_operation(find: Callable[[Node, Caller, Any], Struct], route: Route) -> Live:
+    """Declare a linearizable read of users or roles, whose result ``find`` computes."""
 
     def serve(connection: Connection, id: int, op: Any) -> None:
         node = connection.node

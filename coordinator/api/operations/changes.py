@@ -1,9 +1,9 @@
-"""Streams that are fed from history: a state, then every change of it, resumable by revision.
+"""Streams of a state followed by every change of it, resumable by revision.
 
-The first item is the state at the published revision, unless the client names the last
-revision that it has seen; then comes one item for each revision that changed something.
-Credit counts items. A stream without credit leaves the hub and is opened again, from the next
-revision, when it gets some; if history is gone by then, it ends with `Compacted`.
+The first item is the state at the published revision, unless the client names the last revision
+that it has seen. Each later item is one revision's changes. Credit counts items. A stream that runs
+out of credit leaves the watch hub, and rejoins at the next revision when it gets more; if that
+revision is compacted by then, the stream ends with `Compacted`.
 """
 
 from __future__ import annotations
@@ -29,17 +29,15 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class ChangeSource:
-    """What a stream of changes shows, and the function that opens one.
+    """Defines a stream of changes; `serve` opens one.
 
     Attributes:
-        verb: What a client is to do anew that has missed something.
-        items: Gives what there is at present, for a new stream, in portions: of the view and the
-            request, as for a `ListQuery`.
-        state: Makes the first item of all that, and of the revision.
-        watch: Gives the watch that feeds the stream, of the request and the first revision.
+        verb: What the `Compacted` error advises the client to do again, such as ``watch``.
+        items: Yields the current items in batches, like `ListQuery.items`.
+        state: Builds the stream's first item from the revision and those items.
+        watch: Returns the watch that feeds the stream, given the request and the first revision.
         change: Builds the item for what one revision changed.
-        tells_progress: Whether it can tell up to where it has sent everything: by an item without
-            changes.
+        tells_progress: Whether it answers progress requests, with an item that has no changes.
     """
 
     verb: str
@@ -63,22 +61,22 @@ class ChangeStream:
         self._id = id
         self._request = request
         self._hub = connection.node.hub
-        self._budget: int | None = request.credit or None
+        self._credit: int | None = request.credit or None
         self._next_revision = request.start_revision + 1
         self._is_watching = False
         self._is_closed = False
-        self._is_beginning = False
+        self._is_sending_state = False
 
     @property
     def is_full(self) -> bool:
-        """Whether changes have to wait: for a client that reads slowly, or for the state."""
-        return self._connection.is_full or self._is_beginning
+        """Whether changes must wait, because the client is slow or the state is not sent yet."""
+        return self._connection.is_full or self._is_sending_state
 
     def open(self) -> None:
         """Answer the request, send the state if it is wanted, and start to watch.
 
         Raises:
-            FutureRevision: The revision to begin after is still to come.
+            FutureRevision: The revision to resume after does not exist yet.
         """
         connection = self._connection
         view = NowView(connection.node.keyspace)
@@ -94,41 +92,41 @@ class ChangeStream:
             return
         gathered = at_once(connection.node, self._gather)
         if gathered is None:
-            # Watched from now on, the changes are kept until the state has been sent.
+            # Start watching now, so that the changes are retained until the state has been sent.
             self._next_revision = view.revision + 1
             self._watch()
-            self._is_beginning = True
-            connection.spawn(self._id, self._begin_in_turns())
+            self._is_sending_state = True
+            connection.spawn(self._id, self._send_state_in_turns())
         else:
             connection.send([self._id], self.source.state(*gathered))
-            self._go_on_after(view.revision)
+            self._continue_after(view.revision)
 
     def _gather(self, view: View) -> Steps[list[Any]]:
         return joined(self.source.items(view, self._request))
 
-    async def _begin_in_turns(self) -> None:
-        """Send a large state, in turns with what others ask for."""
+    async def _send_state_in_turns(self) -> None:
+        """Send a large initial state, in turns with other requests."""
         revision, items = await in_turns(self._connection.node, self._gather)
         if not self._is_closed:
             await self._connection.send_long([self._id], self.source.state(revision, items))
-            self._is_beginning = False
-            self._go_on_after(revision)
-            if self._budget == 0 and self._is_watching:
+            self._is_sending_state = False
+            self._continue_after(revision)
+            if self._credit == 0 and self._is_watching:
                 self._pause()
             elif self._hub.is_lagging:
                 self._connection.node.catch_up()
 
-    def _go_on_after(self, revision: int) -> None:
+    def _continue_after(self, revision: int) -> None:
         self._next_revision = revision + 1
-        self._spend()
+        self._spend_credit()
         self._watch()
 
-    def _spend(self) -> None:
-        if self._budget is not None:
-            self._budget -= 1
+    def _spend_credit(self) -> None:
+        if self._credit is not None:
+            self._credit -= 1
 
     def _watch(self) -> None:
-        if self._budget == 0 or self._is_watching or self._is_closed or self._is_beginning:
+        if self._credit == 0 or self._is_watching or self._is_closed or self._is_sending_state:
             return
         self._is_watching = True
         self._hub.watch(self, 0, self.source.watch(self._request, self._next_revision))
@@ -143,32 +141,32 @@ class ChangeStream:
             return
         if not isinstance(item, WatchEvents):
             self._is_watching = False
-            self._lose(self._hub.compact_revision)
+            self._fail_compacted(self._hub.compact_revision)
             return
         try:
-            self._tell(item.events, revision)
+            self._send_changes(item.events, revision)
         except Exception as error:
             self._connection.break_off([self._id], error)
 
-    def _tell(self, events: Iterable[Event], revision: int) -> None:
+    def _send_changes(self, events: Iterable[Event], revision: int) -> None:
         for at, changed in groupby(events, _revision_of):
             if at < self._next_revision:
-                continue  # The state that was sent has it.
-            if self._budget == 0:
+                continue  # Already part of the initial state.
+            if self._credit == 0:
                 break
             self._connection.send([self._id], self.source.change(at, list(changed)))
             self._next_revision = at + 1
-            self._spend()
+            self._spend_credit()
         else:
             self._next_revision = max(self._next_revision, revision + 1)
-        if self._budget == 0:
+        if self._credit == 0:
             self._pause()
 
     def _pause(self) -> None:
         self._hub.remove(self)
         self._is_watching = False
 
-    def _lose(self, compact_revision: int) -> None:
+    def _fail_compacted(self, compact_revision: int) -> None:
         if not self._is_closed:
             self._is_closed = True
             error = Compacted(
@@ -178,9 +176,9 @@ class ChangeStream:
             self._connection.fail(self._id, error)
 
     def progress(self) -> int:
-        """Tell up to where the client has been sent everything; costs no credit."""
+        """Send a progress item, which costs no credit; return the revision that it reports."""
         revision: int
-        if self._is_beginning:
+        if self._is_sending_state:
             return 0
         if self._is_watching:
             revision = self._hub.request_progress(self, 0)
@@ -191,8 +189,8 @@ class ChangeStream:
 
     def credit(self, amount: int) -> None:
         """Allow that many more items to be sent."""
-        if self._budget is not None:
-            self._budget += amount
+        if self._credit is not None:
+            self._credit += amount
             self._watch()
 
     def cancel(self) -> None:

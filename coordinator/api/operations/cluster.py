@@ -1,4 +1,4 @@
-"""The operations of the cluster."""
+"""Cluster operations: status, membership and leadership transfer."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ PEER_URLS_MAX = 16
 
 
 def operations(status: Callable[[], ClusterStatusResult]) -> dict[type[Any], Operation]:
-    """Give the operations of the cluster by request type.
+    """Return the operations of the cluster by request type.
 
     Args:
-        status: Tells how this member stands.
+        status: Returns this member's status.
     """
     return {
         Hello: Live(_late_hello, authorizes_itself=True),
@@ -128,7 +128,7 @@ def _members(connection: Connection, id: int, op: ClusterMembers) -> None:
     connection.answer(id, node.revision, ClusterMembersResult(node.members()))
 
 
-# ---------------------------------------------------------------- changes of the members
+# ---------------------------------------------------------------- membership changes
 
 
 def check_urls(op: MemberAdd | MemberUpdate) -> None:
@@ -150,14 +150,14 @@ def check_urls(op: MemberAdd | MemberUpdate) -> None:
 def _prepare_add(op: MemberAdd, caller: Caller, id: int) -> None:
     if not op.member:
         op.member = chosen_id(caller, id)
-    op.peer_urls = _in_one_form(op.peer_urls)
+    op.peer_urls = _normalized(op.peer_urls)
 
 
 def _prepare_update(op: MemberUpdate, caller: Caller, id: int) -> None:
-    op.peer_urls = _in_one_form(op.peer_urls)
+    op.peer_urls = _normalized(op.peer_urls)
 
 
-def _in_one_form(urls: list[str]) -> list[str]:
+def _normalized(urls: list[str]) -> list[str]:
     return sorted({peer_url(url) for url in urls})
 
 

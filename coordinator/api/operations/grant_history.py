@@ -1,8 +1,8 @@
-"""Tell who held something that is granted, for how long, and how each grant ended.
+"""The history of grants: who held each one, for how long, and how it ended.
 
-Whoever holds has a record of the kind ``holder``, whose create revision is the fencing token: see
-`coordinator.replica.grant_records`. So the history of these records is that of the grants, and the
-audit trail and the holder's ticket tell who ended one, and why.
+Each holder has a record of the kind ``holder``, whose create revision is the fencing token; see
+`coordinator.replica.grant_records`. The history of these records is therefore the history of the
+grants. The audit log and the holder's ticket show who ended a grant, and why.
 """
 
 from __future__ import annotations
@@ -35,16 +35,16 @@ if TYPE_CHECKING:
 GRANTS_MAX: Final = 200
 """Grants in one answer."""
 HOLDERS_PER_TURN: Final = 1000
-"""How many grants are looked at before others get their turn."""
+"""How many grants are scanned in one turn."""
 
 _BY_OPERATORS: Final = ("force_release", "remove")
 _BY_ANYBODY: Final = ("cancel",)
-"""What the holder may have done itself, or an operator."""
+"""Verbs that either the holder or an operator may have used."""
 _ENDS_SESSION: Final = ("sessions.close", "leases.revoke")
 
 
 class _Record(Holder):
-    """The record of a holder in any domain: what follows the common fields differs.
+    """A holder record of any domain; they differ in the field after the common ones.
 
     Attributes:
         following: Why its holder was asked to leave, or the number of its permits.
@@ -57,18 +57,18 @@ _decode = msgspec.msgpack.Decoder(_Record).decode
 
 
 class _Held(NamedTuple):
-    """A grant, as its record tells it."""
+    """A grant, reconstructed from the history of its holder record."""
 
     token: int
     session: int
     record: KeyValue | Version
-    """What the record was last."""
+    """The last version of the record."""
     end: int
     """The revision that ended it; 0 while it is held."""
 
 
 def operations() -> dict[type[Any], Operation]:
-    """Give the operation that tells the history of grants."""
+    """Return the operation that lists past grants."""
     route = Route(
         "GET /cluster/grants",
         "Who held a lock, a permit, a leadership or a job, for how long, and how that ended",
@@ -105,7 +105,7 @@ async def _answer(connection: Connection, id: int, op: GrantHistory) -> None:
 
 
 def _grants(store: Space, op: GrantHistory) -> Iterator[_Held]:
-    """List the grants of one thing, as its holders' records are at the first of them."""
+    """Yield the grants of one object, from the history of its holder records."""
     start, end = systemkey.children(op.namespace, op.domain, "holder", op.name)
     for keys in store.all_chunks(start, end, 100):
         for key in keys:
@@ -113,13 +113,13 @@ def _grants(store: Space, op: GrantHistory) -> Iterator[_Held]:
 
 
 def _of_record(store: Space, key: bytes) -> Iterator[_Held]:
-    """List the grants that one record stood for, one after the other."""
+    """Yield the successive grants stored under one key."""
     live, last = store.live.get(key), None
     for version in tuple(store.history.get(key, ())):
         if version.version:
             last = version
         elif last is not None:
-            if last.lease:  # Else nobody held it: it was shared, or lay with the cluster.
+            if last.lease:  # Without a lease it was shared, or held by the cluster.
                 yield _Held(last.create_revision, last.lease, last, version.mod_revision)
             last = None
     if live is not None and live.lease:
@@ -127,7 +127,7 @@ def _of_record(store: Space, key: bytes) -> Iterator[_Held]:
 
 
 async def _values(node: Node, records: list[KeyValue | Version]) -> list[bytes | None]:
-    """Give what records held; None for what has been compacted meanwhile."""
+    """Return the values of records; None for those compacted meanwhile."""
     resolve = node.keyspace.resolve
     in_memory = [resolve(record) if isinstance(record, Version) else record for record in records]
     missing = [
@@ -160,8 +160,8 @@ async def _past_grant(
     reason = await _value_at(node, ticket, grant.end)
     past_grant.reason = decode_ticket(reason).reason if reason else ""
     verb = author.operation.rpartition(".")[2]
-    is_doubtful = author.operation in _ENDS_SESSION or verb in _BY_ANYBODY
-    if verb in _BY_OPERATORS or (is_doubtful and not await _is_own(node, grant.session, author)):
+    is_ambiguous = author.operation in _ENDS_SESSION or verb in _BY_ANYBODY
+    if verb in _BY_OPERATORS or (is_ambiguous and not await _is_own(node, grant.session, author)):
         past_grant.by = author.actor or author.origin
     if author.operation in _ENDS_SESSION:
         past_grant.ending = audit.CLOSED
@@ -173,12 +173,12 @@ async def _past_grant(
         past_grant.ending = audit.FORCED if past_grant.by or past_grant.reason else audit.RELEASED
         if isinstance(holder.following, str):
             past_grant.reason = past_grant.reason or holder.following
-    past_grant.account = _account(past_grant)
+    past_grant.account = _describe_ending(past_grant)
     return past_grant
 
 
-def _account(grant: PastGrant) -> str:
-    """Say how a grant ended."""
+def _describe_ending(grant: PastGrant) -> str:
+    """Describe in words how a grant ended."""
     by = f" by {grant.by}" if grant.by else ""
     because = f": {grant.reason}" if grant.reason else ""
     return {
@@ -191,19 +191,19 @@ def _account(grant: PastGrant) -> str:
 
 
 async def _is_own(node: Node, session: int, author: AuditRecord) -> bool:
-    """Tell whether whoever did something is the client of a session."""
-    values = await _values(node, _written(node, sessions.key(session))[-1:])
+    """Return whether the author of a change is the session's own client."""
+    values = await _values(node, _versions(node, sessions.key(session))[-1:])
     return any(value and sessions.decode(value).origin == author.origin for value in values)
 
 
 async def _value_at(node: Node, key: bytes, revision: int) -> bytes | None:
-    """Give what a revision wrote into a record; None if it did not."""
-    written = [record for record in _written(node, key) if record.mod_revision == revision]
+    """Return the value that a revision wrote to a key; None if it wrote none."""
+    written = [record for record in _versions(node, key) if record.mod_revision == revision]
     return (await _values(node, written[-1:]))[0] if written else None
 
 
-def _written(node: Node, key: bytes) -> list[KeyValue | Version]:
-    """Give every state of a record that is remembered, the newest last."""
+def _versions(node: Node, key: bytes) -> list[KeyValue | Version]:
+    """Return all kept versions of a record, the newest last."""
     store = node.keyspace.stores[SYSTEM]
     states: list[KeyValue | Version] = [
         version for version in store.history.get(key, ()) if version.version

@@ -1,7 +1,7 @@
-"""Serve what locks and elections have in common: take, give back, show, follow a ticket.
+"""The operations that all kinds of grants share: acquire, release, show, follow a ticket.
 
-A waiter costs the hub one watch of exactly its ticket's key, which changes when the ticket is
-granted or ends, and at no other time. Who follows a grant watches the holder's key instead.
+A waiter costs the hub one watch on its ticket's key, which changes only when the ticket is granted
+or ends. A holder that follows its grant watches the holder's key instead.
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ if TYPE_CHECKING:
 
 SESSION_ENDED = "the session has ended"
 FOLLOW_AFTER_SECONDS = 0.05
-"""How long a client has a grant until it gets a stream that tells it of the end."""
+"""A grant that is held for longer gets a stream, which reports its end to the client."""
 VALUE_BYTES_MAX = 65_536
 """The largest value of a grant, which is what a leader proclaims."""
 WITHIN_MS_MAX = 3_600_000
-"""How long a holder that is asked to leave can be given for that."""
+"""The longest time that a hand-over may give the holder to leave."""
 ACQUIRE_ERRORS = (errors.SessionNotFound, errors.WouldDeadlock, errors.AlreadyExists)
 TICKET_DESCRIPTIONS = {
     "ticket": "Asking again with the same ticket tells its state. Left out, one is made.",
@@ -119,37 +119,34 @@ class TicketFollower(RecordFollower):
 
 
 class NewGrants:
-    """What a client was granted just now; it is told how each grant ends.
+    """A client's recent grants, whose end has to be reported to it.
 
-    Most grants are given back within moments. Only one that is held for longer gets a watch.
-
-    Args:
-        connection: The connection of the client.
+    Most grants are released within moments, so only those held for longer get a watch.
     """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._grants: dict[tuple[bytes, int, str], tuple[int, GrantQueue, int, Any]] = {}
-        self._is_waiting = False
+        self._is_scheduled = False
 
     def add(self, token: int, queue: GrantQueue, id: int, request: Any) -> None:
-        """Go on with the stream of request ``id`` soon, unless the grant is given back before."""
+        """Reopen the stream of request ``id`` soon, unless the grant is released first."""
         key = queue.grant_key(request), request.session, request.owner
         if key in self._grants and self._grants[key][0] != token:
-            self.follow()  # The former grant has ended, and not by the client: it is told.
+            self.follow()  # The client did not release the previous grant: report its end.
         self._grants[key] = token, queue, id, request
-        if not self._is_waiting:
-            self._is_waiting = True
+        if not self._is_scheduled:
+            self._is_scheduled = True
             asyncio.get_running_loop().call_later(FOLLOW_AFTER_SECONDS, self.follow)
 
     def discard(self, queue: GrantQueue, claim: Any) -> None:
-        """Forget a grant that the client has given back."""
+        """Forget a grant that the client has released."""
         self._grants.pop((queue.grant_key(claim), claim.session, claim.owner), None)
 
     def follow(self) -> None:
-        """Open the streams of all grants that have not been given back."""
+        """Open the streams of all grants that have not been released."""
         connection = self._connection
-        grants, self._grants, self._is_waiting = self._grants, {}, False
+        grants, self._grants, self._is_scheduled = self._grants, {}, False
         if connection.is_closed:
             return
         for token, queue, id, request in grants.values():
@@ -167,18 +164,18 @@ class NewGrants:
 
 
 class GrantApi:
-    """The operations that every domain of grants has, with their routes.
+    """Builds the operations, with their routes, that all domains of grants share.
 
     Args:
         view: Shows the grants of the domain.
-        owner: An example of who holds a grant.
+        owner: The owner to use in the documentation's examples.
     """
 
     def __init__(self, view: GrantView[Any, Any], owner: str = "worker-1") -> None:
         self._view = view
         self._queue = view.queue
-        self._grant = f"/{view.queue.domain}/{{name:path}}"
-        self._owner = {"session": "0000000000000a1b", "owner": owner}
+        self._path = f"/{view.queue.domain}/{{name:path}}"
+        self._example_owner = {"session": "0000000000000a1b", "owner": owner}
 
     def acquire(
         self,
@@ -190,12 +187,12 @@ class GrantApi:
         example: Mapping[str, Any] | None = None,
         descriptions: Mapping[str, str] | None = None,
     ) -> Change:
-        """Take a grant or join its queue; a ``check`` begins with `check_grant`."""
+        """Declare the operation that acquires or queues; ``check`` must call `check_grant`."""
         route = Route(
-            f"POST {self._grant}/{verb}",
+            f"POST {self._path}/{verb}",
             summary,
             raises=raises,
-            example=self._owner | dict(example or {}),
+            example=self._example_owner | dict(example or {}),
             descriptions=TICKET_DESCRIPTIONS | dict(descriptions or {}),
         )
         return Change(
@@ -203,8 +200,8 @@ class GrantApi:
         )
 
     def release(self, summary: str, *, verb: str = "release", **details: Any) -> Change:
-        """Give a grant back; ``details`` are as for `change`."""
-        return replace(self.change(verb, summary, **details), after=self._given_back)
+        """Declare the operation that releases a grant; ``details`` are as for `change`."""
+        return replace(self.change(verb, summary, **details), after=self._released)
 
     def change(
         self,
@@ -216,20 +213,20 @@ class GrantApi:
         example: Mapping[str, Any] | None = None,
         descriptions: Mapping[str, str] | None = None,
     ) -> Change:
-        """Change a grant that the caller holds, and proves with its token."""
+        """Declare an operation on a held grant, which the caller proves with its fencing token."""
         route = Route(
-            f"POST {self._grant}/{verb}",
+            f"POST {self._path}/{verb}",
             summary,
             raises=raises,
-            example=self._owner | {"token": 42} | dict(example or {}),
+            example=self._example_owner | {"token": 42} | dict(example or {}),
             descriptions=descriptions or {},
         )
         return Change(check or check_grant, route=route)
 
     def hand_over(self, summary: str) -> Change:
-        """Ask a holder to leave for a successor."""
+        """Declare the operation that asks a holder to leave for a successor."""
         route = Route(
-            f"POST {self._grant}/hand-over",
+            f"POST {self._path}/hand-over",
             summary,
             raises=(errors.NotFound, errors.NotHeld, errors.Conflict),
             example={"to": "host-7", "within_ms": 30_000, "reason": "deploy"},
@@ -237,28 +234,28 @@ class GrantApi:
         return Change(_check_hand_over, route=route)
 
     def cancel(self, summary: str, **example: Any) -> Change:
-        """Withdraw a ticket."""
+        """Declare the operation that withdraws a ticket."""
         ticket = {"ticket": "3f2a.7"}
-        return Change(route=Route(f"POST {self._grant}/cancel", summary, example=ticket | example))
+        return Change(route=Route(f"POST {self._path}/cancel", summary, example=ticket | example))
 
     def ticket(self, summary: str = "Read the state of a ticket") -> Live:
-        """Tell where a ticket stands."""
-        route = Route(f"GET {self._grant}/tickets/{{ticket}}", summary)
+        """Declare the operation that reads, and optionally follows, the state of a ticket."""
+        route = Route(f"GET {self._path}/tickets/{{ticket}}", summary)
         return Live(self._serve_ticket, fresh=True, route=route)
 
     def list_held(self, summary: str) -> ListQuery:
-        """Show what is held."""
+        """Declare the operation that lists the held grants."""
         route = Route(f"GET /{self._queue.domain}", summary)
         return ListQuery(self._held, ranges=self._ranges_of_all, route=route)
 
     def get(self, summary: str) -> Query:
-        """Show one grant and its queue."""
+        """Declare the operation that shows one grant and its queue."""
         return Query(
-            self._get, ranges=self._ranges_of_one, route=Route(f"GET {self._grant}", summary)
+            self._get, ranges=self._ranges_of_one, route=Route(f"GET {self._path}", summary)
         )
 
     def _follow(self, connection: Connection, id: int, request: Any, state: TicketState) -> None:
-        """Tell how a ticket goes on, if the request asked for it."""
+        """Start following a ticket, if the request asked for it."""
         if not request.follow:
             return
         if state.state == GRANTED:
@@ -271,11 +268,11 @@ class GrantApi:
             connection.open_stream(id, follower, request, is_admitted=True)
             follower.open()
             if follower.now().state != QUEUED:
-                # A retry is answered with the outcome of the first try; the grant has come since.
+                # A retry gets the first attempt's outcome, but the ticket has left the queue since.
                 asyncio.get_running_loop().call_soon(follower.tell)
 
-    def _given_back(self, connection: Connection, id: int, request: Any, result: object) -> None:
-        """Open no stream for a grant that the client itself has given back."""
+    def _released(self, connection: Connection, id: int, request: Any, result: object) -> None:
+        """Open no stream for a grant that the client itself has released."""
         if connection.grants is not None:
             connection.grants.discard(self._queue, request)
 
@@ -305,7 +302,7 @@ class GrantApi:
 
 
 def check_grant(request: Any) -> None:
-    """Check the session, the token and the value of a request, as far as it has them."""
+    """Validate a request's session, token, value, ``holds`` and ``also``, if it has them."""
     if not request.session:
         raise InvalidRequest("session: must name a session", field="session")
     if not getattr(request, "token", True):
@@ -315,8 +312,8 @@ def check_grant(request: Any) -> None:
     if getattr(request, "holds", False):
         _check_holds(request.holds)
     if getattr(request, "also", False):
-        for place, name in enumerate(request.also):
-            check_name(f"also[{place}]", name)
+        for index, name in enumerate(request.also):
+            check_name(f"also[{index}]", name)
         check_set([request.name, *request.also])
 
 
@@ -346,7 +343,7 @@ def _admit(connection: Connection, id: int, request: Any) -> None:
     """Check session quota and stream limits before a ticket is created.
 
     Raises:
-        Exhausted: The user has too much, or the connection too many streams.
+        Exhausted: The user has too many records, or a stream limit is reached.
         InvalidRequest: The id names an open stream already.
     """
     if request.follow:

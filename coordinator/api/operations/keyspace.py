@@ -84,7 +84,7 @@ def _is_plain(put: Put) -> bool:
 
 
 def operations(limits: Limits) -> dict[type[Any], Operation]:
-    """Give the operations of keys by request type."""
+    """Return the operations of keys by request type."""
     ops_max = limits.txn_ops
 
     def check_txn(op: Txn) -> None:
@@ -112,7 +112,7 @@ def operations(limits: Limits) -> dict[type[Any], Operation]:
                 "Read keys",
                 raises=HISTORIC,
                 example={"key": "config/", "range_end": "config0", "limit": 10},
-                adjust=at_most,
+                adjust=cap_limit,
             ),
         ),
         Delete: Change(
@@ -147,7 +147,7 @@ def operations(limits: Limits) -> dict[type[Any], Operation]:
 
 
 def lease_operations() -> dict[type[Any], Operation]:
-    """Give the operations of leases by request type."""
+    """Return the operations of leases by request type."""
     return {
         LeaseGrant: Change(
             prepare=_choose_lease,
@@ -196,8 +196,8 @@ def lease_operations() -> dict[type[Any], Operation]:
 # ---------------------------------------------------------------- reading
 
 
-def at_most(op: Range) -> None:
-    """Limit an answer in JSON, which is slow to write; ``more`` tells that there is more."""
+def cap_limit(op: Range) -> None:
+    """Cap the limit of a range answered in JSON, which is slow to encode; see ``more``."""
     if not 0 < op.limit < JSON_KEYS_MAX:
         op.limit = JSON_KEYS_MAX
 
@@ -211,7 +211,7 @@ def _check_range(op: Range) -> None:
 
 def _range(connection: Connection, id: int, op: Range) -> None:
     if not connection.codec.binary:
-        at_most(op)
+        cap_limit(op)
     connection.node.read(
         partial(_answer_range, connection, id, op),
         min_revision=op.min_revision,
@@ -249,7 +249,7 @@ def _answer_range(
 
 async def _large_range(connection: Connection, id: int, op: Range) -> None:
     result = await read_range(connection.node, op)
-    authorize(connection.node, connection.caller, op)  # It may have waited for long.
+    authorize(connection.node, connection.caller, op)  # Permissions may have changed meanwhile.
     await connection.answer_long(id, result.revision, result)
 
 
@@ -259,10 +259,10 @@ async def _fill_range(connection: Connection, id: int, pending: PendingRange | R
 
 
 def _only_reads(node: Node, op: Txn) -> bool:
-    """Tell whether a transaction is answered from the applied state, without the log.
+    """Return whether a transaction is answered from the applied state, without the log.
 
-    A large one is not: as an entry it is served in slices, others are not kept waiting, and it sees
-    one state.
+    A large one goes through the log: an entry is applied in slices, so it sees one state without
+    blocking other requests.
     """
     return op.guard is None and only_reads(op) and not is_large(node.machine, op)
 
@@ -327,18 +327,18 @@ async def _time_to_live(connection: Connection, id: int, op: LeaseTimeToLive) ->
 
 
 async def _lease_keys(node: Node, lease: StoredLease) -> list[bytes]:
-    """Give the keys that hang on a lease, in order."""
+    """Return the keys attached to a lease, in order."""
     if lease.key_count <= LARGE_KEYS:
         return node.keyspace.lease_keys(lease.id)
     async with node.turns:
-        while node.keyspace.open is not None:  # Nobody sees an entry that is half applied.
+        while node.keyspace.open is not None:  # Do not read a half-applied entry.
             await node.turns.next()
         steps = lease.sorted_keys_steps(USER)
         while (ordered := advance(steps, 1)) is None:
             await node.turns.next()
         keys: list[bytes] = []
-        while portion := list(islice(ordered, LARGE_KEYS)):
-            keys += portion
+        while batch := list(islice(ordered, LARGE_KEYS)):
+            keys += batch
             await node.turns.next()
         return keys
 
@@ -346,10 +346,10 @@ async def _lease_keys(node: Node, lease: StoredLease) -> list[bytes]:
 def _leases(view: View, op: LeaseList) -> Iterator[list[LeaseInfo]]:
     assert isinstance(view, NowView), "leases have no past"
     leases, after = view.leases, id_of(op.page)
-    # Sessions, of which there may be very many, are not looked at one by one.
+    # Filter first, so that the possibly very many sessions are not processed one by one.
     plain = [lease.id for lease in leases.by_id.values() if lease.kind == PLAIN]
     ids = sorted([lease for lease in plain if lease > after])
     for start in range(0, len(ids), LEASES_AT_ONCE):
-        portion = [leases.get(lease, PLAIN) for lease in ids[start : start + LEASES_AT_ONCE]]
-        view.records_read += len(portion)
-        yield [LeaseInfo(lease.id, lease.ttl_ms) for lease in portion if lease is not None]
+        batch = [leases.get(lease, PLAIN) for lease in ids[start : start + LEASES_AT_ONCE]]
+        view.records_read += len(batch)
+        yield [LeaseInfo(lease.id, lease.ttl_ms) for lease in batch if lease is not None]

@@ -1,4 +1,4 @@
-"""HTTP routes for keys as plain paths and values as plain bodies, and the stream of a watch."""
+"""Hand-written HTTP routes for keys: the key in the path, the value as the body, and watches."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from coordinator.api.http.routes import (
     stream_content,
 )
 from coordinator.api.http.streaming import StreamPosition, answer_stream
-from coordinator.api.operations.keyspace import JSON_KEYS_MAX, at_most
+from coordinator.api.operations.keyspace import JSON_KEYS_MAX, cap_limit
 from coordinator_sdk import errors
 from coordinator_sdk.errors import InvalidRequest, NotFound
 from coordinator_sdk.protocol.kv import (
@@ -66,7 +66,7 @@ def query_bytes(request: Request, name: str) -> bytes | None:
     return None
 
 
-def span(request: Request) -> tuple[bytes, bytes]:
+def _key_range(request: Request) -> tuple[bytes, bytes]:
     """Read the key range that the query asks for.
 
     Raises:
@@ -160,7 +160,7 @@ async def _list(
     count_only: bool = False,
     serializable: bool = False,
 ) -> Response:
-    first, last = span(request)
+    first, last = _key_range(request)
     body = Range(
         first,
         last,
@@ -170,7 +170,7 @@ async def _list(
         count_only=count_only,
         serializable=serializable,
     )
-    at_most(body)
+    cap_limit(body)
     at, result = await call(request, body)
     return answer_json(request, result, at)
 
@@ -199,7 +199,7 @@ async def _watch(
     prev_kv: bool = False,
 ) -> Response:
     single = query_bytes(request, "key")
-    first, last = (single, b"") if single is not None else span(request)
+    first, last = (single, b"") if single is not None else _key_range(request)
     body = Watch(first, last, start_revision, prev_kv, progress=True)
     return await answer_stream(request, body, _KeyPosition(body))
 

@@ -29,7 +29,7 @@ router = new_router("Auth")
 async def serve_login(
     authenticator: Authenticator, connection: Connection, id: int, op: Login
 ) -> None:
-    """Log the user of a connection in by a password."""
+    """Log in on a connection, with a password."""
     if op.cookie:
         raise InvalidRequest("cookie: only over HTTP", field="cookie")
     result = await authenticator.login(op.user, op.password, connection.caller.origin)
@@ -41,7 +41,7 @@ async def serve_login(
 async def serve_reauthenticate(
     authenticator: Authenticator, connection: Connection, id: int, op: Reauthenticate
 ) -> None:
-    """Change the user of a connection by a token or an API key."""
+    """Re-authenticate a connection with a token or an API key."""
     if not op.token:
         raise InvalidRequest(f"token: {INVALID_TOKEN}", field="token")
     await authenticator.identify_linearizable(op.token, connection.caller.origin)
@@ -94,7 +94,8 @@ LOGIN_ROUTE = Route(
 async def _renew(request: Request) -> Response:
     """Replace the dashboard's cookie by one that expires later.
 
-    A page that stays open asks in time. Twelve hours after the login the password is asked for.
+    An open page calls this before the cookie expires. Twelve hours after the login, the password is
+    required again.
     """
     authenticator: Authenticator = request.app.state.serving.authenticator
     headers = request.scope["headers"]
@@ -114,7 +115,7 @@ async def _renew(request: Request) -> Response:
 async def _logout(request: Request) -> Response:
     """Revoke the request's token on this member, and delete the browser's cookie.
 
-    Streams that were opened with it end. An API key stays: it is revoked instead.
+    Streams that were opened with the token end. An API key is not affected: revoke it instead.
     """
     serving = request.app.state.serving
     credential = request_credential(request.scope, serving.origin_check)
@@ -130,7 +131,7 @@ async def _logout(request: Request) -> Response:
     operation_id="auth_jwks",
 )
 async def _key_set(request: Request) -> Response:
-    """Give the public keys as a JSON Web Key Set; it is empty for tokens with a shared secret."""
+    """Return the public keys as a JSON Web Key Set; it is empty for tokens with a shared secret."""
     authenticator: Authenticator = request.app.state.serving.authenticator
     key_set = authenticator.credentials.keys.public_keys()
     headers = {"cache-control": "max-age=60"}

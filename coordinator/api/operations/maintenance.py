@@ -28,9 +28,9 @@ if TYPE_CHECKING:
 
 CHUNK_BYTES: Final = 256 << 10
 FRESH_SECONDS: Final = 5.0
-"""How long to wait for a leader to say how far this member must be, and for getting there."""
-FRESH_LOOKS: Final = 20
-"""How often to look meanwhile whether there is still anybody to wait for."""
+"""Timeout for getting a read index from the leader and applying up to it."""
+FRESH_POLLS: Final = 20
+"""How many times during that wait to check whether the leader is lost."""
 DIGEST_HEADER: Final = "coordinator-snapshot-sha256"
 REVISION_HEADER: Final = "coordinator-snapshot-revision"
 
@@ -50,8 +50,8 @@ _FILE: dict[str, Any] = {
 async def snapshot(request: Request) -> Response:
     """Stream a backup of this member's state: a SQLite database, followed by its digest.
 
-    It holds every change that was acknowledged before the request; a member that can't know them
-    refuses. One is made at a time.
+    It contains every change acknowledged before the request; a member that can't ensure that
+    refuses. One backup is made at a time.
     """
     require_root(request.app.state.node, await caller_of(request))
     backups: Backups = request.app.state.backups
@@ -78,23 +78,23 @@ class Backups:
         """Make a backup that holds every change acknowledged so far.
 
         Returns:
-            What it holds, and its file, which is open and has no name; to be closed by
+            Its status, and its file, which is open and already unlinked; close it with
             `close_nameless`.
 
         Raises:
             Exhausted: Another one is being made.
-            Unavailable: This member can't tell what was acknowledged.
+            Unavailable: This member can't confirm that it is up to date.
             NoSpace: The disk is full.
-            CoordinatorError: It cannot be made.
+            CoordinatorError: The backup failed for another reason.
         """
         if self._lock.locked():
             raise errors.Exhausted("another backup is being made; try again later", limit="backups")
         async with self._lock:
-            await be_fresh(self._node)
+            await fresh_within_timeout(self._node)
             return await _save(self._node, backup_path(self._node.config.data_dir))
 
 
-async def be_fresh(node: Node) -> None:
+async def fresh_within_timeout(node: Node) -> None:
     """Wait, for a bounded time, until this member has applied every acknowledged change.
 
     Raises:
@@ -103,8 +103,8 @@ async def be_fresh(node: Node) -> None:
     leader_watch = node.group.leader_watch
     confirmed = asyncio.ensure_future(fresh(node))
     try:
-        for _ in range(FRESH_LOOKS):
-            await asyncio.wait([confirmed], timeout=FRESH_SECONDS / FRESH_LOOKS)
+        for _ in range(FRESH_POLLS):
+            await asyncio.wait([confirmed], timeout=FRESH_SECONDS / FRESH_POLLS)
             if confirmed.done():
                 return confirmed.result()
             if leader_watch.is_leaderless:
@@ -118,36 +118,36 @@ async def be_fresh(node: Node) -> None:
 
 
 async def _save(node: Node, path: Path) -> tuple[BackupStatus, BinaryIO]:
-    """Write the backup to an open file without a name, which vanishes when it is closed."""
-    with _translated("making a backup"):
+    """Write a backup and return its open, unlinked file, which vanishes when it is closed."""
+    with _storage_errors("making a backup"):
         status = await node.save_backup(path)
-        return status, await asyncio.to_thread(_take, path)
+        return status, await asyncio.to_thread(_open_and_unlink, path)
 
 
 async def give_space_back(node: Node) -> int:
-    """Release the unused disk space of a member; gives the bytes.
+    """Release a member's unused disk space, and return the number of bytes freed.
 
     Raises:
-        CoordinatorError: It cannot at the moment.
+        CoordinatorError: The storage is closed, full or failing.
     """
-    with _translated("giving space back"):
+    with _storage_errors("giving space back"):
         return await node.give_space_back()
 
 
 @contextmanager
-def _translated(doing: str) -> Iterator[None]:
+def _storage_errors(action: str) -> Iterator[None]:
     """Translate disk errors to errors of the API."""
     try:
         yield
     except DiskFull as error:
-        raise errors.NoSpace(f"{doing} takes room: {error}", limit="disk") from None
+        raise errors.NoSpace(f"{action} takes room: {error}", limit="disk") from None
     except StorageClosed as error:
-        raise errors.Unavailable(f"{doing} is not possible at the moment: {error}") from None
+        raise errors.Unavailable(f"{action} is not possible at the moment: {error}") from None
     except (StorageError, OSError) as error:
-        raise errors.Internal(f"{doing} failed: {error}") from None
+        raise errors.Internal(f"{action} failed: {error}") from None
 
 
-def _take(path: Path) -> BinaryIO:
+def _open_and_unlink(path: Path) -> BinaryIO:
     file = path.open("r+b")
     os.unlink(path)
     return file

@@ -1,4 +1,4 @@
-"""Serve what a member remembers of the last hour, and what it finds wrong now."""
+"""Serve a member's current findings, and the last hour's events and metric samples."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Backups that the cluster makes by itself: its leader writes them to a folder, and tidies it."""
+"""Scheduled backups: the leader writes them to a folder and deletes the old ones."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.operations.maintenance import be_fresh
+from coordinator.api.operations.maintenance import fresh_within_timeout
 from coordinator.storage.backup_folder import (
     BackupRetention,
     ScheduledBackup,
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
     from coordinator.metrics import Metrics, Sample
     from coordinator.node.node import Node
 
-LOOK_SECONDS: Final = 10.0
-"""How often the leader looks into the folder: another member may have written to it before."""
+CHECK_SECONDS: Final = 10.0
+"""How often the leader lists the folder, to which another member may have written."""
 RETRY_SECONDS: Final = 60.0
-"""Pause after a failure, if the next backup is not due before."""
+"""Delay after a failure, unless the backup interval is shorter."""
 STOP_SECONDS: Final = 0.2
-"""How often a backup under way looks whether its member is told to stop."""
+"""How often a running backup checks whether the member is stopping."""
 SPARE_BYTES: Final = 64 << 20
-"""What a backup leaves free on the disk of its folder: the member may need it."""
+"""Space that a backup must leave free on its disk, which the member may need."""
 
 _log = logging.getLogger("coordinator.backups")
 
@@ -46,14 +46,12 @@ _log = logging.getLogger("coordinator.backups")
 class BackupSchedule:
     """Makes backups while this member leads; does nothing without ``--backup-dir``.
 
-    Whoever leads looks into its folder first. If members share one, a new leader goes on where the
-    last one ended; if each has its own, it begins with a backup, unless its last one is new enough.
-
-    Args:
-        node: The member.
+    The leader lists the folder first. If the members share one, a new leader continues the previous
+    leader's schedule. If each has its own, a new leader makes a backup at once, unless its last one
+    is recent enough.
 
     Attributes:
-        report: What this member knows of them; None without ``--backup-dir``.
+        report: The backup status as this member knows it; None without ``--backup-dir``.
     """
 
     def __init__(self, node: Node) -> None:
@@ -64,33 +62,33 @@ class BackupSchedule:
         self._retention = BackupRetention(config.backups_kept, config.backup_age_ms)
         self._clock = asyncio.get_running_loop().time
         self._began_ms = _now_ms()
-        self._look_at = 0.0
-        self._look: asyncio.Task[None] | None = None
+        self._check_at = 0.0
+        self._task: asyncio.Task[None] | None = None
         self.report = BackupReport(self._interval_ms) if config.backup_dir else None
         if config.backup_dir:
             node.on_tick.append(self.tick)
 
     def tick(self) -> None:
-        """Look into the folder if it is time to, and this member leads."""
+        """Start a check of the folder if one is due and this member leads."""
         node = self._node
-        if self._look is not None or not node.replica.is_leader or node.refusal is not None:
+        if self._task is not None or not node.replica.is_leader or node.refusal is not None:
             return
-        if self._clock() >= self._look_at:
-            self._look = asyncio.create_task(self._run())
+        if self._clock() >= self._check_at:
+            self._task = asyncio.create_task(self._run())
 
     async def _run(self) -> None:
-        pause = min(LOOK_SECONDS, self._interval_ms / 1000)
+        pause = min(CHECK_SECONDS, self._interval_ms / 1000)
         try:
             await self._unless_stopping(asyncio.ensure_future(self._back_up_if_due()))
         except (CoordinatorError, StorageError, OSError) as error:
             pause = min(RETRY_SECONDS, self._interval_ms / 1000)
-            self._note_failure(error)
+            self._report_failure(error)
         finally:
-            self._look_at = self._clock() + pause
-            self._look = None
+            self._check_at = self._clock() + pause
+            self._task = None
 
     async def _unless_stopping(self, work: asyncio.Future[None]) -> None:
-        """Wait for a backup, and give it up once the member is told to stop."""
+        """Wait for a backup, and cancel it if the member stops or fails."""
         while not work.done():
             await asyncio.wait([work], timeout=STOP_SECONDS)
             if self._node.is_stopping or self._node.failure is not None:
@@ -100,7 +98,7 @@ class BackupSchedule:
                 return
         await work
 
-    def _note_failure(self, error: Exception) -> None:
+    def _report_failure(self, error: Exception) -> None:
         assert self.report is not None
         reason = f"{self._folder}: {error.strerror}" if isinstance(error, OSError) else str(error)
         if reason != self.report.error:
@@ -111,12 +109,12 @@ class BackupSchedule:
         node, folder = self._node, self._folder
         backups = await asyncio.to_thread(self._list)
         now_ms = _now_ms()
-        # One that seems to come from the future was made with a wrong clock.
+        # Ignore backups dated in the future: they were made with a wrong clock.
         times = [backup.saved_ms for backup in backups if backup.saved_ms <= now_ms]
-        self._note(backups)
+        self._update_report(backups)
         if times and now_ms < max(times) + self._interval_ms:
             return
-        await be_fresh(node)
+        await fresh_within_timeout(node)
         await asyncio.to_thread(_require_space, folder, Path(node.config.data_dir))
         target = folder / backup_name(node.cluster_id, now_ms, node.revision)
         try:
@@ -125,7 +123,7 @@ class BackupSchedule:
             await asyncio.to_thread(target.unlink, missing_ok=True)
             raise
         _log.info("backup %s: revision %d, %d bytes", target, status.revision, status.size_bytes)
-        self._note(await asyncio.to_thread(self._tidy, now_ms))
+        self._update_report(await asyncio.to_thread(self._prune, now_ms))
         assert self.report is not None
         self.report.error, self.report.failed_ms = "", 0
 
@@ -133,15 +131,15 @@ class BackupSchedule:
         self._folder.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
         return list_backups(self._folder, self._node.cluster_id)
 
-    def _tidy(self, now_ms: int) -> list[ScheduledBackup]:
-        """Remove backups that a new one has made superfluous; gives those that are left."""
+    def _prune(self, now_ms: int) -> list[ScheduledBackup]:
+        """Delete the backups that the retention no longer keeps, and return the rest."""
         cluster_id = self._node.cluster_id
         remove_abandoned(self._folder, cluster_id, now_ms / 1000)
         for backup in surplus(list_backups(self._folder, cluster_id), self._retention, now_ms):
             backup.path.unlink(missing_ok=True)
         return list_backups(self._folder, cluster_id)
 
-    def _note(self, backups: list[ScheduledBackup]) -> None:
+    def _update_report(self, backups: list[ScheduledBackup]) -> None:
         report = self.report
         assert report is not None
         report.kept = len(backups)
@@ -156,7 +154,7 @@ class BackupSchedule:
     # ------------------------------------------------------------ metrics
 
     def register(self, metrics: Metrics) -> None:
-        """Register what the leader tells of its backups; other members have no samples."""
+        """Register the backup metrics; only the leader has samples."""
         metrics.group = "Backups"
         metrics.gauge(
             "coordinator_backup_age_seconds",
@@ -170,7 +168,7 @@ class BackupSchedule:
         )
 
     def _age_seconds(self, report: BackupReport) -> float:
-        """Give the age of the newest backup; without any, for how long the member has run."""
+        """Return the age of the newest backup, or the member's uptime if there is none."""
         return max(0, _now_ms() - (report.saved_ms or self._began_ms)) / 1000
 
     def _of_leader(self, read: Callable[[BackupReport], float]) -> Callable[[], list[Sample]]:
@@ -187,7 +185,7 @@ def _now_ms() -> int:
 
 
 def _require_space(folder: Path, data_dir: Path) -> None:
-    """Refuse to begin what would fill the disk.
+    """Refuse to start a backup that would fill the disk.
 
     Raises:
         NoSpace: There is no room for another copy of the state.

@@ -1,8 +1,8 @@
-"""Find names: of what the domains have, of sessions, members, documents and keys.
+"""Search the names of domain objects, sessions, members, documents and keys.
 
-The names are compared where they lie, in the keys of the records, in turns with what others ask
-for; only those that fit are decoded. So a search costs little beside very many of them, and it ends
-after a bounded number: then it tells so, and names that begin with the text are found all the same.
+Names are matched in the raw keys of the records, in turns with other requests, and only matches are
+decoded. That keeps a search cheap even among very many records. It stops after `RECORDS_MAX`
+records and reports that it is incomplete; keys that begin with the text are found even then.
 """
 
 from __future__ import annotations
@@ -36,28 +36,28 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 TEXT_MAX: Final = 200
-"""Characters of a text that is looked for."""
+"""The longest search text, in characters."""
 LIMIT_MAX: Final = 200
 RECORDS_MAX: Final = 1_000_000
-"""So many records one search looks at."""
+"""How many records one search scans."""
 RECORDS_PER_TURN: Final = 2000
 CONFIG: Final = "config/"
-"""What the keys of documents begin with."""
+"""The key prefix of documents."""
 
 _WORD: Final = re.compile(r"[\W_]")
 _EXACT, _BEGINS, _WORD_BEGINS, _WITHIN, _ABOUT = range(5)
 
 
 class Name(NamedTuple):
-    """A name that fits; the best is the smallest.
+    """A matching name; better matches sort first.
 
     Attributes:
-        rank: How well it fits.
-        length: Of two that fit alike, the shorter one is better.
-        kind: What it is, as the domains are called.
+        rank: How well it matches; lower is better.
+        length: Breaks ties in favour of the shorter name.
+        kind: The kind of object, such as ``locks``.
         name: The name.
         part: The instance of a service, or the id of a session.
-        about: What else is known, such as who holds it.
+        about: Additional information, such as the holder.
     """
 
     rank: int
@@ -69,7 +69,7 @@ class Name(NamedTuple):
 
 
 class _Text:
-    """What is looked for, in a form that is quickly compared with very many names."""
+    """The search text, prepared for fast comparison with many names."""
 
     def __init__(self, text: str) -> None:
         self.given = text
@@ -79,11 +79,11 @@ class _Text:
         self.is_hex = re.fullmatch(r"[0-9a-f]+", self.folded) is not None
 
     def may_be_in(self, data: bytes) -> bool:
-        """Tell whether it is worth while to decode something."""
+        """Return whether raw bytes may contain the text, and so are worth decoding."""
         return self._raw in data.lower() or not (self._is_ascii or data.isascii())
 
     def may_be_in_some(self, parts: list[bytes]) -> bool:
-        """Tell it of many at once, which is much quicker than one by one."""
+        """Apply `may_be_in` to many byte strings at once, which is much faster than one by one."""
         return self.may_be_in(b"\xff".join(parts))
 
     def rank(self, name: str) -> int | None:
@@ -101,12 +101,12 @@ class _Text:
         return _WITHIN
 
 
-Portions = Iterator[tuple[list[Name], int]]
-"""What fits among some records, and how many these were."""
+Matches = Iterator[tuple[list[Name], int]]
+"""For each chunk of records: the matches, and the number of records scanned."""
 Visible = Callable[[list[Name]], list[Name]]
-"""Leaves out the names that somebody may not see."""
-Look = tuple[Portions, Visible | None]
-"""Where to look, and what the caller may see of that; None for all."""
+"""Filters out the names that the caller may not see."""
+Source = tuple[Matches, Visible | None]
+"""A source of matches, and its filter; None if the caller may see everything."""
 
 
 def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
@@ -129,8 +129,8 @@ async def _answer(
     best: list[Name] = []
     left = RECORDS_MAX
     async with node.turns:
-        for portions, visible in _sources(domains, connection, op):
-            for names, scanned in portions:
+        for matches, visible in _sources(domains, connection, op):
+            for names, scanned in matches:
                 best = _best(op.limit, best + (visible(names) if visible else names))
                 left -= scanned
                 await node.turns.next()
@@ -142,7 +142,7 @@ async def _answer(
 
 def _sources(
     domains: Sequence[DomainApi], connection: Connection, op: NameSearch
-) -> Iterator[Look]:
+) -> Iterator[Source]:
     """Yield the sources that the caller may search, the smallest first."""
     node, text = connection.node, _Text(op.text.strip())
     requester = authorize(node, connection.caller, op)
@@ -151,22 +151,22 @@ def _sources(
     def hidden_by(hide: Callable[..., list[Name]], *arguments: Any) -> Visible | None:
         return None if requester is None else partial(hide, requester, *arguments)
 
-    if _may(node, requester, ClusterMembers()):
+    if _is_allowed(node, requester, ClusterMembers()):
         yield _members(node, text), None
     for domain in domains:
         parts = [(part, kinds[:1]) for part, kinds in domain.parts.items()]
         for title, kinds in [(domain.domain.name, domain.found_by), *parts]:
             request, named_by = _list_request(domain, title, op.namespace)
-            if request is None or not _may(node, requester, request):
+            if request is None or not _is_allowed(node, requester, request):
                 continue
             visible = hidden_by(_listed, node, request, partial(_of_domain, named_by))
             for kind in kinds:
-                place = op.namespace, domain.domain.name, kind
+                prefix = op.namespace, domain.domain.name, kind
                 if kind == "instance":
-                    yield _instances(system, place, text, op.limit), visible
+                    yield _instances(system, prefix, text, op.limit), visible
                 else:
-                    yield _records(system, place, text, title), visible
-    if _may(node, requester, SessionList()):
+                    yield _records(system, prefix, text, title), visible
+    if _is_allowed(node, requester, SessionList()):
         visible = hidden_by(_listed, node, SessionList(), _of_session)
         yield _sessions(system, text, op.limit), visible
     documents = f"{CONFIG}{op.namespace.replace('%', '%25').replace('/', '%2F')}/"
@@ -176,7 +176,7 @@ def _sources(
 
 
 def _best(limit: int, names: list[Name]) -> list[Name]:
-    """Give the best names, each thing once."""
+    """Return the best ``limit`` matches, without duplicates."""
     chosen: dict[tuple[str, str, str], Name] = {}
     for name in sorted(names):
         if len(chosen) == limit:
@@ -191,10 +191,10 @@ def _check(op: NameSearch) -> None:
     check_between("limit", op.limit, 1, LIMIT_MAX)
 
 
-# ----------------------------------------------------------------- where names are
+# ----------------------------------------------------------------- sources
 
 
-def _members(node: Node, text: _Text) -> Portions:
+def _members(node: Node, text: _Text) -> Matches:
     members = node.members()
     names = [
         Name(rank, len(member.name), "members", member.name, f"{member.member:016x}")
@@ -204,10 +204,10 @@ def _members(node: Node, text: _Text) -> Portions:
     yield names, len(members)
 
 
-def _records(store: Space, place: tuple[str, str, str], text: _Text, title: str) -> Portions:
-    """Look at the names of one kind of records; those of holders also tell who holds."""
-    start, end = systemkey.children(*place)
-    is_held = place[2] == "holder"
+def _records(store: Space, prefix: tuple[str, str, str], text: _Text, title: str) -> Matches:
+    """Search the names of one record kind; for holder records, also the holder."""
+    start, end = systemkey.children(*prefix)
+    is_held = prefix[2] == "holder"
     chunks = store.all_chunks if is_held else store.live_chunks
     for keys in chunks(start, end, RECORDS_PER_TURN):
         names: list[Name] = []
@@ -231,35 +231,35 @@ def _records(store: Space, place: tuple[str, str, str], text: _Text, title: str)
         yield names, len(keys)
 
 
-def _instances(store: Space, place: tuple[str, str, str], text: _Text, limit: int) -> Portions:
-    """Look at services and their instances; of one service no more than so many instances."""
-    start, end = systemkey.children(*place)
+def _instances(store: Space, prefix: tuple[str, str, str], text: _Text, limit: int) -> Matches:
+    """Search services and their instances; at most ``limit`` instances of each service."""
+    start, end = systemkey.children(*prefix)
     service, of_service, left = "", b"", 0
     for keys in store.live_chunks(start, end, RECORDS_PER_TURN):
         names: list[Name] = []
-        if of_service and keys[-1].startswith(of_service):  # One service has them all.
+        if of_service and keys[-1].startswith(of_service):  # The whole chunk is one service's.
             if not (left and text.may_be_in_some([key[len(of_service) :] for key in keys])):
                 yield names, len(keys)
                 continue
         for key in keys:
             if not of_service or not key.startswith(of_service):
                 service = str(systemkey.unpack(key)[3])
-                of_service, left = systemkey.pack(*place, service), limit
+                of_service, left = systemkey.pack(*prefix, service), limit
                 if (rank := text.rank(service)) is not None:
-                    names.append(Name(rank, len(service), place[1], service))
-                if systemkey.pack(*place, service, text.given) in store.live:
-                    exact = Name(_EXACT, len(text.given), place[1], service, text.given)
+                    names.append(Name(rank, len(service), prefix[1], service))
+                if systemkey.pack(*prefix, service, text.given) in store.live:
+                    exact = Name(_EXACT, len(text.given), prefix[1], service, text.given)
                     names.append(exact)
             if left and text.may_be_in(key[len(of_service) :]):
                 instance = str(systemkey.unpack(key)[4])
                 if (rank := text.rank(instance)) is not None:
-                    names.append(Name(rank, len(instance), place[1], service, instance))
+                    names.append(Name(rank, len(instance), prefix[1], service, instance))
                     left -= 1
         yield names, len(keys)
 
 
-def _sessions(store: Space, text: _Text, limit: int) -> Portions:
-    """Look at the process, user and id of sessions."""
+def _sessions(store: Space, text: _Text, limit: int) -> Matches:
+    """Search the process, user and id of sessions."""
     for keys in store.live_chunks(*sessions.every(), RECORDS_PER_TURN):
         names: list[Name] = []
         records = [record.value for key in keys if (record := store.live.get(key)) is not None]
@@ -283,15 +283,15 @@ def _sessions(store: Space, text: _Text, limit: int) -> Portions:
         yield names, len(keys)
 
 
-def _first_keys(store: Space, text: _Text, limit: int) -> Portions:
-    """Give the first keys that begin with the text as it was given."""
+def _first_keys(store: Space, text: _Text, limit: int) -> Matches:
+    """Yield the first keys that begin with the text, in its exact letter case."""
     start = text.given.encode()
     keys = next(store.live_chunks(start, start + b"\xff" * 8, limit), [])
     yield [name for key in keys if (name := _key_name(key, text)) is not None], len(keys)
 
 
-def _keys(store: Space, text: _Text, limit: int, documents: str) -> Portions:
-    """Look at all keys; those in the folder of the documents are these."""
+def _keys(store: Space, text: _Text, limit: int, documents: str) -> Matches:
+    """Search all keys; those with the prefix ``documents`` also match as documents."""
     folder = documents.encode()
     for keys in store.live_chunks(b"", None, RECORDS_PER_TURN):
         names: list[Name] = []
@@ -315,11 +315,11 @@ def _key_name(key: bytes, text: _Text) -> Name | None:
     return None if rank is None else Name(rank, len(name), "keys", name)
 
 
-# ----------------------------------------------------------------- who may see them
+# ----------------------------------------------------------------- permissions
 
 
 def _list_request(domain: DomainApi, title: str, namespace: str) -> tuple[Any, str]:
-    """Give the request that lists what a domain has, and the field of its items with the name."""
+    """Return the list request for a kind of object, and the item field that holds the name."""
     tag = f"{title}.list"
     for kind, operation in domain.operations.items():
         if isinstance(operation, ListQuery) and kind.__struct_config__.tag == tag:
@@ -327,8 +327,8 @@ def _list_request(domain: DomainApi, title: str, namespace: str) -> tuple[Any, s
     return None, ""
 
 
-def _may(node: Node, requester: Requester | None, request: Any) -> bool:
-    """Tell whether somebody may make a request."""
+def _is_allowed(node: Node, requester: Requester | None, request: Any) -> bool:
+    """Return whether the requester may make a request."""
     allows = node.machine.rules[type(request)].allows
     return requester is None or allows is None or allows(requester, request)
 
@@ -340,7 +340,7 @@ def _listed(
     item_of: Callable[[Name], dict[str, str]],
     names: list[Name],
 ) -> list[Name]:
-    """Give the names that a list would show to somebody, by the rule of that list."""
+    """Return the names that the requester would see in the answer to a list request."""
     hide = node.machine.rules[type(request)].hide
     items = [SimpleNamespace(listed=name, **item_of(name)) for name in names]
     if hide is not None:
@@ -357,7 +357,7 @@ def _of_session(name: Name) -> dict[str, str]:
 
 
 def _readable(requester: Requester, documents: str, names: list[Name]) -> list[Name]:
-    """Give the keys and documents that somebody may read."""
+    """Return the keys and documents that the requester may read."""
     may_read = requester.rights.may_read
     return [
         name

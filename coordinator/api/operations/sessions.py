@@ -28,14 +28,14 @@ from coordinator_sdk.protocol.sessions import (
 )
 
 KEYS_AT_ONCE: Final = 250
-"""How many records of one session are looked at without a pause."""
+"""How many records of one session are processed in one step."""
 
 
 def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
-    """Give the operations of sessions by request type.
+    """Return the operations of sessions by request type.
 
     Args:
-        domains: Whose records may hang on a session.
+        domains: The domains whose records may be attached to a session.
     """
     titles = titles_of(domains)
     return {
@@ -93,7 +93,7 @@ def _items(titles: Titles, view: View, op: SessionList) -> Iterator[list[Session
 
 
 def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[list[SessionInfo]]:
-    """Show sessions; some hold so much that there are pauses within one."""
+    """Describe sessions; a session with many records yields empty batches as pause points."""
     infos = []
     for stored in chunk:
         record = records.decode(stored.value)
@@ -102,9 +102,9 @@ def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[li
         for start in range(0, len(keys), KEYS_AT_ONCE):
             if start:
                 yield []
-            portion = keys[start : start + KEYS_AT_ONCE]
-            view.records_read += len(portion)
-            names.update(dict.fromkeys(_held(titles, portion)))
+            batch = keys[start : start + KEYS_AT_ONCE]
+            view.records_read += len(batch)
+            names.update(dict.fromkeys(_held(titles, batch)))
         infos.append(
             SessionInfo(
                 record.session,
@@ -123,7 +123,7 @@ def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[li
 
 
 def _held(titles: Titles, keys: Iterable[bytes]) -> Iterator[str]:
-    """Name what the records of a session belong to, as ``domain/namespace/name``."""
+    """Name the objects that a session's records belong to, as ``domain/namespace/name``."""
     for key in keys:
         namespace, domain, kind, name, *_ = map(str, systemkey.unpack(key))
         if namespace and domain != records.DOMAIN:

@@ -1,4 +1,4 @@
-"""List the slowest requests that this member has answered of late."""
+"""List the slowest requests that this member has answered in the last hour."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 
 def operations(times: Callable[[], OperationTimes]) -> dict[type[Any], Operation]:
-    """Give the operation that lists them.
+    """Return the operation that lists slow requests.
 
     Args:
-        times: Gives what measures requests; it begins to when somebody asks.
+        times: Returns the request timers; the first call of the operation starts them.
     """
 
     def answer(connection: Connection, id: int, op: SlowList) -> None:

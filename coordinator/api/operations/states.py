@@ -1,4 +1,4 @@
-"""Streams of a state that is worked out from a few records, again whenever these change."""
+"""Streams of a state that is derived from a few records, and sent again when they change."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ def follow_state(
     read: Callable[[View], Struct | None],
     throttle: Callable[[Any], float] = lambda state: 0.0,
 ) -> None:
-    """Open the stream of somebody who follows a state; see `StateFollower`."""
+    """Open a stream that follows a state; see `StateFollower`."""
     follower = StateFollower(connection, id, keys, read, throttle)
     connection.open_stream(id, follower, request)
     connection.answer(id, connection.node.keyspace.revision, None)

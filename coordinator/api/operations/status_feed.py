@@ -1,6 +1,6 @@
 """The live feed of the status of all members, which dashboards and ``coordctl top`` show.
 
-A sample is a state and no change: a client that reads too slowly misses some and loses nothing.
+Each sample is a complete state, so a slow client can skip some without losing anything.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ class StatusFeed:
 
     Args:
         node: The member.
-        connection_slots: Who is connected.
-        schedule: The backups that the member makes by itself.
+        connection_slots: Counts the open connections.
+        schedule: The member's scheduled backups.
 
     Attributes:
         dispatcher: Its request counts are part of the status; set once it exists.
@@ -55,22 +55,22 @@ class StatusFeed:
         self.dispatcher: Dispatcher | None = None
         self.watchers: dict[StatusStream, None] = {}
         self._next_at = 0.0
-        self._own = ClusterStatusResult(0, 0, "", "", 0, "", 0, 0, 0, 0, 0, 0, 0, 0)
-        self._has_asked = False
-        self._seen: tuple[int, int, int] = (0, 0, 0)
-        self._led_at = self._clock()
+        self._own_status = ClusterStatusResult(0, 0, "", "", 0, "", 0, 0, 0, 0, 0, 0, 0, 0)
+        self._is_sample_pending = False
+        self._last_view: tuple[int, int, int] = (0, 0, 0)
+        self._leader_seen_at = self._clock()
         self._read_began_at: float | None = None
         self._read_us = 0
         node.group.statuses.status = self.status
         node.on_tick.append(self.tick)
 
     def operations(self) -> dict[type[Any], Operation]:
-        """Give the operation that opens the feed."""
+        """Return the operation that opens the feed."""
         route = Route("GET /cluster/watch", "Watch how all members stand")
         return {ClusterWatch: Live(self._watch, at_once=True, about_member=True, route=route)}
 
     def status(self) -> ClusterStatusResult:
-        """Give this member's status, with its connections and requests."""
+        """Return this member's status, with its connections and requests."""
         status = self._node.status()
         status.connections = self._connection_slots.connections
         status.backup = self._schedule.report
@@ -85,7 +85,7 @@ class StatusFeed:
         connection.open_stream(id, stream, op)
         connection.answer(id, self._node.revision, None)
         if not self.watchers:
-            self._ask()
+            self._request_statuses()
         self.watchers[stream] = None
         self._deliver([stream])
 
@@ -94,26 +94,26 @@ class StatusFeed:
         node, now = self._node, self._clock()
         lead = node.group.leader
         if lead:
-            self._led_at = now
+            self._leader_seen_at = now
         if not self.watchers:
             return
-        seen = (lead, node.term, node.machine.members_version)
-        if self._has_asked or seen != self._seen:
-            self._seen = seen
-            self._has_asked = False
+        view = (lead, node.term, node.machine.members_version)
+        if self._is_sample_pending or view != self._last_view:
+            self._last_view = view
+            self._is_sample_pending = False
             self._deliver(self.watchers)
         elif now >= self._next_at:
-            self._ask()
+            self._request_statuses()
 
-    def _ask(self) -> None:
+    def _request_statuses(self) -> None:
         """Request the status of the other members, and time a linearizable read.
 
         The answers arrive before the next tick; this member's own status is taken now, to match.
         """
         node = self._node
         self._next_at = self._clock() + INTERVAL_SECONDS
-        self._has_asked = True
-        self._own = self.status()
+        self._is_sample_pending = True
+        self._own_status = self.status()
         node.group.statuses.ask(
             member for member in node.machine.members if member != node.member_id
         )
@@ -146,7 +146,7 @@ class StatusFeed:
         for info in node.members():
             report = received.get(info.member)
             if info.member == node.member_id:
-                members.append(MemberStanding(info, 0, 0, self._own))
+                members.append(MemberStanding(info, 0, 0, self._own_status))
             elif report is None:
                 members.append(MemberStanding(info))
             else:
@@ -158,7 +158,7 @@ class StatusFeed:
             time.time_ns() // 1_000_000,
             lead,
             node.term,
-            0 if lead else round((now - self._led_at) * 1e3),
+            0 if lead else round((now - self._leader_seen_at) * 1e3),
             self._read_us,
             members,
         )

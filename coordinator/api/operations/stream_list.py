@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 LIMIT_MAX: Final = 10_000
 STREAMS_PER_TURN: Final = 1000
-"""How many streams are looked at before others get their turn."""
+"""How many streams are scanned in one turn."""
 _NAMED_BY: Final = ("name", "service", "pattern", "topic")
-"""Fields by which the streams of domains name what they are about."""
+"""The request fields that name the object of a domain's stream."""
 
 Connections = Callable[[], Iterable[Connection]]
 

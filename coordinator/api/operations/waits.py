@@ -1,4 +1,4 @@
-"""Tell who waits for whom: over all locks and semaphores, with what holders themselves wait for."""
+"""Report who waits for whom across all locks and semaphores, including holders that wait."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 
 LIMIT_MAX: Final = 200
 PARTIES_SHOWN: Final = 8
-"""How many holders and how many waiters are told of one lock."""
+"""How many holders, and how many waiters, are listed for one lock."""
 BLOCKED_MAX: Final = 500
-"""How many of those who hold one thing and wait for another are told in all."""
+"""How many blocked holders, which hold one thing and wait for another, are read per domain."""
 
 
 def operations() -> dict[type[Any], Operation]:
-    """Give the operation that tells who waits for whom."""
+    """Return the operation that reports who waits for whom."""
     route = Route(
         "GET /cluster/waits",
         "Who waits for whom, over all locks and semaphores",
@@ -51,7 +51,7 @@ async def _answer(connection: Connection, id: int, op: WaitList) -> None:
 
 
 def _awaited(view: View, op: WaitList) -> Steps[WaitListResult]:
-    """Go from one queue to the next, without reading those who stand far behind in one."""
+    """Visit each queue, reading only its first waiters."""
     blocked = _Blocked(view, op.namespace)
     awaited: list[Awaiting] = []
     total = 0
@@ -69,7 +69,7 @@ def _awaited(view: View, op: WaitList) -> Steps[WaitListResult]:
 
 
 def _longest(awaited: list[Awaiting], limit: int) -> list[Awaiting]:
-    """Give what has been awaited longest; what stands in a chain of waiters comes first."""
+    """Return the longest-awaited objects; those with a holder that itself waits come first."""
 
     def order(awaiting: Awaiting) -> tuple[bool, int]:
         is_chained = any(holder.waits_with for holder in awaiting.holders)
@@ -79,10 +79,10 @@ def _longest(awaited: list[Awaiting], limit: int) -> list[Awaiting]:
 
 
 class _Blocked:
-    """Who holds one thing and waits for another.
+    """An index of the holders that are waiting for another lock or semaphore.
 
     Attributes:
-        tickets: What each of them waits with, by the key of the record beside its grant.
+        tickets: The ticket that each one waits with, by the key of its ``blocked`` record.
         waiting: These tickets by the domain and name of what they wait for.
     """
 
@@ -90,29 +90,32 @@ class _Blocked:
         self.tickets: dict[bytes, str] = {}
         self.waiting: dict[tuple[str, str], list[str]] = {}
         for kind in AWAITED_KINDS:
-            beside = systemkey.children(namespace, kind, "blocked")
-            for record in view.scan(*beside, limit=BLOCKED_MAX):
+            blocked_range = systemkey.children(namespace, kind, "blocked")
+            for record in view.scan(*blocked_range, limit=BLOCKED_MAX):
                 wait = decode_blocked(record.value).wait
                 self.tickets[record.key] = wait.ticket
                 for name in (wait.name, *wait.also):
                     self.waiting.setdefault((wait.domain, name), []).append(wait.ticket)
 
 
-def _awaiting(view: View, place: tuple[str, str], name: str, blocked: _Blocked) -> Awaiting:
-    """Show a lock or semaphore that somebody waits for."""
-    namespace, kind = place
+def _awaiting(view: View, scope: tuple[str, str], name: str, blocked: _Blocked) -> Awaiting:
+    """Describe a lock or semaphore that has waiters."""
+    namespace, kind = scope
     holders = []
-    for record in view.scan(*systemkey.children(*place, "holder", name), limit=PARTIES_SHOWN + 1):
-        if record.lease:  # Else it stands for all who share a lock.
+    for record in view.scan(*systemkey.children(*scope, "holder", name), limit=PARTIES_SHOWN + 1):
+        if record.lease:  # A record without a lease stands for all who share a lock.
             holder = decode_holder(record.value)
-            key = systemkey.pack(*place, "blocked", name, record.lease, holder.owner)
+            key = systemkey.pack(*scope, "blocked", name, record.lease, holder.owner)
             holders.append(_party(record, holder, waits_with=blocked.tickets.get(key, "")))
-    waiters = systemkey.children(*place, "waiter", name)
+    waiters = systemkey.children(*scope, "waiter", name)
     queue = {record.key: record for record in view.scan(*waiters, limit=PARTIES_SHOWN)}
     for ticket in blocked.waiting.get((kind, name), ()):
-        record_of = view.get(systemkey.pack(*place, "ticket", name, ticket))
-        if record_of is not None and (state := decode_ticket(record_of.value)).state == QUEUED:
-            waiter = view.get(systemkey.pack(*place, "waiter", name, state.order))
+        ticket_record = view.get(systemkey.pack(*scope, "ticket", name, ticket))
+        if (
+            ticket_record is not None
+            and (state := decode_ticket(ticket_record.value)).state == QUEUED
+        ):
+            waiter = view.get(systemkey.pack(*scope, "waiter", name, state.order))
             if waiter is not None:
                 queue[waiter.key] = waiter
     parties = []
@@ -123,6 +126,6 @@ def _awaiting(view: View, place: tuple[str, str], name: str, blocked: _Blocked) 
     return Awaiting(kind, name, view.count(*waiters), holders[:PARTIES_SHOWN], parties)
 
 
-def _party(record: KeyValue, who: Holder | Waiter, **more: Any) -> WaitParty:
-    process = who.application, who.host, who.pid
-    return WaitParty(record.lease, who.owner, who.ticket, *process, who.since_ms, **more)
+def _party(record: KeyValue, party: Holder | Waiter, **more: Any) -> WaitParty:
+    process = party.application, party.host, party.pid
+    return WaitParty(record.lease, party.owner, party.ticket, *process, party.since_ms, **more)

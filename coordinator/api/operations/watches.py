@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def operations() -> dict[type[Any], Operation]:
-    """Give the operations of streams by request type."""
+    """Return the operations of streams by request type."""
     return {
         Watch: Live(_watch, check.check_watch, at_once=True),
         Credit: Live(_credit, _check_credit, authorizes_itself=True),
@@ -82,13 +82,13 @@ def _cancel(connection: Connection, id: int, op: Cancel) -> None:
 
 def _progress(connection: Connection, id: int, op: Progress) -> None:
     if op.max_staleness_ms:
-        done = partial(connection.after_read, id, partial(_tell_progress, connection, id, op))
+        done = partial(connection.after_read, id, partial(_send_progress, connection, id, op))
         connection.node.read(done, serializable=True, max_staleness_ms=op.max_staleness_ms)
     else:
-        _tell_progress(connection, id, op)
+        _send_progress(connection, id, op)
 
 
-def _tell_progress(connection: Connection, id: int, op: Progress) -> None:
+def _send_progress(connection: Connection, id: int, op: Progress) -> None:
     stream = connection.streams.get(op.stream)
     if not isinstance(stream, WatchStream) and not (
         isinstance(stream, ChangeStream) and stream.source.tells_progress

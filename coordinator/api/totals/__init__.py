@@ -1,5 +1,5 @@
-"""Totals of what is stored, for metrics: kept as records change, so that asking costs nothing.
+"""Totals of stored records for metrics, updated incrementally so that a scrape is cheap.
 
-A domain names its tallies in its `coordinator.api.domain_api.DomainApi`. They begin to count when
-somebody asks for the first time: a member whose metrics nobody reads does nothing for them.
+A domain declares its tallies in its `coordinator.api.domain_api.DomainApi`. Counting starts with
+the first scrape, so a member whose metrics are never read does no work for them.
 """

@@ -1,4 +1,4 @@
-"""Counts who holds something, who waits for it, and for how long they waited."""
+"""Count the holders and waiters of grants, and measure waiting times."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class _GrantHead(Struct, array_like=True, gc=False):
-    """What the records of holders and of waiters begin with."""
+    """The leading fields that holder and waiter records share."""
 
     owner: str
     ticket: str
@@ -27,10 +27,10 @@ class _GrantHead(Struct, array_like=True, gc=False):
 
 decode_head = msgspec.msgpack.Decoder(_GrantHead).decode
 WAIT_BOUNDS: Final = (0.01, 0.1, 1.0, 10.0, 60.0, 600.0, 3600.0)
-"""Buckets of how long somebody waited, in seconds."""
+"""Histogram buckets for waiting times, in seconds."""
 _STAMP_BYTES: Final = 8
 _ORDER_BYTES: Final = 9
-"""A number at the end of a system key."""
+"""The length of the queue position at the end of a waiter's key."""
 
 
 class GrantTally(NamedTally):
@@ -38,12 +38,11 @@ class GrantTally(NamedTally):
 
     Args:
         domain: The domain.
-        has_queues: Whether waiting means that somebody lacks something; not where workers only
-            stand ready.
+        has_queues: Whether to count waiters; False where they are only idle workers.
 
     Attributes:
-        waits: For how long those waited who were granted what they asked for.
-        given_up: How many left a queue without it.
+        waits: The waiting times of the waiters that were granted.
+        given_up: How many waiters left a queue without a grant.
     """
 
     unit = "waiters"
@@ -54,26 +53,26 @@ class GrantTally(NamedTally):
         self.waits = Histogram(WAIT_BOUNDS)
         self.given_up = 0
         self._sets: dict[str, OrderedKeys] = {}
-        """The keys of holders and of waiters, by the revision at which they came."""
+        """The keys of holders and of waiters, ordered by create revision."""
         self._queues: Counter[bytes] = Counter()
         self._left: list[KeyValue] = []
         self._granted: list[KeyValue] = []
         self.clear()
 
     def clear(self) -> None:
-        """Forget who holds and who waits."""
+        """Forget all holders and waiters."""
         self._sets = {kind: OrderedKeys() for kind in self.kinds}
         self._queues.clear()
 
     def add(self, kind: str, record: KeyValue) -> None:
-        """Count a holder or waiter; a record without a session only says that something is kept."""
+        """Count a holder or waiter; a record without a session is a placeholder, and is ignored."""
         if record.lease:
             self._sets[kind].insert(_stamped(record))
             if kind == "waiter":
                 self._queues[record.key[:-_ORDER_BYTES]] += 1
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that somebody came or went."""
+        """Count a holder or waiter that was added or removed."""
         was_there = before is not None and before.lease
         is_there = after is not None and after.lease
         if before is not None and was_there and not is_there:
@@ -93,7 +92,7 @@ class GrantTally(NamedTally):
                 del self._queues[queue]
 
     def end_revision(self) -> None:
-        """Find out for how long those waited who were granted something."""
+        """Record the waiting times of this revision's grants, and count the abandoned waits."""
         granted, self._granted = self._granted, []
         left, self._left = self._left, []
         if not left:
@@ -114,26 +113,26 @@ class GrantTally(NamedTally):
         self.given_up += len(waited.keys() - served)
 
     def count(self, kind: str) -> int:
-        """Tell how many there are of a kind."""
+        """Return the number of records of a kind."""
         return len(self._sets.get(kind, ()))
 
     def first(self, kind: str) -> bytes | None:
-        """Give the key of the record that has been there for longest."""
+        """Return the key of the oldest record of a kind."""
         stamped = next(iter(self._sets.get(kind, ())), None)
         return None if stamped is None else stamped[_STAMP_BYTES:]
 
     def last(self, kind: str) -> bytes | None:
-        """Give the key of the record that came last."""
+        """Return the key of the newest record of a kind."""
         keys = self._sets.get(kind)
         return keys.last(b"", None, 1)[0][_STAMP_BYTES:] if keys else None
 
     def largest(self, count: int) -> list[Named]:
-        """Give the longest queues."""
+        """Return the longest queues."""
         return [(*name_of(key), length) for key, length in self._queues.most_common(count)]
 
 
 def name_of(key: bytes) -> tuple[str, str]:
-    """Read namespace and name of what a system key, or its beginning, is about."""
+    """Return the namespace and name in a system key, or in a prefix of one."""
     namespace, _, _, name, *_ = systemkey.unpack(key)
     return str(namespace), str(name)
 

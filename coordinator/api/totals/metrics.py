@@ -1,8 +1,8 @@
-"""The metrics of what is stored, from tallies that are kept up to date.
+"""The metrics of stored records, read from the tallies.
 
-They are alike on all members, which apply the same log: take one member's, or the largest. Labels
-have as many values as there are domains or statuses, whatever users store. What has a name is told
-by `render_largest` alone, to those who may read the cluster.
+All members apply the same log and so report the same values: use one member's, or the maximum.
+Label values are domains and statuses, never user data. Only `render_largest` reports names, to
+callers who may read the cluster.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def register(metrics: Metrics, node: Node, tallies: Sequence[Tally]) -> None:
-    """Register the metrics that the domains have in common, and those that they have alone."""
+    """Register the metrics that the domains share, and each domain's own."""
     metrics.group = "What is stored"
     for tally in tallies:
         tally.register(metrics, node)
@@ -55,7 +55,7 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
         return lambda: [(_domain(tally), read(tally)) for tally in tallies]
 
     def age(key: bytes | None) -> float:
-        """Tell how long ago the record of a holder or waiter was made."""
+        """Return the age in seconds of a holder or waiter record."""
         record = None if key is None else node.keyspace.get(SYSTEM, key)
         if record is None:
             return 0.0

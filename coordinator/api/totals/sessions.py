@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class SessionTally(Tally):
-    """Counts the sessions that there are, and those that were opened."""
+    """Counts the live sessions, and all that were opened."""
 
     domain = records.DOMAIN
     kinds = ("session",)
@@ -41,6 +41,6 @@ class SessionTally(Tally):
         self._sessions += 1
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that a session was opened, or ended."""
+        """Count a session that was opened or has ended."""
         self._sessions += (after is not None) - (before is not None)
         self._opened += before is None

@@ -1,4 +1,4 @@
-"""What counts the records of a domain."""
+"""Base classes of tallies, which count a domain's records for metrics."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 Named = tuple[str, str, int]
-"""Namespace and name of something, and how much there is of it."""
+"""The namespace and name of an object, and its size."""
 
 
 class Tally:
@@ -20,8 +20,8 @@ class Tally:
 
     Attributes:
         domain: Second element of the records' keys.
-        kinds: Third element of the keys of those that are counted.
-        followed: The same of those whose changes alone are of interest.
+        kinds: The record kinds that are counted; the kind is the third element of a key.
+        followed: The record kinds of which only changes matter; they are not counted at the start.
     """
 
     domain: str
@@ -32,20 +32,20 @@ class Tally:
         """Register the metrics that only this domain has."""
 
     def clear(self) -> None:
-        """Forget the records, as another state takes the place of theirs; what happened stays."""
+        """Reset the record counts before a recount; counters of past events are kept."""
 
     def add(self, kind: str, record: KeyValue) -> None:
         """Count a record that was there when counting began."""
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
-        """Take in that a record came, changed or went."""
+        """Count a record that was created, changed or deleted."""
 
     def look(self, view: View) -> bool:
-        """Work out some of what changes alone do not tell; returns whether that is all."""
+        """Compute one step of the values that changes alone do not give; return whether done."""
         return True
 
     def end_revision(self) -> None:
-        """Take in that these were all the changes of a revision; only called if there were some."""
+        """Finish a revision; only called if it had changes for this tally."""
 
 
 class RunTally(Tally):
@@ -59,7 +59,7 @@ class RunTally(Tally):
 
 
 class NamedTally(Tally):
-    """Counts what has a name, and tells what there is most of.
+    """A tally of named objects that can report the largest ones.
 
     Attributes:
         unit: What is counted, in one word.
@@ -68,5 +68,5 @@ class NamedTally(Tally):
     unit: str
 
     def largest(self, count: int) -> Iterable[Named]:
-        """Give those of which there is most, the largest first."""
+        """Return the ``count`` largest objects, the largest first."""
         raise NotImplementedError

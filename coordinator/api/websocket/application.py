@@ -1,4 +1,4 @@
-"""WebSockets that the application answers, as it does requests: those of etcd's gateway."""
+"""WebSockets that the ASGI application handles: those of etcd's gateway."""
 
 from __future__ import annotations
 
@@ -18,14 +18,7 @@ _QUIET = logging.getLogger("coordinator.websockets")
 
 
 class ApplicationSocket(WebSocketsSansIOProtocol):
-    """uvicorn's WebSocket, whose connection has a slot, and whose unfinished messages are counted.
-
-    Args:
-        serving: What all connections share.
-        config: Of uvicorn.
-        server_state: The connections of the server.
-        app_state: What is known of this one.
-    """
+    """uvicorn's WebSocket protocol, with a connection slot and a limit on partial messages."""
 
     def __init__(
         self,
@@ -42,22 +35,22 @@ class ApplicationSocket(WebSocketsSansIOProtocol):
         self._unfinished_bytes = 0
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Free the slot, and tell the application."""
+        """Free the slot, and notify the application."""
         self._hold(0)
         self._slot.leave()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes, and count those of a message that is not whole yet."""
+        """Receive bytes, and count those of an incomplete message."""
         self._unfinished_bytes += len(data)
         super().data_received(data)
         if not (self.frames or self.conn.reader.buffer):
-            self._unfinished_bytes = 0  # Pings and their answers are no part of a message.
+            self._unfinished_bytes = 0  # Pings and pongs are not part of a message.
         if self._unfinished_bytes and not self.transport.is_closing():
             self._hold(self._unfinished_bytes)
 
     def send_receive_event_to_app(self) -> None:
-        """Pass a whole message on, as bytes: the application answers what is no text."""
+        """Pass a complete message on as bytes, so that the application can reject invalid text."""
         self._hold(0)
         self.curr_msg_data_type = "bytes"
         super().send_receive_event_to_app()
@@ -72,7 +65,7 @@ class ApplicationSocket(WebSocketsSansIOProtocol):
         self.transport.abort()
 
     def hold_back(self) -> None:
-        """Read on: what is not whole yet is bounded, and large changes count once they are."""
+        """Keep reading: partial messages are bounded, and large changes count once complete."""
 
     def go_on(self) -> None:
-        """Nothing was held back."""
+        """Do nothing, as `hold_back` does not pause."""

@@ -1,12 +1,12 @@
 """The WebSocket at ``/v1/ws``.
 
-uvicorn hands an upgraded connection to this class. Complete messages in one masked frame, nearly
-all there is, are parsed straight from the buffer; everything else goes through the sans-IO core of
-``websockets``, one whole frame at a time, so that it always stands at the start of a frame.
+uvicorn hands an upgraded connection to this class. Nearly all messages are a single masked frame,
+and are parsed straight from the buffer. Everything else goes to the sans-I/O core of
+``websockets``, one whole frame at a time, so that its parser is always at a frame boundary.
 
-Requests that may not start yet wait in a backlog, and nothing more is read: before the greeting
-is answered, while too many are in flight, while the client does not read what it asked for, and
-between the pieces in which a frame of many requests is served.
+Requests that can't start yet wait in a backlog, and reading is paused meanwhile. That happens until
+the greeting is answered, while too many requests are in flight, while the client does not read its
+answers, and between the turns in which a frame of many requests is served.
 """
 
 from __future__ import annotations
@@ -58,9 +58,9 @@ if TYPE_CHECKING:
     from coordinator.api.serving import Serving
 
 WRITE_HIGH_BYTES = 262_144
-"""Unsent bytes from which on a client counts as slow."""
+"""A client with this many unsent bytes counts as slow."""
 REQUESTS_PER_TURN = 64
-"""So many requests of a frame are served before others get their turn; plain changes go at once."""
+"""How many requests of a frame are served in one turn; a run of plain changes is never split."""
 BEFORE_HELLO = (Login, Reauthenticate)
 _CONTROL = 0x08
 _frame_start = struct.Struct(">BBH").unpack_from
@@ -71,8 +71,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     """The WebSocket of one client.
 
     Args:
-        serving: The server that it belongs to.
-        client: Host and port of the client: a connection that was reset no longer knows them.
+        serving: The state that all connections share.
+        client: Host and port of the client; the transport no longer knows them after a reset.
         slot: Its connection slot.
     """
 
@@ -100,10 +100,10 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._decode = serving.decoders[JSON.name].decode_timed
         self._buffer = bytearray()
         self._fragments: list[bytes] | None = None
-        self._silence = self._stalled_s = 0.0
-        self._stalled_at = self._queued_bytes = self._control_frames = 0
-        self._told_members_version = 0
-        """Which members the client was told of last; -1 to tell it in any case."""
+        self._silence_s = self._stalled_s = 0.0
+        self._stalled_bytes = self._queued_bytes = self._control_frames = 0
+        self._sent_members_version = 0
+        """The membership version last sent to the client; -1 forces a frame."""
         self._timer: asyncio.TimerHandle | None = None
         self._backlog: deque[tuple[Request[Any], int]] = deque()
         self._waits_for_turn = False
@@ -111,11 +111,11 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._deferred: deque[Callable[[], None]] = deque()
         self._items: list[bytes] = []
 
-    # ------------------------------------------------------------- coming and going
+    # ------------------------------------------------------------- opening and closing
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Take over the transport; the handshake follows as data."""
-        self.transport = cast("asyncio.Transport", transport)  # uvloop's have another base
+        self.transport = cast("asyncio.Transport", transport)  # uvloop's are no subclass
         self.transport.set_write_buffer_limits(high=WRITE_HIGH_BYTES)
         self.tls = transport.get_extra_info("ssl_object")
         self._serving.websockets[self] = None
@@ -125,7 +125,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._serving.websockets.pop(self, None)
         self.slot.leave()
         record_departure(self, self._core)
-        self._forget_parts()
+        self._drop_partial_message()
         if self._timer is not None:
             self._timer.cancel()
         for queued in (self._backlog, self._deferred, self._items):
@@ -134,11 +134,11 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.end()
 
     def eof_received(self) -> bool:
-        """The client sends no more: neither is it waited for."""
+        """Close the connection when the client closes its side."""
         return False
 
     def shutdown(self) -> None:
-        """Close with the reason that the server stops."""
+        """Close the connection because the server stops."""
         self.send_away(Stopping("the member is shutting down"), "shutting down")
         if not self._is_open:
             self.transport.abort()
@@ -154,7 +154,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Send what is queued and a close frame, and wait a moment for the client's."""
         if self._is_closing:
             return
-        self._is_closing = True  # First: what is sent now may be the last straw.
+        self._is_closing = True  # Set first: the write below may call `cut_off`.
         items, self._items = self._items, []
         if items:
             self._write_frame(frame_of(self, items))
@@ -199,8 +199,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._core.handshake_exc is not None or self._core.parser_exc is not None:
             self.transport.close()
 
-    async def _answer_again(self, request: Upgrade) -> None:
-        """Answer an upgrade whose credential seemed wrong, once this member has learned more."""
+    async def _retry_upgrade(self, request: Upgrade) -> None:
+        """Retry an upgrade whose credential was rejected, once this member has caught up."""
         await self._serving.authenticator.learn("".join(request.headers.get_all("Authorization")))
         self._answer_upgrade(request, is_final=True)
         self._end_handshake()
@@ -211,7 +211,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             admit_upgrade(self._serving, self, request)
         except CoordinatorError as error:
             if isinstance(error, Unauthenticated) and not is_final:
-                self._run(self._answer_again(request))
+                self._run(self._retry_upgrade(request))
             else:
                 core.send_response(refusal_response(core, error))
             return
@@ -246,18 +246,20 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._control_frames = 0
         if self.is_full:
             size = self.transport.get_write_buffer_size()
-            self._stalled_s = self._stalled_s + limits.ping_s if size >= self._stalled_at else 0.0
-            self._stalled_at = size
+            self._stalled_s = (
+                self._stalled_s + limits.ping_s if size >= self._stalled_bytes else 0.0
+            )
+            self._stalled_bytes = size
             if self._stalled_s >= limits.silence_s:
                 self.transport.abort()
             return
         self._stalled_s = 0.0
         if not self._is_paused:
-            self._silence += limits.ping_s
-            if self._silence >= limits.silence_s:
+            self._silence_s += limits.ping_s
+            if self._silence_s >= limits.silence_s:
                 self._fail_core(CloseCode.POLICY_VIOLATION, "silent for too long")
                 return
-        self._flush()  # Who asks for nothing learns of changed members all the same.
+        self._flush()  # So that an idle client also learns of membership changes.
         self._core.send_ping(b"")
         self._send_core()
 
@@ -265,7 +267,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def data_received(self, data: bytes) -> None:
         """Receive bytes, and serve all complete messages."""
-        self._silence = 0.0
+        self._silence_s = 0.0
         if not self._is_open:
             self._handshake(data)
             return
@@ -292,27 +294,27 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def give_up(self, error: Exhausted) -> None:
         """Close, as partial requests use too much memory."""
-        self._forget_parts()
+        self._drop_partial_message()
         self._items.append(self.codec.encode_closing(error))
         self._fail_core(CloseCode.TRY_AGAIN_LATER, error.message)
 
     def hold_back(self) -> None:
-        """Read nothing more, as the large changes of all clients take too much memory."""
+        """Pause reading, as large changes in flight use too much memory."""
         self._is_held = True
         self.pump()
 
     def go_on(self) -> None:
-        """Read on, at the end of this turn."""
+        """Resume reading at the end of this turn."""
         self._is_held = False
         self.node.soon(self.pump)
 
-    def _forget_parts(self) -> None:
+    def _drop_partial_message(self) -> None:
         self._buffer.clear()
         self._fragments = None
         self._serving.partial_requests.hold(self, self._address, 0)
 
     def _take_frames(self, data: bytes | bytearray) -> int:
-        """Serve every complete frame; gives the number of bytes used."""
+        """Process all complete frames; return the number of bytes consumed."""
         at, end, first = 0, len(data), self._first_byte
         while end - at >= 6 and not self._is_closing:
             lead, length, longer = _frame_start(data, at)
@@ -324,7 +326,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                     break
                 length = longer if length == 126 else int.from_bytes(data[at + 2 : at + 10], "big")
             if not 0 <= length <= self._message_max or (lead & _CONTROL and length > 125):
-                # Not masked, or too long: let the core find the words.
+                # Not masked, or too long: let the core report the protocol error.
                 self._feed_core(data[at:body], None)
                 return end
             stop = body + length
@@ -341,7 +343,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         return at
 
     def _feed_core(self, frame: bytes | bytearray, lead: int | None) -> None:
-        """Let the core of ``websockets`` take one whole frame, or a wrong one."""
+        """Feed the core one whole frame or, if ``lead`` is None, the start of an invalid one."""
         if lead is not None and lead & _CONTROL:
             self._control_frames += 1
             if self._control_frames > self.limits.control_frames:
@@ -455,7 +457,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._set_paused(bool(backlog) or self.is_full or self._is_held)
 
     def _wait_for_turn(self) -> None:
-        """Serve others before the rest of the backlog, and read nothing meanwhile."""
+        """Yield to other clients before serving the rest of the backlog, and pause reading."""
         self._waits_for_turn = True
         self.node.turns.soon(self._take_turn)
         self._set_paused(True)
@@ -505,7 +507,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.put(self.codec.encode_result(id, revision, result))
 
     async def answer_long(self, id: int, revision: int, result: Struct) -> None:
-        """Answer request ``id`` with a struct that has a list, however long."""
+        """Answer request ``id`` with a struct whose list may be too long to encode in one turn."""
         self.answer(id, revision, await encoded_in_turns(self.node, self.codec, result))
 
     def answer_run(self, answers: list[tuple[int, int, Any]]) -> None:
@@ -549,7 +551,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.put(self.codec.encode_stream(ids, batch))
 
     def defer(self, work: Callable[[], None]) -> bool:
-        """Call ``work`` once the client has read what was sent; False if it has."""
+        """Call ``work`` once the client has caught up; False, without a call, if it already has."""
         if not self.is_full and self._queued_bytes < WRITE_HIGH_BYTES:
             return False
         self._deferred.append(work)
@@ -570,16 +572,16 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self.cut_off()
 
     def announce(self) -> None:
-        """Send the member's current standing in the header of a frame."""
-        self._told_members_version = -1
+        """Send a frame now, even an empty one, so that its header updates the member's status."""
+        self._sent_members_version = -1
         self._flush()
 
     def _flush(self) -> None:
         """Send everything that was queued in this turn as one message."""
         items, members = self._items, self.node.machine.members_version
-        is_news = self._is_greeted and members != self._told_members_version
-        if (items or is_news) and not (self._is_closing or self.transport.is_closing()):
-            self._items, self._queued_bytes, self._told_members_version = [], 0, members
+        members_changed = self._is_greeted and members != self._sent_members_version
+        if (items or members_changed) and not (self._is_closing or self.transport.is_closing()):
+            self._items, self._queued_bytes, self._sent_members_version = [], 0, members
             self._write_frame(frame_of(self, items))
         if self._deferred or self._backlog:
             self._resume()
@@ -605,7 +607,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     def pause_writing(self) -> None:
         """Stop reading from the client and pause its streams, as it reads too slowly."""
         self.is_full = True
-        self._stalled_at = self.transport.get_write_buffer_size()
+        self._stalled_bytes = self.transport.get_write_buffer_size()
         self._set_paused(True)
 
     def resume_writing(self) -> None:

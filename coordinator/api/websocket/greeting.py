@@ -1,7 +1,8 @@
 """Answer a client's first request, which registers it with the cluster.
 
-The client is registered through the log. A member without a leader answers a client that supports
-this without registration: the client may read there, and its next connection registers it.
+The client is registered through the log. If there is no leader and the client supports it, the
+member answers without registering: the client can then read, and is registered on its next
+connection.
 """
 
 from __future__ import annotations
@@ -43,16 +44,16 @@ if TYPE_CHECKING:
     from coordinator.replica.requests import Outcome
     from coordinator_sdk.protocol.codec import Request
 
-PATIENCE_SECONDS = 0.02
-"""How long a client waits for a leader that can't be reached, until it is greeted without one."""
-FULL_SECONDS = 1.0
-"""How long until a client is to be registered again where there was no space for it."""
+LEADER_POLL_SECONDS = 0.02
+"""Interval of the checks for a reachable leader during a greeting, and of registration retries."""
+NO_SPACE_RETRY_SECONDS = 1.0
+"""Delay before a registration that failed for lack of space is retried."""
 FEATURES = [
     *("batch", "credit", "guard", "ticket"),
     *(ONE_INSTANCE, PROBING, PROGRESS, SELECTING, SHARED_LOCKS),
     *CLIENT_FEATURES,
 ]
-"""What this member can do, for clients to know before they ask."""
+"""The features that this member announces to clients."""
 _GOODBYES = (CloseCode.NORMAL_CLOSURE, CloseCode.GOING_AWAY)
 
 
@@ -76,8 +77,8 @@ def greet(connection: WebSocketConnection, request: Request[Any]) -> None:
 def record_departure(connection: WebSocketConnection, core: ServerProtocol) -> None:
     """Record that a connection has ended, and whether the client closed it on purpose.
 
-    It was on purpose if the client closed first, with the close code of a normal end, and has every
-    answer. A browser that goes on to another member gives no such code.
+    It was on purpose if the client closed first, with a normal close code and no request pending. A
+    browser that fails over to another member sends no such code.
     """
     close = core.close_rcvd if core.close_rcvd_then_sent else None
     is_goodbye = close is not None and close.code in _GOODBYES and not connection.in_flight
@@ -94,8 +95,8 @@ def _check(connection: WebSocketConnection, hello: Hello) -> None:
 
     Raises:
         ClusterMismatch: The client belongs to another cluster.
-        Exhausted: There are so many connections that only root gets one.
-        InvalidRequest: It speaks another version of the protocol.
+        Exhausted: The connection's slot is reserved for root.
+        InvalidRequest: The version, the client id or the agent is invalid.
     """
     node = connection.node
     connection.slot.check_reserved(connection.caller)
@@ -118,13 +119,13 @@ class Greeting:
 
     Args:
         connection: The connection.
-        id: The request.
-        hello: What the client said.
+        id: The id of the request.
+        hello: The request.
 
     Attributes:
-        features: What the client knows beyond what every client does.
-        is_early: Whether the client was greeted before it was sure that there is no leader. It is
-            told when there is one.
+        features: The optional features that the client supports.
+        is_early: Whether the greeting was answered early, with the registration still pending. The
+            client is notified when it completes.
     """
 
     def __init__(self, connection: WebSocketConnection, id: int, hello: Hello) -> None:
@@ -145,25 +146,25 @@ class Greeting:
             auth_revision=caller.auth_revision,
             scope=caller.scope,
         )
-        self._wait()
+        self._schedule_leader_check()
 
-    def _wait(self) -> None:
+    def _schedule_leader_check(self) -> None:
         """Check soon whether a leader can be reached."""
         if ALONE in self.features:
-            asyncio.get_running_loop().call_later(PATIENCE_SECONDS, self._look)
+            asyncio.get_running_loop().call_later(LEADER_POLL_SECONDS, self._check_leader)
 
-    def _look(self) -> None:
+    def _check_leader(self) -> None:
         """Answer without registration if no leader can be reached, so that the client may read."""
         if self._is_answered or self._connection.is_closed:
             return
         if self._connection.node.group.reaches_leader():
-            self._wait()
+            self._schedule_leader_check()
         else:
             self.is_early = True
             self.stay()
 
     def stay(self) -> bool:
-        """Keep a client at this member without a leader; False if it can't stay."""
+        """Let the client stay although there is no leader; False if it does not support that."""
         connection, hello = self._connection, self._hello
         if ALONE not in self.features:
             return False
@@ -177,11 +178,15 @@ class Greeting:
 
     def _registered(self, outcome: Outcome) -> None:
         if outcome.error is not None and outcome.error[0] == OutcomeUnknown.code:
-            # It was on its way to a leader that is lost. Nothing is wrong with being known twice.
+            # The leader was lost with the proposal in flight. Registering twice is harmless.
             if not self._connection.is_closed:
-                asyncio.get_running_loop().call_later(PATIENCE_SECONDS, self.register)
+                asyncio.get_running_loop().call_later(LEADER_POLL_SECONDS, self.register)
             return
-        if outcome.error is not None and outcome.error[0] == NoSpace.code and self._may_read():
+        if (
+            outcome.error is not None
+            and outcome.error[0] == NoSpace.code
+            and self._stay_without_space()
+        ):
             return
         if self._is_answered:  # The leader was lost meanwhile.
             if self.is_early:
@@ -196,10 +201,10 @@ class Greeting:
         is_known = bool(self._hello.client) and client.agent == "known"
         self._answer(outcome.revision, client.client, is_known=is_known)
 
-    def _may_read(self) -> bool:
-        """Let a client read that there is no space to register; False if it can't stay.
+    def _stay_without_space(self) -> bool:
+        """Let a client read although there is no space to register it; False if unsupported.
 
-        It is registered, and told so, as soon as there is space.
+        The registration is retried, and the client is notified when it succeeds.
         """
         if self._connection.is_closed:
             return True
@@ -207,7 +212,7 @@ class Greeting:
         if self.is_early:
             if not self._is_answered:
                 self.stay()
-            asyncio.get_running_loop().call_later(FULL_SECONDS, self.register)
+            asyncio.get_running_loop().call_later(NO_SPACE_RETRY_SECONDS, self.register)
         return self.is_early
 
     def _answer(

@@ -78,7 +78,7 @@ def frame_head(first_byte: int, size: int) -> bytes:
 
 
 def frame_of(connection: WebSocketConnection, items: Sequence[bytes]) -> bytes:
-    """Join encoded items to one message, below a header with the state of the member."""
+    """Join encoded items into one message, after a header with the member's status."""
     node, greeting = connection.node, connection.greeting
     machine, replica = node.machine, node.replica
     header = Header(
@@ -104,6 +104,7 @@ def _select_subprotocol(core: ServerProtocol, offered: Sequence[str]) -> str | N
 
 
 http11.MAX_LINE_LENGTH = max(http11.MAX_LINE_LENGTH, 1 << 15)
-"""A token may be longer than the library's line; all headers have been counted before."""
+"""A token may exceed the library's line limit; the HTTP protocol has already bounded the
+headers."""
 _QUIET = logging.getLogger("coordinator.websockets")
 _QUIET.setLevel(logging.ERROR)

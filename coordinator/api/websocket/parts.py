@@ -1,7 +1,7 @@
-"""Split large answers and events into several messages, with others between them.
+"""Split large answers and events into several messages, so that others can pass between them.
 
-A client that knows parts joins them again. Small answers pass a large item on its way, so that
-leases are renewed meanwhile; items of streams keep their order behind it.
+A client that supports parts reassembles them. Small answers overtake a large item, so that leases
+are still renewed; stream items keep their order behind it.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 
 PART_BYTES: Final = 1_048_576
 LARGE_BYTES: Final = PART_BYTES + 64
-"""Items above this leave in parts."""
+"""Larger items are sent in parts."""
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024 - PART_BYTES
-"""The largest item for a client that does not know parts."""
+"""The largest item for a client that does not support parts."""
 PAUSE_SECONDS: Final = 0.001
-"""How long requests are read between two parts."""
+"""Pause between two parts, during which requests are read."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _item: Any = Item
@@ -35,11 +35,8 @@ _decode = msgspec.msgpack.Decoder(_item).decode
 class Parts:
     """The queue of large items of one connection.
 
-    Args:
-        connection: The connection.
-
     Attributes:
-        waiting: The items that have not left whole.
+        waiting: The items that are not completely sent yet.
     """
 
     def __init__(self, connection: WebSocketConnection) -> None:
@@ -59,18 +56,18 @@ class Parts:
             return False
         waiting.append(item)
         if len(waiting) == 1:
-            self._go_on()
+            self._send_part()
         elif sum(map(len, waiting)) - len(waiting[0]) - len(item) > connection.limits.output_bytes:
             waiting.clear()
             connection.cut_off()
         return True
 
-    def _go_on(self) -> None:
+    def _send_part(self) -> None:
         """Send the next part, once the client has read the previous one."""
         connection, waiting = self._connection, self.waiting
         if connection.is_closed:
             waiting.clear()
-        if not waiting or connection.defer(self._soon):
+        if not waiting or connection.defer(self._schedule_part):
             return
         item, start = waiting[0], self._sent
         self._sent = end = min(start + PART_BYTES, len(item))
@@ -78,11 +75,11 @@ class Parts:
             waiting.popleft()
             self._sent = 0
         connection.put(_encode(Part(end == len(item), item[start:end])))
-        if waiting and not connection.defer(self._soon):
-            self._soon()
+        if waiting and not connection.defer(self._schedule_part):
+            self._schedule_part()
 
-    def _soon(self) -> None:
-        asyncio.get_running_loop().call_later(PAUSE_SECONDS, self._go_on)
+    def _schedule_part(self) -> None:
+        asyncio.get_running_loop().call_later(PAUSE_SECONDS, self._send_part)
 
     def _refuse(self, item: bytes) -> bool:
         """Replace an item that is too large for an old client by an error."""

@@ -1,7 +1,7 @@
-"""Remembers the last answers with long lists: most are asked for again before anything changes.
+"""A cache of answers with long lists; most are requested again before anything changes.
 
-An answer counts for as long as the records that it was made of are the live ones. To look whether
-they are takes a small part of what it takes to make it.
+An entry is valid while the records that it was built from are the live ones. Checking that is much
+cheaper than building the answer.
 """
 
 from __future__ import annotations
@@ -23,39 +23,37 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 ITEMS_MIN: Final = 50
-"""Shorter lists are made as quickly as they are looked up."""
+"""Shorter lists are not cached: building them is as fast as looking them up."""
 RECORDS_MAX: Final = 2000
-"""Of so many records a list can be that is remembered."""
+"""Answers that depend on more records are not cached."""
 ANSWERS_MAX: Final = 16
 BYTES_MAX: Final = 1 << 20
-"""How many answers are remembered, and how large one may be."""
+"""The number of cached answers, and the size of one."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
 
-class KeptAnswers:
-    """The last answers, by their requests; the list in them is encoded already."""
+class AnswerCache:
+    """An LRU cache of answers by request; their lists are stored encoded."""
 
     def __init__(self) -> None:
         self._answers: OrderedDict[bytes, tuple[list[KeyValue], Struct]] = OrderedDict()
 
-    def find(
-        self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]
-    ) -> Struct | None:
-        """Give the answer to a request, if it has been given before and would be the same now.
+    def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
+        """Return the cached answer to a request, if it is still valid.
 
         Args:
             keyspace: The published state.
-            request: What is asked.
+            request: The request.
             ranges: All records that the answer depends on.
         """
-        kept = self._answers.get(key := _encode(request))
-        if kept is None or kept[0] != _records(keyspace, ranges):
+        entry = self._answers.get(key := _encode(request))
+        if entry is None or entry[0] != _records(keyspace, ranges):
             return None
         self._answers.move_to_end(key)
-        return kept[1]
+        return entry[1]
 
-    def keep(
+    def put(
         self,
         keyspace: Keyspace,
         request: Struct,
@@ -63,7 +61,7 @@ class KeptAnswers:
         answer: Struct,
         field: str,
     ) -> Struct:
-        """Remember an answer of now, whose ``field`` has the list; gives what to send."""
+        """Cache a current answer whose list is in ``field``, and return the answer to send."""
         items = getattr(answer, field)
         if len(items) < ITEMS_MIN or (records := _records(keyspace, ranges)) is None:
             return answer
@@ -77,7 +75,7 @@ class KeptAnswers:
 
 
 def _records(keyspace: Keyspace, ranges: Sequence[KeyRange]) -> list[KeyValue] | None:
-    """Give the live records of some ranges; None if they are many, or just being changed."""
+    """Return the live records in the ranges; None if too many, or if an entry is half applied."""
     if keyspace.open is not None and keyspace.open.changed:
         return None
     store, names = keyspace.stores[SYSTEM], list[bytes]()
