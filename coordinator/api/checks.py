@@ -14,6 +14,7 @@ from typing import Any
 
 from msgspec import NODEFAULT, Struct, inspect
 
+from coordinator.api.field_rules import invalid
 from coordinator_sdk.errors import InvalidRequest
 
 NAME_BYTES_MAX = 256
@@ -45,7 +46,7 @@ def check_name(field: str, value: str) -> None:
         InvalidRequest: It is invalid; the error names the field.
     """
     if not value:
-        raise InvalidRequest(f"{field}: must not be empty", field=field)
+        raise invalid(field, "must not be empty")
     if len(value) > SHORT or not value.isprintable():
         _check_optional_name(field, value)
 
@@ -54,7 +55,7 @@ def _check_optional_name(field: str, value: str) -> None:
     if len(value) <= SHORT and value.isprintable():
         return  # The common case.
     if len(value) > NAME_BYTES_MAX or len(value.encode()) > NAME_BYTES_MAX:
-        raise InvalidRequest(f"{field}: at most {NAME_BYTES_MAX} bytes", field=field)
+        raise invalid(field, f"at most {NAME_BYTES_MAX} bytes")
     refuse_controls(field, value)
 
 
@@ -67,7 +68,7 @@ def refuse_controls(field: str, value: str, allowed: str = "") -> None:
     if not value.isprintable() and any(
         (ord(c) < 32 or 127 <= ord(c) < 160) and c not in allowed for c in value
     ):
-        raise InvalidRequest(f"{field}: no control characters", field=field)
+        raise invalid(field, "no control characters")
 
 
 def check_ttl(field: str, value: int) -> None:
@@ -77,17 +78,17 @@ def check_ttl(field: str, value: int) -> None:
         InvalidRequest: It is invalid; the error names the field.
     """
     if not 1 <= value <= TTL_MS_MAX:
-        raise InvalidRequest(f"{field}: from 1 to {TTL_MS_MAX} ms", field=field)
+        raise invalid(field, f"from 1 to {TTL_MS_MAX} ms")
 
 
 def check_between(field: str, value: int, low: int, high: int) -> None:
-    """Check that a number is within bounds, which are inclusive.
+    """Check that a number is from ``low`` to ``high``, both included.
 
     Raises:
-        InvalidRequest: It is not.
+        InvalidRequest: It is not; the error names the field.
     """
     if not low <= value <= high:
-        raise InvalidRequest(f"{field}: from {low} to {high}", field=field)
+        raise invalid(field, f"from {low} to {high}")
 
 
 def limit_check(limit_max: int) -> Check:
@@ -97,25 +98,25 @@ def limit_check(limit_max: int) -> Check:
 
 def _check_timeout(field: str, value: int | None) -> None:
     if value is not None and not 0 <= value <= TTL_MS_MAX:
-        raise InvalidRequest(f"{field}: from 0 to {TTL_MS_MAX} ms", field=field)
+        raise invalid(field, f"from 0 to {TTL_MS_MAX} ms")
 
 
 def _check_number(field: str, value: int) -> None:
     if not 0 <= value <= INT64_MAX:
-        raise InvalidRequest(f"{field}: must not be negative", field=field)
+        raise invalid(field, "must not be negative")
 
 
 def _check_text(field: str, value: str) -> None:
     if len(value) <= SHORT and value.isprintable():
         return
     if len(value) > TEXT_BYTES_MAX or len(value.encode()) > TEXT_BYTES_MAX:
-        raise InvalidRequest(f"{field}: at most {TEXT_BYTES_MAX} bytes", field=field)
+        raise invalid(field, f"at most {TEXT_BYTES_MAX} bytes")
     refuse_controls(field, value, "\t\n")
 
 
 def _check_list(field: str, value: list[Any]) -> None:
     if len(value) > LIST_MAX:
-        raise InvalidRequest(f"{field}: at most {LIST_MAX} of them", field=field)
+        raise invalid(field, f"at most {LIST_MAX} of them")
     for index, item in enumerate(value):
         if type(item) is str:
             _check_text(f"{field}[{index}]", item)
@@ -124,7 +125,7 @@ def _check_list(field: str, value: list[Any]) -> None:
 def _check_map(field: str, value: dict[str, Any]) -> None:
     limit = POSITIONS_MAX if field == "after" else MAP_MAX
     if len(value) > limit:
-        raise InvalidRequest(f"{field}: at most {limit} of them", field=field)
+        raise invalid(field, f"at most {limit} of them")
     for key, item in value.items():
         check_name(field, key)
         if type(item) is str:

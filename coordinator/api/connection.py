@@ -18,6 +18,7 @@ from msgspec import Raw, Struct
 
 from coordinator.api.auth.caller import Caller
 from coordinator.api.auth.reauthorization import expire, reauthorize
+from coordinator.api.field_rules import invalid
 from coordinator.api.limits.settings import Limits
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import Clocks, stop
@@ -26,7 +27,6 @@ from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,
     Internal,
-    InvalidRequest,
     UnknownOperation,
 )
 from coordinator_sdk.protocol.codec import MSGPACK, Codec
@@ -286,7 +286,7 @@ class Connection(Responder):
             InvalidRequest: The id names an open stream already.
         """
         if id in self.streams:
-            raise InvalidRequest(f"id: {id} names an open stream already", field="id")
+            raise invalid("id", f"{id} names an open stream already")
         if len(self.streams) >= self.limits.streams_per_connection:
             raise Exhausted(
                 f"a connection has at most {self.limits.streams_per_connection} streams",

@@ -20,6 +20,7 @@ from coordinator.api.auth.authorization import authorize, redact
 from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import Check, check_struct
 from coordinator.api.connection import Connection, OneCall
+from coordinator.api.field_rules import invalid
 from coordinator.api.limits.large_changes import COUNTED_CHANGES, SMALL_BYTES, LargeChangeBudget
 from coordinator.api.limits.settings import Limits
 from coordinator.api.listing import Lister
@@ -41,7 +42,6 @@ from coordinator_sdk.errors import (
     Compacted,
     CoordinatorError,
     Internal,
-    InvalidRequest,
     NotApplied,
     RequestTooLarge,
     Unauthenticated,
@@ -234,7 +234,7 @@ class Dispatcher:
             caller = connection.caller
             client = caller.client
             if client and id <= 0:
-                raise InvalidRequest("id: the ids of changes are positive", field="id")
+                raise invalid("id", "the ids of changes are positive")
             if prepare is not None:
                 prepare(body, caller, id)
             if add_secrets is not None:

@@ -10,10 +10,10 @@ from msgspec import Struct
 
 from coordinator.api.answer_cache import AnswerCache
 from coordinator.api.auth.authorization import authorize, redact
+from coordinator.api.field_rules import invalid
 from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.api.reading import at_once, in_steps, in_turns, lease_times, past_view
 from coordinator.keyspace.ranges import Steps
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.requests import answer_of
 
@@ -172,5 +172,5 @@ def id_of(page: str) -> int:
         InvalidRequest: It is not an id.
     """
     if not _ID.fullmatch(page or "0"):
-        raise InvalidRequest("page: must be what `next` of another page says", field="page")
+        raise invalid("page", "must be what `next` of another page says")
     return int(page or "0", 16)

@@ -16,8 +16,9 @@ import ipaddress
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
+from coordinator.api.field_rules import invalid
 from coordinator.config import Config, parse_url
-from coordinator_sdk.errors import InvalidRequest, NotApplied, PermissionDenied
+from coordinator_sdk.errors import NotApplied, PermissionDenied
 
 _PORTS: Final = {"http": ":80", "https": ":443"}
 PROBED_PATHS: Final = frozenset((b"/health", b"/livez", b"/metrics", b"/readyz", b"/version"))
@@ -111,7 +112,7 @@ class OriginCheck:
             is_probe: Whether it reads one of `PROBED_PATHS`, which any host name may do.
         """
         if len(hosts) > 1 or (needs_host and not hosts):
-            return InvalidRequest("host: exactly one Host header is needed", field="host")
+            return invalid("host", "exactly one Host header is needed")
         host = hosts[0].strip().lower() if hosts else ""
         if hosts and not is_probe and not self._is_known_host(host_name(host)):
             return PermissionDenied(

@@ -20,8 +20,8 @@ import msgspec
 from msgspec import Raw, Struct, inspect
 from pydantic import BaseModel
 
+from coordinator.api.field_rules import invalid
 from coordinator.api.long_answers import ITEMS_PER_TURN, long_list_of
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol import auth, kv
 from coordinator_sdk.protocol.requests import BaseRequest
 
@@ -216,7 +216,7 @@ def bytes_of(text: str, encoding: str = "utf-8", name: str = "value") -> bytes:
             return base64.b64decode(text, validate=True)
         return text.encode()
     except (binascii.Error, ValueError) as error:
-        raise InvalidRequest(f"{name}: not {encoding}: {error}", field=name) from None
+        raise invalid(name, f"not {encoding}: {error}") from None
 
 
 def to_json(value: Struct, *, named: bool = False) -> dict[str, Any]:

@@ -13,8 +13,8 @@ from typing import Annotated, Any, ForwardRef, Literal, Union
 from msgspec import Struct, inspect
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, WithJsonSchema, create_model
 
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.conversion import ENUMS, FieldPlan, bytes_of, is_id, is_part, plan_of
-from coordinator_sdk.errors import InvalidRequest
 
 INT64_MAX = (1 << 63) - 1
 
@@ -127,7 +127,7 @@ def parameter(kind: type[Struct], name: str) -> Parameter:
 
 def _pairs(pairs: list[str], name: str) -> dict[str, str]:
     if not all("=" in pair for pair in pairs):
-        raise InvalidRequest(f"{name}: written as key=value, once for each pair", field=name)
+        raise invalid(name, "written as key=value, once for each pair")
     return dict(pair.split("=", 1) for pair in pairs)
 
 

@@ -16,6 +16,7 @@ from uvicorn.protocols.http.flow_control import FlowControl
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
 from coordinator.api.auth.origin_check import is_probed
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.errors import raw_answer
 from coordinator.grpc.frames import PREFACE
 from coordinator.grpc.texts import TOO_LARGE
@@ -170,7 +171,7 @@ class HttpProtocol(HttpToolsProtocol):
         if not self._in_headers and what == "headers":
             self.transport.close()  # No request has started, so no response is due.
         else:
-            error = InvalidRequest(f"{what}: did not arrive in time", field=what)
+            error = invalid(what, "did not arrive in time")
             self._refuse(error, HTTPStatus.REQUEST_TIMEOUT)
 
     def pause_writing(self) -> None:

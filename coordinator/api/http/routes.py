@@ -34,6 +34,7 @@ from starlette.requests import ClientDisconnect
 
 from coordinator.api.auth.http_credentials import caller_of, require_user
 from coordinator.api.connection import internal_error
+from coordinator.api.field_rules import invalid
 from coordinator.api.http import conversion, models
 from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.errors import JSON_TYPE, NO_GUESSING, ErrorBody, answer_error
@@ -43,7 +44,7 @@ from coordinator.api.http.targets import Parameters
 from coordinator.api.http.tracing import traced
 from coordinator.api.trace import trace_parent
 from coordinator_sdk import errors
-from coordinator_sdk.errors import CoordinatorError, InvalidRequest
+from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.requests import BaseRequest, StreamRequest, answer_of, items_of
 
 if TYPE_CHECKING:
@@ -95,9 +96,9 @@ def decode_json(raw: bytes) -> Any:
     try:
         return _decode(raw)
     except RecursionError:
-        raise InvalidRequest("body: nested too deeply", field="body") from None
+        raise invalid("body", "nested too deeply") from None
     except ValueError as error:
-        raise InvalidRequest(f"body: no valid JSON: {error}", field="body") from None
+        raise invalid("body", f"no valid JSON: {error}") from None
 
 
 class JsonRoute(APIRoute):
@@ -142,10 +143,7 @@ async def _check_body(request: _StrictRequest) -> None:
         return
     kind = request.headers.get("content-type", "").split(";")[0].strip().lower()
     if kind != JSON_TYPE and not kind.endswith("+json"):
-        raise InvalidRequest(
-            f"content-type: this route takes {JSON_TYPE}, not {kind or 'nothing'!r}",
-            field="content-type",
-        )
+        raise invalid("content-type", f"this route takes {JSON_TYPE}, not {kind or 'nothing'!r}")
     await request.json()
 
 

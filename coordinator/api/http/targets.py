@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, unquote
 
 from starlette.routing import Match, Route
 
-from coordinator_sdk.errors import InvalidRequest
+from coordinator.api.field_rules import invalid
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -94,4 +94,4 @@ def check_parameters(
             hint = f"did you mean {nearest[0]!r}?"
         else:
             hint = f"there is {', '.join(names) or 'none'}"
-        raise InvalidRequest(f"{shown}: no query parameter of this route; {hint}", field=shown)
+        raise invalid(shown, f"no query parameter of this route; {hint}")

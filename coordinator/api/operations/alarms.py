@@ -7,11 +7,11 @@ import zlib
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.connection import Connection, Responder
+from coordinator.api.field_rules import check_choice
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.maintenance import give_space_back
 from coordinator.api.registry import Live, Operation
 from coordinator.wire.command import AlarmSet
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.maintenance import (
     Alarm,
     AlarmDisarm,
@@ -103,8 +103,8 @@ def _list(connection: Connection, id: int, op: AlarmList) -> None:
 
 
 def _check_disarm(op: AlarmDisarm) -> None:
-    if op.alarm not in ("", *ALARMS):
-        raise InvalidRequest(f"alarm: one of {', '.join(ALARMS)}", field="alarm")
+    if op.alarm:
+        check_choice("alarm", op.alarm, ALARMS)
 
 
 async def _disarm(connection: Connection, id: int, op: AlarmDisarm) -> None:

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from coordinator.access.audit_log import AUTH_KEPT, AuditRecord
 from coordinator.api.connection import Connection
+from coordinator.api.field_rules import check_choice, invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
 from coordinator.keyspace.records import SYSTEM, USER
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.audit import Blame, BlameLine, BlameResult
 
 if TYPE_CHECKING:
@@ -50,10 +50,9 @@ def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
 
     def check(op: Blame) -> None:
         if bool(op.key) == bool(op.domain):
-            raise InvalidRequest("key: either a key or a domain is needed", field="key")
-        choices = *names, *parts, AUTH
-        if op.domain and op.domain not in choices:
-            raise InvalidRequest(f"domain: one of {', '.join(choices)}", field="domain")
+            raise invalid("key", "either a key or a domain is needed")
+        if op.domain:
+            check_choice("domain", op.domain, (*names, *parts, AUTH))
 
     async def serve(connection: Connection, id: int, op: Blame) -> None:
         result = await blame(connection.node, op, parts)

@@ -16,6 +16,7 @@ from coordinator.api.auth.authentication import Authenticator, now_ms
 from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import refuse_controls
 from coordinator.api.connection import Connection
+from coordinator.api.field_rules import check_count, invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.operations import login
 from coordinator.api.registry import Change, Live, Operation, chosen_id
@@ -227,12 +228,10 @@ def _check_secret(op: Any) -> None:
     """
     for field in ("password_hash", "secret_hash"):
         if getattr(op, field, None):
-            raise InvalidRequest(f"{field}: is filled by the member", field=field)
+            raise invalid(field, "is filled by the member")
     if type(op) is auth.ApiKeyCreate:
         if op.secret and not SECRET.fullmatch(op.secret):
-            raise InvalidRequest(
-                "secret: 43 to 128 letters, digits, dashes and underscores", field="secret"
-            )
+            raise invalid("secret", "43 to 128 letters, digits, dashes and underscores")
     elif not getattr(op, "no_password", False):
         check_password(op.password)
     if type(op) is auth.UserAdd:
@@ -275,15 +274,10 @@ async def _make_secret(
 
 
 def _check_certificates(op: auth.UserAdd | auth.UserSetCertificates) -> None:
-    if len(op.certificate_names) > CERTIFICATE_NAMES_MAX:
-        raise InvalidRequest(
-            f"certificate_names: at most {CERTIFICATE_NAMES_MAX} of them",
-            field="certificate_names",
-        )
+    check_count("certificate_names", op.certificate_names, CERTIFICATE_NAMES_MAX, "of them")
     for index, name in enumerate(op.certificate_names):
         if not name:
-            field = f"certificate_names[{index}]"
-            raise InvalidRequest(f"{field}: must not be empty", field=field)
+            raise invalid(f"certificate_names[{index}]", "must not be empty")
 
 
 def _check_role(op: auth.RoleAdd) -> None:
@@ -296,14 +290,12 @@ def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
     if (op.key is None) == (op.domain is None):
         raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
     if op.key is not None and op.key.access not in (0, 1, 2):
-        raise InvalidRequest("key.access: 0 reads, 1 writes, 2 does both", field="key.access")
+        raise invalid("key.access", "0 reads, 1 writes, 2 does both")
     if op.domain is not None:
         check_action(op.domain.action)
         for field in ("namespace", "name"):
             if "*" in getattr(op.domain, field)[:-1]:
-                raise InvalidRequest(
-                    f"domain.{field}: `*` stands at the end only", field=f"domain.{field}"
-                )
+                raise invalid(f"domain.{field}", "`*` stands at the end only")
 
 
 def _choose_key(op: auth.ApiKeyCreate, caller: Caller, id: int) -> None:

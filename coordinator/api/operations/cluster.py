@@ -8,6 +8,7 @@ from typing import Any
 
 from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change, Live, Operation, chosen_id
 from coordinator.node.membership.initial_cluster import peer_url
@@ -138,13 +139,12 @@ def check_urls(op: MemberAdd | MemberUpdate) -> None:
         InvalidRequest: One is malformed, or there are none or too many.
     """
     if not 1 <= len(op.peer_urls) <= PEER_URLS_MAX:
-        raise InvalidRequest(f"peer_urls: from 1 to {PEER_URLS_MAX} URLs", field="peer_urls")
+        raise invalid("peer_urls", f"from 1 to {PEER_URLS_MAX} URLs")
     for index, url in enumerate(op.peer_urls):
         try:
             peer_url(url)
         except ValueError as error:
-            field = f"peer_urls[{index}]"
-            raise InvalidRequest(f"{field}: {error}", field=field) from None
+            raise invalid(f"peer_urls[{index}]", str(error)) from None
 
 
 def _prepare_add(op: MemberAdd, caller: Caller, id: int) -> None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from coordinator.access.audit_log import AuditRecord
+from coordinator.api.field_rules import check_choice
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.audit import authors_of, newest_in_turns
 from coordinator.api.registry import Live, Operation
@@ -21,7 +22,6 @@ from coordinator.replica.grant_records import Holder, decode_ticket
 from coordinator.replica.handover import NOT_LEFT
 from coordinator.sessions import records as sessions
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol import audit
 from coordinator_sdk.protocol.audit import GrantHistory, GrantHistoryResult, PastGrant
 from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
@@ -82,8 +82,7 @@ def operations() -> dict[type[Any], Operation]:
 
 
 def _check(op: GrantHistory) -> None:
-    if op.domain not in GRANT_DOMAINS:
-        raise InvalidRequest(f"domain: one of {', '.join(GRANT_DOMAINS)}", field="domain")
+    check_choice("domain", op.domain, GRANT_DOMAINS)
 
 
 async def _answer(connection: Connection, id: int, op: GrantHistory) -> None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import check_between, check_name
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.operations.states import RecordFollower
@@ -21,7 +22,7 @@ from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, V
 from coordinator.keyspace import SYSTEM
 from coordinator.sessions import records
 from coordinator_sdk import errors
-from coordinator_sdk.errors import CoordinatorError, InvalidRequest
+from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.locks import check_set
 from coordinator_sdk.protocol.tickets import (
@@ -304,11 +305,11 @@ class GrantApi:
 def check_grant(request: Any) -> None:
     """Validate a request's session, token, value, ``holds`` and ``also``, if it has them."""
     if not request.session:
-        raise InvalidRequest("session: must name a session", field="session")
+        raise invalid("session", "must name a session")
     if not getattr(request, "token", True):
-        raise InvalidRequest("token: must be the fencing token of the grant", field="token")
+        raise invalid("token", "must be the fencing token of the grant")
     if len(getattr(request, "value", b"")) > VALUE_BYTES_MAX:
-        raise InvalidRequest(f"value: at most {VALUE_BYTES_MAX} bytes", field="value")
+        raise invalid("value", f"at most {VALUE_BYTES_MAX} bytes")
     if getattr(request, "holds", False):
         _check_holds(request.holds)
     if getattr(request, "also", False):
@@ -319,11 +320,11 @@ def check_grant(request: Any) -> None:
 
 def _check_holds(holds: list[Guard]) -> None:
     if len(holds) > HOLDS_MAX:
-        raise InvalidRequest(f"holds: at most {HOLDS_MAX} of them", field="holds")
+        raise invalid("holds", f"at most {HOLDS_MAX} of them")
     for number, held in enumerate(holds):
         at = f"holds[{number}]"
         if held.kind not in HELD_KINDS:
-            raise InvalidRequest(f"{at}.kind: one of {', '.join(HELD_KINDS)}", field=f"{at}.kind")
+            raise invalid(f"{at}.kind", f"one of {', '.join(HELD_KINDS)}")
         for name in ("namespace", "name", "owner"):
             check_name(f"{at}.{name}", getattr(held, name))
 

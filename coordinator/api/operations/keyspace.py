@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import HISTORIC, Route
 from coordinator.api.limits.session_quota import admit_lease
 from coordinator.api.limits.settings import Limits
@@ -297,10 +298,10 @@ def _choose_lease(op: LeaseGrant, caller: Caller, id: int) -> None:
 
 def _check_keep_alive(op: LeaseKeepAlive) -> None:
     if len(op.leases) > LEASES_PER_RENEWAL:
-        raise InvalidRequest(f"leases: at most {LEASES_PER_RENEWAL} at once", field="leases")
+        raise invalid("leases", f"at most {LEASES_PER_RENEWAL} at once")
     for index, lease in enumerate(op.leases):
         if lease <= 0:
-            raise InvalidRequest(f"leases[{index}]: ids are positive", field=f"leases[{index}]")
+            raise invalid(f"leases[{index}]", "ids are positive")
 
 
 def _keep_alive(connection: Connection, id: int, op: LeaseKeepAlive) -> None:

@@ -7,6 +7,7 @@ from urllib.parse import unquote_to_bytes
 
 from fastapi import Query, Request, Response
 
+from coordinator.api.field_rules import invalid
 from coordinator.api.http import conversion, models
 from coordinator.api.http.models import IdText
 from coordinator.api.http.routes import (
@@ -24,7 +25,7 @@ from coordinator.api.http.routes import (
 from coordinator.api.http.streaming import StreamPosition, answer_stream
 from coordinator.api.operations.keyspace import JSON_KEYS_MAX, cap_limit
 from coordinator_sdk import errors
-from coordinator_sdk.errors import InvalidRequest, NotFound
+from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.kv import (
     FROM_KEY,
     Delete,
@@ -76,7 +77,7 @@ def _key_range(request: Request) -> tuple[bytes, bytes]:
     start, end = query_bytes(request, "start"), query_bytes(request, "end")
     if prefix is not None:
         if start is not None or end is not None:
-            raise InvalidRequest("prefix: not together with start or end", field="prefix")
+            raise invalid("prefix", "not together with start or end")
         return (prefix, prefix_end(prefix)) if prefix else (b"\0", FROM_KEY)
     return start or b"\0", end or FROM_KEY
 

@@ -9,12 +9,12 @@ from coordinator.api.auth.authentication import Authenticator, now_ms
 from coordinator.api.auth.http_credentials import cookie_header, origin_of, request_credential
 from coordinator.api.auth.reauthorization import end_unauthorized_streams
 from coordinator.api.connection import Connection
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.errors import JSON_TYPE
 from coordinator.api.http.routes import Route, answer_json, documented, new_router
 from coordinator_sdk.errors import (
     Conflict,
     Exhausted,
-    InvalidRequest,
     PermissionDenied,
     Unauthenticated,
 )
@@ -31,7 +31,7 @@ async def serve_login(
 ) -> None:
     """Log in on a connection, with a password."""
     if op.cookie:
-        raise InvalidRequest("cookie: only over HTTP", field="cookie")
+        raise invalid("cookie", "only over HTTP")
     result = await authenticator.login(op.user, op.password, connection.caller.origin)
     connection.authenticate(authenticator, result.token)
     end_unauthorized_streams(connection)
@@ -43,7 +43,7 @@ async def serve_reauthenticate(
 ) -> None:
     """Re-authenticate a connection with a token or an API key."""
     if not op.token:
-        raise InvalidRequest(f"token: {INVALID_TOKEN}", field="token")
+        raise invalid("token", INVALID_TOKEN)
     await authenticator.identify_linearizable(op.token, connection.caller.origin)
     connection.authenticate(authenticator, op.token)
     end_unauthorized_streams(connection)

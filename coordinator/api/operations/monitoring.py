@@ -6,9 +6,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.auth.authorization import redacted
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.monitoring import (
     ClusterEvents,
     ClusterEventsResult,
@@ -75,9 +75,8 @@ def _check_metrics(monitor: Monitor, op: ClusterMetrics) -> None:
     names = monitor.metrics.names
     for at, name in enumerate(op.names):
         if name not in names:
-            raise InvalidRequest(
-                f"names[{at}]: {name[:100]!r} is not kept; these are: {', '.join(names)}",
-                field=f"names[{at}]",
+            raise invalid(
+                f"names[{at}]", f"{name[:100]!r} is not kept; these are: {', '.join(names)}"
             )
 
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.checks import check_between
+from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.listing import list_field
 from coordinator.api.registry import ListQuery, Live, Operation
@@ -22,7 +23,6 @@ from coordinator.keyspace.records import SYSTEM, USER
 from coordinator.replica.grant_records import decode_holder
 from coordinator.sessions import records as sessions
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.cluster import ClusterMembers
 from coordinator_sdk.protocol.requests import answer_of
 from coordinator_sdk.protocol.search import FoundName, NameSearch, SearchResult
@@ -187,7 +187,7 @@ def _best(limit: int, names: list[Name]) -> list[Name]:
 
 def _check(op: NameSearch) -> None:
     if not 0 < len(op.text.strip()) <= TEXT_MAX:
-        raise InvalidRequest(f"text: from 1 to {TEXT_MAX} characters", field="text")
+        raise invalid("text", f"from 1 to {TEXT_MAX} characters")
     check_between("limit", op.limit, 1, LIMIT_MAX)
 
 

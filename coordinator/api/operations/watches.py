@@ -7,10 +7,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.connection import Connection
+from coordinator.api.field_rules import invalid
 from coordinator.api.operations.changes import ChangeStream
 from coordinator.api.registry import Live, Operation
 from coordinator.keyspace import check, refusals
-from coordinator_sdk.errors import InvalidRequest, Unavailable
+from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.kv import Cancel, Credit, Progress, Watch
 
 if TYPE_CHECKING:
@@ -63,7 +64,7 @@ def _watch(connection: Connection, id: int, op: Watch) -> None:
 
 def _check_credit(op: Credit) -> None:
     if op.amount <= 0:
-        raise InvalidRequest("amount: must be positive", field="amount")
+        raise invalid("amount", "must be positive")
 
 
 def _credit(connection: Connection, id: int, op: Credit) -> None:
@@ -93,7 +94,7 @@ def _send_progress(connection: Connection, id: int, op: Progress) -> None:
     if not isinstance(stream, WatchStream) and not (
         isinstance(stream, ChangeStream) and stream.source.tells_progress
     ):
-        raise InvalidRequest("stream: no watch of this connection", field="stream")
+        raise invalid("stream", "no watch of this connection")
     revision = stream.progress()
     if op.max_staleness_ms and revision < connection.node.hub.revision:
         raise Unavailable("the watch has yet to catch up")

@@ -15,6 +15,7 @@ from websockets.frames import CloseCode
 
 from coordinator import __version__
 from coordinator.api.dispatch import refusal
+from coordinator.api.field_rules import invalid
 from coordinator.api.operations.grants import NewGrants
 from coordinator.node.status import client_urls
 from coordinator_sdk.errors import (
@@ -101,11 +102,11 @@ def _check(connection: WebSocketConnection, hello: Hello) -> None:
     node = connection.node
     connection.slot.check_reserved(connection.caller)
     if hello.version < 1:
-        raise InvalidRequest("version: counts from 1", field="version")
+        raise invalid("version", "counts from 1")
     if hello.client < 0:
-        raise InvalidRequest("client: ids are positive", field="client")
+        raise invalid("client", "ids are positive")
     if len(hello.agent) > 256:
-        raise InvalidRequest("agent: at most 256 characters", field="agent")
+        raise invalid("agent", "at most 256 characters")
     if hello.cluster and hello.cluster != node.cluster_id:
         raise ClusterMismatch(
             f"this member belongs to cluster {node.cluster_id:016x}, "
