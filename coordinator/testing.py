@@ -230,7 +230,7 @@ class _TestedNode(Node):
             replica.has_work
             or replica.has_committed
             or self._loop.oldest_write is not None
-            or (replica.is_leader and self.machine.index < replica.campaigning.last_index)
+            or (replica.is_leader and self.machine.index < replica.standing.last_index)
         ):
             await asyncio.sleep(PAUSE_SECONDS)
 

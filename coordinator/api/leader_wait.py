@@ -23,13 +23,13 @@ class LeaderWait:
 
     Attributes:
         is_needed: Whether there has been no leader for so long that requests are refused.
-        timeout_s: How long a request waits.
+        patience_s: How long a request waits.
     """
 
     def __init__(self, leader_watch: LeaderState, election_timeout_ms: int) -> None:
         self.is_needed = False
         self._elected = asyncio.Event()
-        self.timeout_s = EXTRA_WAIT_SECONDS + 2 * election_timeout_ms / 1000
+        self.patience_s = EXTRA_WAIT_SECONDS + 2 * election_timeout_ms / 1000
         leader_watch.on_lost.append(self._on_lost)
         leader_watch.on_found.append(self._on_found)
 
@@ -50,7 +50,7 @@ class LeaderWait:
         if not self.is_needed:
             return
         try:
-            async with asyncio.timeout(self.timeout_s):
+            async with asyncio.timeout(self.patience_s):
                 await self._elected.wait()
         except TimeoutError:
             raise Unavailable("no leader was elected in time") from None

@@ -130,7 +130,7 @@ def test_memory_is_bounded() -> None:
             limiter.admit(f"name {number}", f"2001:db8:{number:x}::1")
     with pytest.raises(Exhausted):
         limiter.admit("late", "10.0.0.1")
-    assert len(limiter._users._left) == len(limiter._addresses._left) == BUCKETS
+    assert len(limiter._users._tokens) == len(limiter._addresses._tokens) == BUCKETS
 
 
 @pytest.mark.parametrize(

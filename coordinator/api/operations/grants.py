@@ -91,7 +91,7 @@ class TicketFollower(RecordFollower):
         start_revision = node.keyspace.revision + 1
         node.hub.watch(self, 0, Watch(key, start_revision=start_revision, space=SYSTEM))
 
-    def tell(self) -> None:
+    def send_state(self) -> None:
         """Send the state if it has changed, and end the stream after the last one."""
         connection, state = self.connection, self.now()
         last_sent = self.state, self.token, self.reason
@@ -161,7 +161,7 @@ class NewGrants:
                 continue
             connection.opening.discard(id)
             follower.open()
-            follower.tell()
+            follower.send_state()
 
 
 class GrantApi:
@@ -270,7 +270,7 @@ class GrantApi:
             follower.open()
             if follower.now().state != QUEUED:
                 # A retry gets the first attempt's outcome, but the ticket has left the queue since.
-                asyncio.get_running_loop().call_soon(follower.tell)
+                asyncio.get_running_loop().call_soon(follower.send_state)
 
     def _released(self, connection: Connection, id: int, request: Any, result: object) -> None:
         """Open no stream for a grant that the client itself has released."""

@@ -38,7 +38,7 @@ class RecordFollower:
         """Watch the records from the next revision on."""
         raise NotImplementedError
 
-    def tell(self) -> None:
+    def send_state(self) -> None:
         """Send the state if it has changed."""
         raise NotImplementedError
 
@@ -48,7 +48,7 @@ class RecordFollower:
             # A snapshot replaced the state, without the history in between.
             self.open()
         try:
-            self.tell()
+            self.send_state()
         except Exception as error:
             self.connection.break_off([self.id], error)
 
@@ -92,7 +92,7 @@ class StateFollower(RecordFollower):
         watch = Watch(self.keys[stream], start_revision=node.keyspace.revision + 1, space=SYSTEM)
         node.hub.watch(self, stream, watch)
 
-    def tell(self) -> None:
+    def send_state(self) -> None:
         """Send the state if it has changed, once the client has read the last one."""
         connection = self.connection
         if self._is_closed or self._is_deferred or connection.is_closed:
@@ -119,11 +119,11 @@ class StateFollower(RecordFollower):
         self._is_throttled = False
         if not self._is_closed:
             self._watch(0)
-            self.tell()
+            self.send_state()
 
     def _resume(self) -> None:
         self._is_deferred = False
-        self.tell()
+        self.send_state()
 
     def cancel(self) -> None:
         """End the stream, also if it is deferred or throttled."""
@@ -144,4 +144,4 @@ def follow_state(
     connection.open_stream(id, follower, request)
     connection.answer(id, connection.node.keyspace.revision, None)
     follower.open()
-    follower.tell()
+    follower.send_state()

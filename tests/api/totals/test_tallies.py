@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from coordinator.api.registry import View
-from coordinator.api.totals.follower import LOOKS_MAX, TallyFollower
+from coordinator.api.totals.follower import REFINE_STEPS_MAX, TallyFollower
 from coordinator.api.totals.metrics import register, render_largest
 from coordinator.api.totals.sessions import SessionTally
 from coordinator.api.totals.tally import Tally
@@ -133,4 +133,4 @@ async def test_what_is_never_done_holds_no_scrape_up(tmp_path: Path) -> None:
     async with running(tmp_path, domains=apis()) as member:
         endless = Endless()
         await TallyFollower(member.node, [endless]).catch_up()
-        assert endless.looks == LOOKS_MAX
+        assert endless.looks == REFINE_STEPS_MAX
