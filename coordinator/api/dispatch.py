@@ -215,8 +215,7 @@ class Dispatcher:
                 is_retry = id < connection.first_id
                 if not is_retry or prepare_secrets is not None or not was_decided(connection, id):
                     raise retry_error(connection, id, error) from error
-                # The first attempt was decided: the state machine returns that outcome, despite
-                # this error.
+                # The first attempt was decided, so the state machine returns its outcome.
                 submit(connection, id, body, None, connection.sent_ms)
 
         async def prepared(connection: Connection, id: int, body: Any, sent_ms: int) -> None:
