@@ -1,7 +1,7 @@
 """Authorize the calls of etcd's clients, and re-authorize their open streams.
 
-The rules are those of `coordinator.access.core_rules`. The dispatcher authorizes what stands for
-one of our operations; the rest, and open streams, are authorized here.
+The rules are in `coordinator.access.core_rules`. The dispatcher authorizes calls that translate to
+one of our operations; all other calls, and open streams, are authorized here.
 """
 
 from __future__ import annotations
@@ -34,16 +34,16 @@ OPEN: Final = frozenset(
         "/grpc.health.v1.Health/Watch",
     )
 )
-"""Calls without authentication; a token that comes with them is ignored."""
+"""Methods that need no authentication; an invalid token is ignored."""
 REFUSED_IN_STREAM: Final = frozenset(("/etcdserverpb.Watch/Watch",))
-"""Calls that report a wrong token in a message of their stream, and not in their status."""
+"""Methods that report an invalid token in a stream message instead of the call's status."""
 
 
 def require_operator(node: Node, caller: Caller) -> None:
-    """Check that a caller is an operator, which is who may transfer leadership.
+    """Check that the caller is an operator, that is, may transfer leadership.
 
     Raises:
-        CoordinatorError: The caller is none.
+        CoordinatorError: The caller is not an operator.
     """
     authorize(node, caller, LeaderMove())
 
@@ -51,18 +51,18 @@ def require_operator(node: Node, caller: Caller) -> None:
 class AuthorizedCall(CallHandler):
     """An open stream or a waiting call, which ends when its caller loses the permission for it.
 
-    `Reauthorizer` calls `reauthorize` after a change of users or roles and after a logout; a timer
-    does it when an API key or the token of an outside issuer expires. The token of a login is
-    needed only to begin a call, as with etcd: gRPC clients can't send a new one on an open call.
-    After it has expired, an open call is authorized by the permissions of its user.
+    `Reauthorizer` calls `reauthorize` after users or roles change and after a logout; a timer calls
+    it when an API key or an external issuer's token expires. As with etcd, a login token is needed
+    only to start a call, because gRPC clients can't send a new one on an open call. Once it has
+    expired, the call is authorized by its user's permissions.
 
     Args:
-        serving: Has the quotas and the reauthorizer.
+        serving: Provides the quotas and the reauthorizer.
         call: The call.
-        is_counted: Whether it counts as one stream of its user; if not, the service counts.
+        is_counted: Whether the call counts as one stream of its user; if not, the subclass counts.
 
     Raises:
-        Exhausted: Its user has too many streams.
+        Exhausted: The user has too many streams.
     """
 
     def __init__(self, serving: Serving, call: Call, *, is_counted: bool = True) -> None:
@@ -77,29 +77,29 @@ class AuthorizedCall(CallHandler):
         self._schedule_expiry()
 
     def authorize_again(self) -> int:
-        """Check what the stream is about; returns how many checks that took.
+        """Re-check the permissions that the stream needs; return the number of checks made.
 
         Raises:
-            CoordinatorError: The caller has no permission for it any more.
+            CoordinatorError: The caller has lost one of them.
         """
         raise NotImplementedError
 
     def end(self, error: CoordinatorError) -> None:
-        """End the stream, as the caller's credential is not valid any more."""
+        """End the stream because the caller's credential is no longer valid."""
         self.call.fail(0, error)
 
     def cancelled(self) -> None:
-        """Release everything, as the stream has ended."""
+        """Unregister the stream, and release its quota and its timer."""
         self._calls.pop(self, None)
         self.quota_use.hold(0)
         if self._timer is not None:
             self._timer.cancel()
 
     def reauthorize(self) -> int:
-        """Identify the caller again, and end what it may not have any more."""
+        """Identify and authorize the caller again; return the work done, counted in checks."""
         call = self.call
         if self not in self._calls or call.token_error is not None:
-            return 0  # It has ended, or has nothing to lose, as its token was refused at once.
+            return 0  # The call has ended, or its token was refused from the start.
         work = 0
         try:
             if not (call.caller.is_login and 0 < call.caller.expires_ms <= now_ms()):
@@ -128,10 +128,10 @@ class AuthorizedCall(CallHandler):
 
 
 def require_unexpired(call: Call) -> None:
-    """Check that the credential of an open call has not expired, before more begins on it.
+    """Check that an open call's credential has not expired, before starting more work on it.
 
     Raises:
-        CoordinatorError: The credential is not valid any more.
+        CoordinatorError: The credential is no longer valid.
     """
     if 0 < call.caller.expires_ms <= now_ms():
         call.caller = call.identify_again()

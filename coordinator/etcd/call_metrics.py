@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from coordinator.metrics import Labels, Sample
 
 BOUNDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Buckets of a call, in seconds, as Prometheus' clients for Go have them."""
+"""Histogram buckets for call durations, in seconds: the default of Prometheus' Go client."""
 
 
 @dataclass(slots=True)
@@ -23,8 +23,8 @@ class ClientBytes:
     """Counts the bytes on the connections of gRPC clients.
 
     Attributes:
-        received: What came.
-        sent: What was given to the system.
+        received: Bytes read from clients.
+        sent: Bytes handed to the transport.
     """
 
     received: int = 0
@@ -38,9 +38,9 @@ class CallMetrics:
         method: The method.
 
     Attributes:
-        begun: How many calls have begun.
+        begun: The number of calls started.
         labels: The labels of the method's metrics.
-        times: The duration of the calls that have ended.
+        times: The durations of finished calls.
     """
 
     __slots__ = ("_ended", "begun", "labels", "times")
@@ -65,21 +65,21 @@ class CallMetrics:
         self.times.observe(seconds)
 
     def handled(self) -> Iterator[Sample]:
-        """Give how many have ended with each code."""
+        """Yield the number of finished calls for each status code."""
         for code, count in sorted(self._ended.items()):
             yield ((*self.labels, ("grpc_code", code.go_name)), count)
 
 
 def started(tallies: Iterable[CallMetrics]) -> list[Sample]:
-    """Give how many calls have begun, as samples of a metric."""
+    """Return the samples of ``grpc_server_started_total``."""
     return [(tally.labels, tally.begun) for tally in tallies]
 
 
 def handled(tallies: Iterable[CallMetrics]) -> list[Sample]:
-    """Give how many calls have ended, as samples of a metric."""
+    """Return the samples of ``grpc_server_handled_total``."""
     return [sample for tally in tallies for sample in tally.handled()]
 
 
 def times(tallies: Iterable[CallMetrics]) -> list[tuple[Labels, Histogram]]:
-    """Give how long calls took; nothing of methods that nobody has called."""
+    """Return the histograms of call durations, except for methods that were never called."""
     return [(tally.labels, tally.times) for tally in tallies if tally.begun]

@@ -14,11 +14,12 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 AGAIN_SECONDS: Final = 2.0
-"""How long a caller is cached. Simple tokens live on while they are used, so this is short."""
+"""How long a caller is cached. Short, because a simple token stays alive only while it is
+checked."""
 
 
 class CallerLookup(NamedTuple):
-    """Finds out who is behind the credentials that one client sends.
+    """Identifies callers by the credentials that one client sends.
 
     A credential is the value of the ``token`` or ``authorization`` header, or empty. Both methods
     raise `Unauthenticated` if it is wrong or has expired.

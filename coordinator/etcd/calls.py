@@ -1,8 +1,9 @@
 """The interface through which etcd's services answer a call, over gRPC or the JSON gateway.
 
-A unary call gets one `Call.reply` or `Call.fail`. A streaming one has a `CallHandler`: the
-service's side of it, told what arrives; it answers with `Call.send` and ends with `Call.finish` or
-`Call.fail`. Payloads are encoded messages, so that what many clients see is encoded once.
+A unary call gets one `Call.reply` or `Call.fail`. For a streaming call the service makes a
+`CallHandler`, which receives the client's messages, answers with `Call.send`, and ends the call
+with `Call.finish` or `Call.fail`. Payloads are encoded messages, so that an event for many clients
+is encoded only once.
 """
 
 from __future__ import annotations
@@ -29,13 +30,14 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("coordinator.etcd")
 MAY_BE_LARGE = frozenset(("/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn"))
-"""The changes that may be large and are answered as soon as the log has them."""
+"""Methods whose requests may be large changes, and which are answered as soon as the log has
+them."""
 
 ITEMS_PER_TURN = 1000
-"""How many keys or leases of a long answer are encoded before others get their turn."""
+"""Keys or leases of a long response that are encoded in one turn of the event loop."""
 PORTION_BYTES = 128 << 10
-"""What a long answer sends at once: so much may wait for a slow reader without its whole connection
-counting as slow, on which watches would stand still."""
+"""Size of one message of a long streamed response. This much can wait for a slow reader without the
+whole connection counting as slow, which would stall its watches."""
 
 
 class CallHandler:
@@ -46,19 +48,19 @@ class CallHandler:
         raise NotImplementedError
 
     def half_closed(self) -> None:
-        """Note that the client sends no more messages; it still receives."""
+        """Handle the end of the client's messages; the client still receives."""
 
     def cancelled(self) -> None:
-        """Release everything, as the call has ended."""
+        """Release the handler's resources; called when the call ends, however it ends."""
 
 
 class Call(Responder):
-    """The base class of calls: one request or stream of a client, whose only request id is 0.
+    """The base class of calls: one unary request or stream of a client, with request id 0.
 
     Attributes:
         served: The method that is called.
-        token_error: Why its token proves nothing, for calls that go on all the same.
-        question: The message of a unary call that came while there was no leader; else None.
+        token_error: Why the caller's token was refused, if the call continues regardless.
+        question: The request of a unary call that arrived while there was no leader; else None.
     """
 
     __slots__ = ("caller", "is_closed", "question", "served", "token_error")
@@ -76,18 +78,18 @@ class Call(Responder):
         """Identify the caller again, by the credential that came with the call.
 
         Raises:
-            CoordinatorError: It proves nothing any more.
+            CoordinatorError: The credential is no longer valid.
         """
         raise NotImplementedError
 
     def answer(self, id: int, revision: int, result: Any) -> None:
-        """Answer a unary call with the result of the operation that it stands for."""
+        """Answer a unary call with the result of the operation that it was translated to."""
         self.reply(self.served.encode(revision, result))
 
     async def answer_long(self, id: int, revision: int, result: Any) -> None:
-        """Answer a unary call with any number of keys or leases, which are encoded in turns.
+        """Answer a unary call with a long list of keys or leases, encoded over several turns.
 
-        Encoded messages that follow each other are one message, with the lists of all.
+        Concatenated protobuf messages decode as one message with all their list items.
         """
         parts: list[bytes] = []
         for portion in _portions(result):
@@ -97,7 +99,7 @@ class Call(Responder):
         self.reply_in_parts(parts)
 
     def asks_again(self, leader_wait: LeaderWait, error: BaseException) -> bool:
-        """Let a call wait that fails as there is no leader, as etcd does; False if it does not."""
+        """Retry a call that failed for lack of a leader, as etcd does; False for other calls."""
         message, self.question = self.question, None
         if message is None or not isinstance(error, NoLeader):
             return False
@@ -114,7 +116,7 @@ class Call(Responder):
         raise NotImplementedError
 
     def reply_in_parts(self, parts: list[bytes]) -> None:
-        """Answer a unary call with an encoded message that is in several parts."""
+        """Answer a unary call with an encoded message that is split into parts."""
         self.reply(b"".join(parts))
 
     def send(self, payload: bytes) -> None:
@@ -127,9 +129,9 @@ class Call(Responder):
 
 
 Unary = Callable[[Call, Message], None]
-"""Serves a unary call, given its message."""
+"""Serves a unary call, given its request."""
 Encode = Callable[[int, Any], bytes]
-"""Encodes the answer to a unary call, given a revision and the result of the operation."""
+"""Encodes the response to a unary call, given a revision and the operation's result."""
 Converse = Callable[[Call], CallHandler]
 
 
@@ -139,10 +141,10 @@ def _no_answer(revision: int, result: Any) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """A method that is served, as a unary or a streaming call, and its metrics.
+    """A method, the function that serves it as a unary or a streaming call, and its metrics.
 
-    A unary call that stands for one of our operations asks the dispatcher for it; ``encode`` makes
-    the answer of what the dispatcher gives.
+    If `unary` passes the call to the dispatcher as one of our operations, `encode` turns the
+    dispatcher's result into the response.
     """
 
     method: Method
@@ -156,7 +158,7 @@ class Served:
 
 
 NO_METHOD = Served(Method("", HeaderMessage, HeaderMessage, False, False))
-"""Stands for the method of a call that names none."""
+"""Placeholder for a call to an unknown method."""
 
 
 def _portions(result: Any) -> Iterator[Any]:
@@ -194,7 +196,7 @@ def require_leader(node: Node) -> None:
     """Refuse a call with the ``hasleader`` header while this member has no leader.
 
     Raises:
-        StatusError: It knows none, or leads nobody any more.
+        StatusError: The member knows no leader, or has lost contact with the quorum.
     """
     if not node.replica.standing.lead or node.group.leader_watch.is_leaderless:
         raise etcd_error(NO_LEADER)
@@ -209,9 +211,9 @@ async def until_read(call: Call) -> None:
 
 
 class Headers:
-    """Encodes the response header, which begins every answer.
+    """Encodes the header with which every response begins.
 
-    An encoded message may be put together from parts: the header first, then the rest.
+    The result is a complete field, so a response is this header followed by its encoded rest.
     """
 
     def __init__(self, node: Node) -> None:
@@ -226,7 +228,7 @@ class Headers:
             revision=revision,
             raft_term=self._node.term,
         ).SerializeToString()
-        # Four numbers of at most 11 bytes: the length always fits into one.
+        # Four numbers of at most 11 bytes each: the length always fits into one byte.
         return b"\x0a" + bytes((len(header),)) + header
 
     def now(self) -> bytes:

@@ -1,7 +1,7 @@
-"""The status codes that go with the texts of etcd's errors. Pure.
+"""Map errors to the gRPC status codes and texts that etcd uses. Pure.
 
-Clients match the text, byte for byte. An error whose text is one of etcd's has the code that etcd
-gives it; any other has the code that fits its class.
+Clients match the text byte for byte. An error with one of etcd's texts gets etcd's code for that
+text; any other error gets the code of its class.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ _TEXTS: dict[Code, tuple[str, ...]] = {
 }
 _CODE_OF_TEXT = {text: code for code, group in _TEXTS.items() for text in group}
 
-# From the special to the general: the first class that fits decides.
+# Subclasses come first, as the first matching class decides.
 _OF_CLASS: tuple[tuple[type[CoordinatorError], Code, str], ...] = (
     (errors.Compacted, Code.OUT_OF_RANGE, ""),
     (errors.FutureRevision, Code.OUT_OF_RANGE, ""),
@@ -101,7 +101,8 @@ _OF_CLASS: tuple[tuple[type[CoordinatorError], Code, str], ...] = (
     (errors.UnknownOperation, Code.UNIMPLEMENTED, ""),
     (errors.NoLeader, Code.UNAVAILABLE, texts.NO_LEADER),
     (errors.Stopping, Code.UNAVAILABLE, texts.STOPPED),
-    # Whatever kept it from being served, or told that it was: etcd's clients know one text for it.
+    # etcd's clients know only one text, whether the request was not served or its outcome is
+    # unknown.
     (errors.Unavailable, Code.UNAVAILABLE, texts.TIMED_OUT),
     (errors.OutcomeUnknown, Code.UNAVAILABLE, texts.TIMED_OUT),
 )
@@ -111,11 +112,11 @@ _ADMIN_CALLS = frozenset(
     f"/etcdserverpb.Maintenance/{name}"
     for name in ("Alarm", "Defragment", "Downgrade", "Hash", "HashKV", "Snapshot")
 )
-"""Calls that etcd refuses with texts of its own to those who may not make them."""
+"""Methods for which etcd words its authorization errors differently."""
 
 
 class StatusError(Exception):
-    """The status of a call that fails."""
+    """A gRPC status other than OK."""
 
     def __init__(self, code: Code, message: str) -> None:
         super().__init__(message)
@@ -129,7 +130,7 @@ def etcd_error(message: str) -> StatusError:
 
 
 def status_of(error: BaseException, path: str = "") -> StatusError:
-    """Translate an exception to the gRPC status that ends the call of a method."""
+    """Translate an exception to the gRPC status of a call to the method at `path`."""
     status = _status_of(error)
     if status.message in _REFUSALS:
         if path in _ADMIN_CALLS:
@@ -146,7 +147,7 @@ def _status_of(error: BaseException) -> StatusError:
     if not isinstance(error, CoordinatorError):
         return StatusError(Code.INTERNAL, "the member failed to serve the request")
     if error.message == auth.OLD_REVISION:
-        # As with etcd's tokens, which a change of the password makes void: its clients log in anew.
+        # A password change invalidates etcd's tokens; this error makes its clients log in again.
         return etcd_error(auth.INVALID_TOKEN)
     code_of_text = _CODE_OF_TEXT.get(error.message)
     if code_of_text is not None:

@@ -1,6 +1,6 @@
 """The JSON gateway: etcd's calls as ``POST /v3/...`` with JSON bodies.
 
-An ASGI application: uvicorn has read and checked the request already, with the limits of HTTP.
+This is an ASGI application, so uvicorn has already parsed the request and applied the HTTP limits.
 """
 
 from __future__ import annotations
@@ -98,15 +98,15 @@ ROUTES: Final = _OTHERS | {
     for service, routes in _SERVICES.items()
     for route, name in routes.items()
 }
-"""The call behind every route, below one of the prefixes."""
+"""The gRPC path of every route; routes are relative to one of `PREFIXES`."""
 
 
 class Gateway:
     """The ASGI application that serves ``/v3`` and ``/v3beta``.
 
     Args:
-        serving: What all connections share.
-        served: Every call by its path.
+        serving: The state that all connections share.
+        served: The served methods by gRPC path.
     """
 
     def __init__(self, serving: Serving, served: Mapping[str, Served]) -> None:

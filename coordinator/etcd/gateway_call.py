@@ -1,4 +1,4 @@
-"""A call that came with a JSON body, over HTTP/1.1 or a WebSocket."""
+"""The life cycle of a gateway call, which is the same over HTTP/1.1 and over a WebSocket."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ if TYPE_CHECKING:
     from coordinator.grpc.classes import Message
 
 MESSAGES_PER_TURN: Final = 100
-"""How many messages are taken from a client, or given to it, before everybody else has a turn."""
+"""Messages received from a client, or sent to it, before yielding to the event loop."""
 UNREAD_BYTES: Final = 1 << 20
-"""Bytes from which on a reader of a stream counts as slow."""
+"""A client counts as slow when more than this many bytes of responses are queued for it."""
 
 _HTTP_STATUS: Final = {
     Code.INVALID_ARGUMENT: 400,
@@ -266,13 +266,13 @@ class GatewayCall(Call):
         """Do nothing: the gateway does not count requests in flight."""
 
     def defer(self, work: Callable[[], None]) -> bool:
-        """Call ``work`` once the client has read what was sent; False, and no call, if it has."""
+        """Schedule ``work`` for when the client has caught up; False, and no call, if it has."""
         if self.is_full:
             self._deferred.append(work)
         return self.is_full
 
     def spawn(self, id: int, work: Coroutine[Any, Any, None]) -> None:
-        """Run a coroutine that is cancelled with the call; its failure is the call's."""
+        """Run a coroutine in a task that is cancelled with the call, and whose error fails it."""
         if self.is_closed:
             work.close()
             return

@@ -1,7 +1,7 @@
-"""Load the etcd API when its first client connects, which saves memory and time at the start.
+"""Load the etcd API when its first client connects, which saves start-up time and memory.
 
-Tables of messages, Protocol Buffers and header compression are a good part of what a member has to
-load; those who never speak gRPC need not wait for them, nor keep them in memory.
+Message tables, Protocol Buffers and header compression are a large part of a member's imports, and
+a member without etcd clients needs none of them.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ class LazyEtcdServer:
     """Serves gRPC, and the JSON gateway as an ASGI application; loads both when needed.
 
     Args:
-        serving: The member as connections see it.
-        backups: Makes the backups that snapshots are.
+        serving: The state that all connections share.
+        backups: Makes the files that the Snapshot call sends.
     """
 
     def __init__(self, serving: Serving, backups: Backups) -> None:
@@ -45,7 +45,7 @@ class LazyEtcdServer:
 
     @staticmethod
     def covers(path: str) -> bool:
-        """Tell whether a path belongs to the gateway."""
+        """Whether a path belongs to the gateway."""
         return path.startswith("/v3") and path.split("/", 2)[1] in ("v3", "v3beta")
 
     @cached_property
@@ -97,12 +97,12 @@ class LazyEtcdServer:
     def http2(
         self, connections: set[Any], client: tuple[str, int], slot: ConnectionSlot
     ) -> asyncio.Protocol:
-        """Make the protocol object for a connection that speaks HTTP/2.
+        """Make the protocol object for an HTTP/2 connection.
 
         Args:
-            connections: Where the server keeps its connections, as uvicorn does.
-            client: The host and port of the other end.
-            slot: What the connection takes of those that there may be.
+            connections: uvicorn's set of all connections.
+            client: The client's host and port.
+            slot: The connection's place under the connection limit.
         """
         return self._http2(connections, client, slot)
 

@@ -1,4 +1,4 @@
-"""Build all etcd services, and the protocol that serves them."""
+"""Build etcd's services, and the HTTP/2 protocol that serves them."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ SERVICES = (
 
 
 def services(serving: Serving, backups: Backups) -> dict[str, Served]:
-    """Build all services; gives their methods by path.
+    """Build all services, and return their methods by path.
 
     Args:
-        serving: What all connections share.
-        backups: Makes the backups that snapshots are.
+        serving: The state that all connections share.
+        backups: Makes the files that the Snapshot call sends.
     """
     node = serving.node
     zones = tuple(map(dns_zone, node.config.dns_zones))
@@ -67,12 +67,12 @@ def services(serving: Serving, backups: Backups) -> dict[str, Served]:
 
 
 def _unchecked(dispatcher: Dispatcher, service_records: ServiceRecords | None) -> Dispatcher:
-    """Serve the same operations without our checks: the services check requests by etcd's rules."""
+    """Copy a dispatcher without our request checks: the services apply etcd's rules instead."""
     operations = {
         kind: replace(operation, check=None, checks_fields=True)
         for kind, operation in dispatcher.operations.items()
     }
-    # As etcd does, whether or not root could log in: a certificate may be all that it has.
+    # Like etcd, enable authentication even if root can't log in: it may have only a certificate.
     enable = operations[AuthEnable]
     assert isinstance(enable, Change)
     operations[AuthEnable] = replace(enable, admit=None)
@@ -82,10 +82,10 @@ def _unchecked(dispatcher: Dispatcher, service_records: ServiceRecords | None) -
 
 
 def _begin(node: Node, converse: Converse, call: Call) -> CallHandler:
-    """Start a streaming call, unless this member answers nobody at the moment.
+    """Open the handler of a streaming call, unless this member refuses all requests.
 
     Raises:
-        Unavailable: Why that is.
+        Unavailable: The reason why it does.
     """
     if node.refusal is not None:
         raise node.refusal
@@ -93,10 +93,9 @@ def _begin(node: Node, converse: Converse, call: Call) -> CallHandler:
 
 
 def http2(serving: Serving, served: dict[str, Served], client_bytes: ClientBytes) -> MakeHttp2:
-    """Give the function that makes the protocol object of an HTTP/2 connection.
+    """Return the factory of the protocol objects for HTTP/2 connections.
 
-    It takes every connection of the server, as uvicorn keeps them, the client's host and port, and
-    what the connection takes of those that there may be.
+    Its arguments are those of `LazyEtcdServer.http2`.
     """
     face = GrpcRouter(served)
     serving.node.on_refusal.append(face.answer_nobody)

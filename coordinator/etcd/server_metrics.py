@@ -1,4 +1,4 @@
-"""Metrics that only etcd's own alerts and dashboards need, under its names."""
+"""Metrics under etcd's names that exist only for etcd's own alerts and dashboards."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ROUND_TRIP_BOUNDS: Final = (0.0001, 0.0002, 0.0004, 0.0008, 0.0016, 0.0032, *DIS
 
 
 def register(metrics: Metrics, serving: Serving) -> None:
-    """Register them."""
+    """Register these metrics."""
     node = serving.node
     group, replica = node.group, node.replica
     metrics.group = "As etcd's"
@@ -70,7 +70,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
 
 
 def _register_facts(metrics: Metrics, member: str) -> None:
-    """Register what never changes: it stands in the label, and the value is 1."""
+    """Register the constant metrics, which have the value 1 and their information in a label."""
     for name, help, label, value in (
         ("etcd_server_id", "The id of this member.", "server_id", member),
         ("etcd_server_version", "The etcd that it is like.", "server_version", ETCD_VERSION),

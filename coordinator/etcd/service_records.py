@@ -1,8 +1,8 @@
-"""Shows the instances of services as records of DNS among the keys of etcd's clients.
+"""Show service instances to etcd's clients as keys that hold DNS records.
 
-A name server that reads its zones from etcd, such as CoreDNS, is pointed at a member. The keys are
-made of the instances when somebody reads or watches them: nothing of it is stored, so nothing can
-be out of date, and nothing can be written there.
+This lets a name server that reads its zones from etcd, such as CoreDNS, use a member. The keys are
+derived from the instances whenever they are read or watched. They are not stored, so they can't be
+stale, and they can't be written.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 RECORDS_PER_TURN = 250
-"""How many instances are shown before others get their turn."""
+"""Instances that are converted to records in one turn of the event loop."""
 
 
 class ServiceRecords:
-    """The records of all zones of a member.
+    """The DNS records of all zones of a member.
 
     Args:
         node: The member.
@@ -59,10 +59,10 @@ class ServiceRecords:
         self._zones = [Zone(zone.domain, zone.namespace) for zone in zones]
         node.hub.derive = self._changes
 
-    # ------------------------------------------------------------- what requests are about
+    # ------------------------------------------------------------- zones and watches
 
     def _shown_in(self, key: bytes, range_end: bytes) -> list[Zone]:
-        """Give the zones of which a range of keys has some."""
+        """Return the zones that overlap a key range."""
         if not range_end:
             return [zone for zone in self._zones if key.startswith(zone.prefix)]
         end = upper_bound(range_end)
@@ -71,7 +71,7 @@ class ServiceRecords:
         ]
 
     def _zone_around(self, key: bytes, range_end: bytes) -> Zone | None:
-        """Give the zone that a range of keys lies in; None if it has other keys, too."""
+        """Return the zone that contains a whole key range; None if there is none."""
         if range_end == FROM_KEY:
             return None
         for zone in self._zones:
@@ -80,12 +80,12 @@ class ServiceRecords:
         return None
 
     def watched(self, op: Watch) -> Watch:
-        """Give what the hub has to watch, so that records are among the keys of a watch."""
+        """Return the watch for the hub, which includes the records if its range has any."""
         is_about_some = self._shown_in(op.key, op.range_end)
         return structs.replace(op, space=DERIVED) if is_about_some else op
 
     def _changes(self, events: Events) -> list[Event]:
-        """Give what the changes of a revision do to records."""
+        """Derive the events for DNS records from the events of one revision."""
         return [
             change
             for space, event in events
@@ -98,7 +98,7 @@ class ServiceRecords:
     # ------------------------------------------------------------- operations
 
     def operations(self, operations: Mapping[type[Any], Operation]) -> dict[type[Any], Operation]:
-        """Give operations that read records too, and refuse to write them."""
+        """Wrap the operations, so that ranges include the records and writes to them fail."""
         served = dict(operations)
         for kind, check in (
             (Put, self._check_change),
@@ -138,10 +138,10 @@ class ServiceRecords:
                 raise _refusal(zones[0], "can't be read in a transaction: read them by themselves")
 
     async def _read(self, connection: Connection, id: int, op: Range) -> None:
-        """Answer a range with the records in it, at one revision.
+        """Answer a range with its stored keys and its records, at one revision.
 
-        A range that has nothing else is answered without a leader, too, from what this member has:
-        names are wanted most when something is wrong.
+        A range that lies wholly inside a zone is also answered without a leader, from this member's
+        state: name resolution matters most during an outage.
         """
         node = self._node
         try:
@@ -157,11 +157,11 @@ class ServiceRecords:
         for zone in self._shown_in(op.key, op.range_end):
             records += await self._records(zone, op, revision)
         answer = _joined(op, result, records)
-        authorize(node, connection.caller, op)  # It may have waited for long.
+        authorize(node, connection.caller, op)  # Permissions may have changed meanwhile.
         await connection.answer_long(id, answer.revision, answer)
 
     async def _records(self, zone: Zone, op: Range, revision: int) -> list[KeyValue]:
-        """Give the records of a zone that lie in a range."""
+        """Return the records of a zone that lie in a range."""
         end = upper_bound(op.range_end) if op.range_end else op.key + b"\0"
         first, last = zone.instances_for(op.key, end)
         if first >= last:
@@ -181,7 +181,7 @@ class ServiceRecords:
 
 
 def _joined(op: Range, stored: RangeResult, records: list[KeyValue]) -> RangeResult:
-    """Put records among the keys that are stored, by the rules of the range."""
+    """Merge records with the stored keys, and apply the range's filters, order and limit."""
     count = stored.count + len(records)
     if op.count_only:
         return RangeResult(stored.revision, [], False, count)

@@ -1,1 +1,1 @@
-"""What both ends of a call to etcd speak: frames, messages, codes and texts of errors. Pure."""
+"""What gRPC clients and servers of etcd's API share: frames, messages, error codes. Pure."""

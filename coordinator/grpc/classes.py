@@ -1,7 +1,7 @@
-"""Build the protobuf message classes and the list of methods from the table, at the start.
+"""Build the protobuf message classes and the list of methods from the table, on import.
 
-They live in a descriptor pool of their own: other packages of the same process may register
-etcd's messages under the same names without a clash. No code is generated.
+No code is generated. The classes have their own descriptor pool, so other packages in the same
+process can register etcd's messages under the same names.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from google.protobuf.descriptor import Descriptor
 
 Message = Any
-"""An instance of a message class; their attributes are known at run time only."""
+"""An instance of a message class; its attributes are known only at run time."""
 
 _FIELD = re.compile(r"(\w+):([\w.]+)(\*?)=(\d+)(?:<(\w+)>)?")
 _FieldType = descriptor_pb2.FieldDescriptorProto
@@ -90,7 +90,7 @@ class Schema:
                 self.methods[method.path] = method
 
     def message(self, name: str) -> type[Message]:
-        """Give a message class by its full name, such as ``mvccpb.KeyValue``."""
+        """Return a message class by its full name, such as ``mvccpb.KeyValue``."""
         descriptor: Descriptor = self._pool.FindMessageTypeByName(name)
         return message_factory.GetMessageClass(descriptor)
 
@@ -150,7 +150,7 @@ METHODS = SCHEMA.methods
 
 
 def encoded(message: Message) -> bytes:
-    """Encode a message, or a part of one: encoded parts are joined to a whole."""
+    """Encode a message; concatenated encodings decode as one merged message."""
     data: bytes = message.SerializeToString()
     return data
 

@@ -1,4 +1,4 @@
-"""Encode and check HTTP/2 frames, by rules that need no state. Pure."""
+"""Encode HTTP/2 frames, and make the checks on them that need no connection state. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS = 0, 1, 2, 3, 4
 PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = 5, 6, 7, 8, 9
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-"""What a client says first."""
+"""The first bytes that a client sends."""
 
 END_STREAM, ACK, END_HEADERS, PADDED, HAS_PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
 
@@ -19,7 +19,7 @@ INITIAL_WINDOW_SIZE, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = 4, 5, 6
 
 DEFAULT_WINDOW: Final = 65_535
 STREAM_WINDOW: Final = 1 << 20
-"""Bytes of one request that may be on their way to us."""
+"""Our receive window for each stream."""
 WINDOW_MAX: Final = (1 << 31) - 1
 FRAME_BYTES_MIN: Final = 16_384
 FRAME_BYTES_MAX: Final = (1 << 24) - 1
@@ -43,7 +43,7 @@ class H2Error(IntEnum):
 
 
 class ConnectionBroken(Exception):
-    """The client has violated the protocol, and the connection has to end."""
+    """An HTTP/2 connection error: the peer violated the protocol, and the connection must end."""
 
     def __init__(self, code: H2Error, reason: str) -> None:
         super().__init__(reason)
@@ -52,7 +52,7 @@ class ConnectionBroken(Exception):
 
 
 class StreamBroken(Exception):
-    """A request is malformed, and its stream has to be reset."""
+    """An HTTP/2 stream error: a request is malformed, and its stream must be reset."""
 
     def __init__(self, code: H2Error, reason: str) -> None:
         super().__init__(reason)
@@ -73,7 +73,7 @@ def settings_frame(settings: dict[int, int]) -> bytes:
 
 
 def window_update(stream: int, amount: int) -> bytes:
-    """Encode a WINDOW_UPDATE, with which the client may send more bytes."""
+    """Encode a WINDOW_UPDATE, which lets the peer send `amount` more bytes."""
     return frame(WINDOW_UPDATE, 0, stream, amount.to_bytes(4, "big"))
 
 
@@ -122,10 +122,10 @@ def without_padding(flags: int, payload: bytes) -> bytes:
 
 
 def header_block(flags: int, stream: int, payload: bytes) -> bytes:
-    """Give the header block in the payload of a HEADERS frame.
+    """Extract the header block from the payload of a HEADERS frame.
 
     Raises:
-        ConnectionBroken: It is too short, or the stream depends on itself.
+        ConnectionBroken: The payload is too short, or the stream depends on itself.
     """
     payload = without_padding(flags, payload)
     if flags & HAS_PRIORITY:

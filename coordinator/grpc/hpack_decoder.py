@@ -1,7 +1,7 @@
 """Decode HPACK header blocks, and classify each header once, when it enters the table. Pure.
 
-Every header is judged when it enters a table, not each time it is named: what a client repeats with
-every call costs next to nothing. Huffman codes and the static table are those of ``hpack``.
+A header that a client repeats by index is not checked again, so it costs almost nothing. The
+Huffman codes and the static table come from the ``hpack`` package.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ _KEPT = frozenset(
         b"origin",
     )
 )
-"""Headers that mean something here; the rest is checked and forgotten."""
+"""The headers that the server uses; all others are checked and then dropped."""
 
 PLAIN, KEPT, PSEUDO, BAD = 0, 1, 2, 3
 
 
 class HeaderField(NamedTuple):
-    """A header, and how a request treats it."""
+    """A header with its class: `PLAIN`, `KEPT`, `PSEUDO` or `BAD`."""
 
     name: bytes
     value: bytes
@@ -78,10 +78,10 @@ class HpackDecoder:
     """Decodes the blocks of one connection, in order.
 
     Args:
-        list_bytes_max: Size of the decoded headers of a block, with an overhead for each.
+        list_bytes_max: Size limit of a block's decoded headers, with HPACK's overhead for each.
 
     Attributes:
-        changes: Counts what changed the meaning of indexes.
+        changes: Counts the changes of the dynamic table, each of which changes what indexes mean.
     """
 
     def __init__(self, list_bytes_max: int) -> None:
@@ -92,10 +92,10 @@ class HpackDecoder:
         self.changes = 0
 
     def decode(self, block: bytes) -> list[HeaderField]:
-        """Decode a block. None may be skipped, as later ones refer to its headers.
+        """Decode a block. Every block must be decoded, as later ones refer to it.
 
         Raises:
-            ConnectionBroken: It is no valid block, or too large.
+            ConnectionBroken: The block is invalid or too large.
         """
         headers: list[HeaderField] = []
         at, end, size = 0, len(block), 0

@@ -1,10 +1,10 @@
 """etcd's public field numbers: every message, enumeration and call of its v3 API.
 
-gRPC's health service, which etcd serves too, stands at the end.
+gRPC's health service, which etcd also serves, is at the end.
 
-One definition a line; a line that begins with blanks goes on. A field is ``name:type=number``,
-with ``*`` for a repeated one and ``<name>`` for a member of a oneof. These are facts of a public
-interface, where later releases only add; unknown fields are skipped by whoever reads them.
+There is one definition per line; an indented line continues the previous one. A field is
+``name:type=number``, with ``*`` if it is repeated and ``<name>`` if it belongs to a oneof. These
+are facts of a public interface, which later releases only extend; decoders skip unknown fields.
 """
 
 TABLE = """

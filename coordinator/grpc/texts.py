@@ -1,6 +1,6 @@
-"""What etcd's servers say when they refuse a call: its clients match these texts byte for byte.
+"""The error texts of etcd's servers, which its clients match byte for byte.
 
-Those about users and roles are in `coordinator_sdk.protocol.auth`.
+The texts about users and roles are in `coordinator_sdk.protocol.auth`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Unpack the messages of clients that compress them. Pure."""
+"""Decompress the messages of gRPC clients. Pure."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from coordinator.grpc.codes import Code
 IDENTITY: Final = b"identity"
 GZIP: Final = b"gzip"
 ENCODINGS: Final = (IDENTITY, GZIP)
-"""What ``grpc-encoding`` may name."""
+"""The supported values of ``grpc-encoding``."""
 
 
 def unpack(payload: bytes, bytes_max: int) -> bytes:
-    """Unpack a message that is compressed by gzip.
+    """Decompress a gzip message.
 
     Args:
         payload: The compressed message.
-        bytes_max: How large the message may be; no more of it is unpacked.
+        bytes_max: The size limit of the result; decompression stops there.
 
     Raises:
-        StatusError: It is damaged, or too large.
+        StatusError: The message is corrupt or too large.
     """
     unpacker = zlib.decompressobj(16 + zlib.MAX_WBITS)
     try:

@@ -1,8 +1,8 @@
 """An HTTP/2 server connection: frames, flow control and limits.
 
-Whatever is read in one go is answered in one write, and so is whatever one turn of the node
-brings. Everything a client can make us keep or do is bounded: streams, headers, frames that ask
-for nothing, resets, bytes of unfinished messages, bytes it does not read.
+All responses to one read leave in one write, as do all responses from one turn of the node.
+Everything that a client can make us store or do is bounded: streams, headers, frames that carry no
+request, resets, bytes of partial messages, and unread bytes.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.errors import Exhausted
 
 CONNECTION_WINDOW: Final = 8 << 20
-"""Bytes of requests that may be on their way to us."""
+"""Our receive window for the whole connection."""
 CONTINUATIONS_MAX: Final = 16
 _PING = b"coordctr"
 
@@ -44,12 +44,12 @@ class Http2Connection(Outgoing):
     """The HTTP/2 connection of one client.
 
     Args:
-        serving: What all connections share.
-        make_stream: Makes a stream of a request's headers.
-        client_bytes: Counts what comes and goes.
-        everyone: Every connection of the server, as uvicorn keeps them.
-        client: Host and port of the client; its connection does not tell them once it is reset.
-        slot: What the connection takes of those that there may be.
+        serving: The state that all connections share.
+        make_stream: Makes the stream for a request, given its id and headers.
+        client_bytes: Counts the bytes received and sent.
+        everyone: uvicorn's set of all connections; this one adds and removes itself.
+        client: The client's host and port, which the transport no longer reports after a reset.
+        slot: This connection's place under the connection limit.
     """
 
     def __init__(
@@ -85,7 +85,7 @@ class Http2Connection(Outgoing):
         self._stalled_at = 0
         self._timer: asyncio.TimerHandle | None = None
 
-    # ------------------------------------------------------------- coming and going
+    # ------------------------------------------------------------- opening and closing
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Take over a connection that has a slot, and send our settings."""
@@ -139,17 +139,17 @@ class Http2Connection(Outgoing):
         self._leave()
 
     def _break(self, error: ConnectionBroken) -> None:
-        """Send the reason and close, as the client has violated the protocol."""
+        """Send GOAWAY with the reason for a connection error, and close."""
         if self._is_closed:
             return
-        self.go_on()  # What is left unread would reset the connection.
+        self.go_on()  # Closing with unread data would reset the connection.
         self._out.append(frames.goaway(self._last_stream, error.code, error.reason))
         self.flush()
         self._end()
         close_gracefully(self.transport, self._loop)
 
     def allows(self, origin: bytes) -> bool:
-        """Tell whether a page of this origin may make calls, through a proxy that speaks gRPC."""
+        """Whether a web page of this origin may make calls, which it does through a gRPC proxy."""
         return self._serving.origin_check.allows(origin.decode("latin-1"))
 
     # ------------------------------------------------------------- liveness
@@ -180,10 +180,10 @@ class Http2Connection(Outgoing):
         return self.is_full and waiting > WRITE_HIGH_BYTES and waiting >= self._stalled_at
 
     def _waste(self) -> None:
-        """Count a frame without effect, and close if there are too many.
+        """Charge a frame that does no useful work to the connection's budget.
 
         Raises:
-            ConnectionBroken: There were too many.
+            ConnectionBroken: The budget is used up.
         """
         self._patience -= 1
         if self._patience < 0:
@@ -222,31 +222,31 @@ class Http2Connection(Outgoing):
             self.flush()
 
     def count_held(self) -> None:
-        """Report the size of partial requests: frames, headers and messages."""
+        """Report the bytes buffered for partial frames, header blocks and messages."""
         held = self.held_bytes + len(self._rest) + (self._block_bytes if self._block else 0)
         if held or self._is_unfinished:
             self._is_unfinished = held > 0
             self._serving.partial_requests.hold(self, self._host, held)
 
     def hold_back(self) -> None:
-        """Read nothing more, as the large changes of all clients take too much memory."""
+        """Pause reading because the large changes of all clients use too much memory."""
         if not self._is_closed:
             self._is_held = True
             self.transport.pause_reading()
 
     def go_on(self) -> None:
-        """Read on."""
+        """Resume reading."""
         if self._is_held and not self.transport.is_closing():
             self.transport.resume_reading()
         self._is_held = False
 
     def give_up(self, error: Exhausted) -> None:
-        """Close, as partial requests use too much memory."""
+        """Close the connection because partial requests use too much memory."""
         text = f"{error.message} ({error.details['limit']})"
         self._break(ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, text))
 
     def _take_frames(self, data: bytes) -> int:
-        """Serve every complete frame; gives the number of bytes used."""
+        """Handle every complete frame; return the number of bytes consumed."""
         at, end = 0, len(data)
         while end - at >= 9:
             length = data[at] << 16 | data[at + 1] << 8 | data[at + 2]
@@ -295,12 +295,12 @@ class Http2Connection(Outgoing):
         elif kind == frames.GOAWAY:
             if stream or len(payload) < 8:
                 raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "GOAWAY is malformed")
-            # It binds us, not the client, whose next call may be on its way.
+            # GOAWAY restricts only its receiver: the client's next call may still arrive.
             self._waste()
             self._has_parted = True
             self._loop.call_later(CLOSE_GRACE_SECONDS, self._leave)
         else:
-            self._waste()  # Unknown kinds are to be ignored.
+            self._waste()  # Unknown frame types must be ignored.
 
     # ------------------------------------------------------------- requests
 
@@ -349,7 +349,7 @@ class Http2Connection(Outgoing):
             self.write(frames.reset(stream, H2Error.REFUSED_STREAM))
             self._waste()
             return
-        # Clients grant windows with every call, and some as soon as they begin it.
+        # Clients send window updates for every call, some as soon as they start it.
         self.answered(2)
         new_stream = self._make_stream(self, stream, head)
         if new_stream.is_closed:
@@ -363,7 +363,7 @@ class Http2Connection(Outgoing):
         headers = self._reader.decode(block)
         open_stream = self._streams.get(stream)
         if open_stream is None:
-            self._waste()  # It may have been sent before the client heard that the call ended.
+            self._waste()  # The client may not know yet that the call has ended.
             return
         try:
             check_trailers(headers)
@@ -416,7 +416,7 @@ class Http2Connection(Outgoing):
         open_stream.release()
         self._leave()
 
-    # ------------------------------------------------------------- the connection itself
+    # ------------------------------------------------------------- settings, pings, windows
 
     def _settings(self, flags: int, stream: int, payload: bytes) -> None:
         if stream:

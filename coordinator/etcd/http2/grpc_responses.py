@@ -1,8 +1,8 @@
 """Build the HTTP/2 header blocks and frames of gRPC responses. Pure.
 
-No header enters a table, so that a block means the same on every connection, and those of a call
-that ends well are written once for all. Only a client that allows a smaller table than usual has to
-be told once, with `NO_TABLE`, that ours is empty.
+We never add a header to the HPACK table, so a block means the same on every connection, and the
+blocks of a successful call are encoded only once. A client that allows a smaller table than the
+default must be told once, with `NO_TABLE`, that ours has size zero.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def _length(value: bytes) -> bytes:
 
 
 NO_TABLE = b"\x20"
-"""Begins a block: from here on the table of headers has no room."""
+"""An HPACK table size update to zero; goes at the start of a header block."""
 STATUS_200 = b"\x88"
 _CONTENT_TYPE = literal(b"content-type", b"application/grpc")
 ACCEPT = literal(b"grpc-accept-encoding", b",".join(ENCODINGS))
@@ -57,5 +57,5 @@ def trailers(error: StatusError) -> bytes:
     block = literal(b"grpc-status", b"%d" % error.code) + literal(
         b"grpc-message", percent_encoded(error.message[:4096])
     )
-    # It may have been the encoding: then the client is told what would have worked.
+    # The cause may be an unsupported encoding, so list the supported ones.
     return block + ACCEPT if error.code is Code.UNIMPLEMENTED else block

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 
 class GrpcRouter:
-    """Starts the gRPC call that the headers of a request name.
+    """Starts the gRPC call that a request's headers ask for.
 
     Args:
-        served: Every call by its path.
+        served: The served methods by path.
     """
 
     def __init__(self, served: Mapping[str, Served]) -> None:
@@ -34,17 +34,17 @@ class GrpcRouter:
         self._conversing: WeakSet[GrpcStream] = WeakSet()
 
     def leaderless(self) -> None:
-        """End the streams that sent ``hasleader``, as there has been no leader for long."""
+        """End the streams with the ``hasleader`` header, as the member has lost its leader."""
         for stream in list(self._needing):
             stream.fail(0, etcd_error(NO_LEADER))
 
     def answer_nobody(self, error: CoordinatorError) -> None:
-        """End all streams, as this member's state differs from the others'."""
+        """End all streams because this member's state differs from the others'."""
         for stream in list(self._conversing):
             stream.fail(0, error)
 
     def __call__(self, connection: Http2Connection, id: int, head: Head) -> GrpcStream:
-        """Start a call; one that can't be served has ended when this returns."""
+        """Start a call; if it can't be served, the returned stream is already closed."""
         served = self._served.get(head.path)
         stream = GrpcStream(connection, id, served or NO_METHOD)
         fields = head.fields

@@ -37,21 +37,21 @@ if TYPE_CHECKING:
     from coordinator.grpc.classes import Message
 
 MESSAGE_OVERHEAD_BYTES: Final = 512 << 10
-"""What a message may be larger than a request, as with etcd."""
+"""How much a message may exceed the request size limit, as with etcd."""
 UNREAD_BYTES: Final = 262_144
-"""Bytes of one stream that wait for its window, from which on its client counts as slow."""
+"""A client counts as slow when more than this many bytes wait for the window of one stream."""
 UNPROVEN_MESSAGES_MAX: Final = 16
-"""Messages of a stream that wait until its credential is checked."""
+"""Messages of a stream that are buffered while its credential is rechecked."""
 
 
 class GrpcStream(Call):
     """A gRPC call on one HTTP/2 stream.
 
     Attributes:
-        id: The stream.
-        is_packed: Whether the client may compress its messages, as its headers said.
-        send_window: Bytes that the client takes of it at the moment.
-        is_served: Whether the service has been asked and has not answered yet.
+        id: The HTTP/2 stream id.
+        is_packed: Whether the request headers announced compressed messages.
+        send_window: The stream's flow control window for sending.
+        is_served: Whether the service has the request and has not answered yet.
     """
 
     __slots__ = (
@@ -112,7 +112,7 @@ class GrpcStream(Call):
         self._tasks: set[asyncio.Task[None]] | None = None
 
     def begin(self, head: Head) -> None:
-        """Read the headers: method, caller and deadline."""
+        """Start the call: identify the caller, set the deadline, and open a stream's handler."""
         served = self.served
         served.metrics.begun += 1
         self._began_s = monotonic()
@@ -132,7 +132,7 @@ class GrpcStream(Call):
                 self._conversation = _Unproven(self, served.converse)
 
     def _identify(self, path: str) -> None:
-        """Identify the caller. A credential that seems wrong is checked again later."""
+        """Identify the caller. A refused credential is rechecked later: this member may lag."""
         caller_cache = self._connection.caller_cache
         self.token_error = None
         try:
@@ -145,7 +145,7 @@ class GrpcStream(Call):
         """See `Call.identify_again`."""
         return self._connection.caller_cache.identify(self._credential)
 
-    # ------------------------------------------------------------- what comes in
+    # ------------------------------------------------------------- receiving
 
     def take(self, data: bytes, is_last: bool) -> None:
         """Receive a part of the body."""
@@ -181,11 +181,11 @@ class GrpcStream(Call):
             self.fail(0, error)
 
     def take_padding(self, size: int) -> None:
-        """Count the padding of the piece that comes next, with the byte that tells its length."""
+        """Charge a DATA frame's padding, with its length byte, to the receive window."""
         self._receive_window -= size
 
     def _counts(self, size: int, is_last: bool) -> bool:
-        """Tell whether the body can still have the length that its header declared."""
+        """Check the body against ``content-length``; reset the stream and return False if wrong."""
         self._content_length -= size
         if self._content_length >= 0 and not (is_last and self._content_length):
             return True
@@ -193,7 +193,7 @@ class GrpcStream(Call):
         return False
 
     def _collect(self, data: bytes) -> None:
-        """Assemble messages that arrive in parts."""
+        """Buffer data, and handle every message that it completes."""
         connection = self._connection
         connection.held_bytes -= len(self._part)
         part = self._part + data if self._part else data
@@ -253,12 +253,12 @@ class GrpcStream(Call):
             self.spawn(0, self._ask_surely(served.unary, message))
 
     async def _ask_surely(self, unary: Unary, message: Any) -> None:
-        """Check a refused credential again after catching up, and then serve the call."""
+        """Recheck a refused credential after catching up with the log, and serve the call."""
         self.caller = await self._connection.caller_cache.identify_linearizable(self._credential)
         unary(self, message)
 
     async def converse_surely(self, converse: Converse) -> CallHandler:
-        """Check a refused credential again after catching up, and then begin the conversation."""
+        """Recheck a refused credential after catching up with the log, and open the handler."""
         try:
             self.caller = await self._connection.caller_cache.identify_linearizable(
                 self._credential
@@ -287,7 +287,7 @@ class GrpcStream(Call):
         elif not self.is_served:
             raise StatusError(Code.INTERNAL, "grpc: a unary call without a message")
 
-    # ------------------------------------------------------------- what goes out
+    # ------------------------------------------------------------- sending
 
     @property
     def is_full(self) -> bool:
@@ -337,7 +337,7 @@ class GrpcStream(Call):
         self.finish()
 
     def reply_in_parts(self, parts: list[bytes]) -> None:
-        """Answer a unary call with a message that may be large, which is not copied together."""
+        """Answer a unary call with a possibly large message, without joining its parts."""
         if len(parts) == 1:
             self.reply(parts[0])
             return
@@ -373,7 +373,7 @@ class GrpcStream(Call):
                 connection.block(self)
 
     def pump(self) -> bool:
-        """Send one frame of what is queued; returns whether more could be sent at once."""
+        """Send one frame of queued data; return whether more could be sent at once."""
         pending = self._pending
         if pending:
             connection = self._connection
@@ -382,7 +382,7 @@ class GrpcStream(Call):
             if size <= 0:
                 return False
             if size < len(data):
-                # A view: what is left may be large, and copying it for each frame takes for ever.
+                # Use a view: copying a large remainder for each frame takes quadratic time.
                 rest = memoryview(data)
                 pending[0], data = rest[size:], rest[:size]
             else:
@@ -436,23 +436,23 @@ class GrpcStream(Call):
         self._close()
 
     def refuse(self, status: bytes) -> None:
-        """Answer a request that is no gRPC call with an HTTP status."""
+        """Answer a request that is not a gRPC call with an HTTP status."""
         block = b"\x08\x03" + status + grpc_responses.ACCEPT
         self._connection.write_headers(frames.END_STREAM, self.id, block)
         self._connection.write(frames.reset(self.id, H2Error.NO_ERROR))
         self._close()
 
-    # ------------------------------------------------------------- the end
+    # ------------------------------------------------------------- tasks and cleanup
 
     def defer(self, work: Callable[[], None]) -> bool:
-        """Call ``work`` once the client has read what was sent; False, and no call, if it has."""
+        """Schedule ``work`` for when the client has caught up; False, and no call, if it has."""
         if self._pending:
             self._deferred = [*(self._deferred or ()), work]
             return True
         return self._connection.defer(work)
 
     def spawn(self, id: int, work: Coroutine[Any, Any, None]) -> None:
-        """Run a coroutine that is cancelled with the call; its failure is the call's."""
+        """Run a coroutine in a task that is cancelled with the call, and whose error fails it."""
         if self.is_closed:
             work.close()
             self.unanswered()
@@ -470,7 +470,7 @@ class GrpcStream(Call):
             self.unanswered()
 
     def unanswered(self) -> None:
-        """Note that the service is done with the call, also after its stream has ended."""
+        """Mark the service as done with the call; the stream may be closed already."""
         if self.is_served:
             self.is_served = False
             if self._large_bytes:
@@ -488,7 +488,7 @@ class GrpcStream(Call):
         self._end(etcd_error(DEADLINE_EXCEEDED))
 
     def stop(self) -> None:
-        """End the call if it is a stream, as the server stops; unary calls are answered."""
+        """End a streaming call because the server stops; unary calls are still answered."""
         if self._conversation is not None:
             self._end(etcd_error(STOPPED))
 
@@ -529,7 +529,7 @@ class GrpcStream(Call):
 
 
 class _Unproven(CallHandler):
-    """Keeps what arrives on a stream until its credential, which seemed wrong, is checked again."""
+    """Buffers a stream's messages while its refused credential is rechecked."""
 
     def __init__(self, stream: GrpcStream, converse: Converse) -> None:
         self._stream = stream
@@ -545,11 +545,11 @@ class _Unproven(CallHandler):
             conversation.half_closed()
 
     def received(self, message: Message) -> None:
-        """Keep a message; few are enough for whoever has proved nothing."""
+        """Buffer a message; an unauthenticated client gets only a small buffer."""
         if len(self._messages) >= UNPROVEN_MESSAGES_MAX or message.ByteSize() > UNREAD_BYTES:
             raise self._stream.token_error or etcd_error(TOO_MANY_REQUESTS)
         self._messages.append(message)
 
     def half_closed(self) -> None:
-        """Note that the client sends no more messages."""
+        """Remember the half-close for the real handler."""
         self._is_half_closed = True

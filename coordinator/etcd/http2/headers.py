@@ -1,7 +1,7 @@
 """Check the headers of HTTP/2 requests, and cache those that a client repeats. Pure.
 
-Clients send the same headers with every call, and after the first call as a few indexes. Such a
-block is looked up, as long as the indexes mean the same.
+Clients send the same headers with every call, after the first call as a few HPACK indexes. Such a
+block is cached for as long as the HPACK table does not change.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from coordinator.grpc.hpack_decoder import BAD, KEPT, PSEUDO, HeaderField, Hpack
 
 KNOWN_MAX: Final = 256
 BLOCK_BYTES_MAX: Final = 512
-"""A block that is looked up is not larger, nor are there more of them than the line above."""
+"""The largest header block that is cached."""
 TIMEOUT_SECONDS_MAX: Final = 10**7
 _TIMEOUT = re.compile(rb"([0-9]{1,8})([HMSmun])")
 _UNITS = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
@@ -25,10 +25,10 @@ class Head:
     """The checked headers of one request.
 
     Attributes:
-        method: Of HTTP.
-        path: The call.
-        fields: The headers that mean something here.
-        timeout_s: What the client gives the call, if it said so.
+        method: The HTTP method.
+        path: The path of the gRPC method.
+        fields: The headers that the server uses.
+        timeout_s: The call's timeout; None if it has none.
     """
 
     __slots__ = ("fields", "method", "path", "timeout_s")
@@ -59,7 +59,7 @@ class HeadReader:
     """Decodes the header blocks of one connection, in order.
 
     Args:
-        list_bytes_max: Size of the decoded headers of a request, with an overhead for each.
+        list_bytes_max: Size limit of a request's decoded headers, with HPACK's overhead for each.
     """
 
     def __init__(self, list_bytes_max: int) -> None:
@@ -72,14 +72,14 @@ class HeadReader:
         """Decode and check the headers of a request.
 
         Raises:
-            ConnectionBroken: It is no valid block, or too large.
+            ConnectionBroken: The block is invalid or too large.
             StreamBroken: The request is malformed; later blocks can still be read.
         """
         cached_head = self._cached_heads.get(block)
         if cached_head is not None:
             return cached_head
         head = request_head(self.decode(block))
-        # Looking a block up skips decoding it, so it must be one that changes no table.
+        # A cache hit skips decoding, so only blocks that leave the HPACK table alone are cached.
         if (
             self._is_stable
             and len(block) <= BLOCK_BYTES_MAX
@@ -89,7 +89,7 @@ class HeadReader:
         return head
 
     def decode(self, block: bytes) -> list[HeaderField]:
-        """Decode any header block. None may be skipped, as later ones refer to its headers.
+        """Decode a header block. Every block must be decoded, as later ones refer to it.
 
         Raises:
             ConnectionBroken: As for `read`.

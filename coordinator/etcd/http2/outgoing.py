@@ -18,22 +18,27 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 PATIENCE: Final = 1000
-"""Frames without use that are borne in one go: pings, settings, updates of windows, resets."""
+"""Budget of frames that do no useful work, such as pings, settings and window updates.
+
+It is topped up to this value with each of our pings."""
 PATIENCE_MAX: Final = 100_000
 PATIENCE_PER_FRAME: Final = 4
-"""What each useful frame adds to it: clients acknowledge what they get, and measure the line."""
+"""What each useful frame adds to that budget: clients acknowledge data and measure the round
+trip."""
 RESETS: Final = 1000
-"""Calls a client may reset between two of our pings, beside as many as were answered."""
+"""Calls that a client may reset between two of our pings; each completed call allows one more."""
 WRITE_HIGH_BYTES: Final = 262_144
 QUEUED_HIGH_BYTES: Final = 2 << 20
-"""What may wait for the windows of single streams before all others on the connection wait, too."""
+"""Bytes that may wait for the windows of single streams before the whole connection counts as
+slow."""
 AHEAD_BYTES: Final = 256 << 10
-"""What is handed to the system in one turn, far less than a client may leave unread: more follows
-as it reads, however large its windows are."""
+"""Response bytes handed to the transport in one turn, however large the client's windows are.
+
+This is far less than a client may leave unread; more follows as it reads."""
 
 
 class Http2Stream(Protocol):
-    """The interface of a request's stream to its connection."""
+    """A stream, as its connection sees it."""
 
     id: int
     send_window: int
@@ -44,16 +49,16 @@ class Http2Stream(Protocol):
         """Receive a part of the body."""
 
     def take_padding(self, size: int) -> None:
-        """Count the padding of the piece that comes next, with the byte that tells its length."""
+        """Charge a DATA frame's padding, with its length byte, to the receive window."""
 
     def pump(self) -> bool:
-        """Send one frame of what is queued; returns whether more could be sent at once."""
+        """Send one frame of queued data; return whether more could be sent at once."""
 
     def release(self) -> None:
-        """Release everything, as the client has reset the stream or is gone."""
+        """Release everything, because the stream was reset or the client is gone."""
 
     def stop(self) -> None:
-        """End the stream, as the server stops."""
+        """End the stream because the server stops."""
 
 
 class Outgoing(asyncio.Protocol):
@@ -62,15 +67,15 @@ class Outgoing(asyncio.Protocol):
     Attributes:
         transport: The transport.
         node: The member.
-        limits: What a client may ask.
-        address: Where the client is, ``host:port``.
-        send_window: Bytes of bodies that the client takes at the moment.
-        initial_window: The same for each new stream.
-        frame_max: The largest frame it takes.
-        held_bytes: Bytes of unfinished messages of all streams.
-        queued_bytes: Bytes of answers that wait for a window, or for the client to read.
-        ahead_bytes: Bytes of answers that are sent at the end of this turn.
-        owes_table_size: Whether the next headers have to say that we use no table.
+        limits: The limits for clients.
+        address: The client's address, ``host:port``.
+        send_window: The connection's flow control window for sending.
+        initial_window: The send window of each new stream.
+        frame_max: The largest frame that we may send.
+        held_bytes: Buffered bytes of partial messages, over all streams.
+        queued_bytes: Response bytes that wait for a window, or for the client to read.
+        ahead_bytes: Response bytes that will be sent at the end of this turn.
+        owes_table_size: Whether the next header block must announce an HPACK table size of zero.
     """
 
     transport: asyncio.Transport
@@ -80,7 +85,7 @@ class Outgoing(asyncio.Protocol):
         self.limits = limits
         self.address = ""
         self._client_bytes = client_bytes
-        # Well before the client is cut off for what it leaves unread.
+        # Count a client as slow well before it is disconnected for unread output.
         self._queued_high = max(WRITE_HIGH_BYTES, min(QUEUED_HIGH_BYTES, limits.output_bytes // 4))
         self.send_window = frames.DEFAULT_WINDOW
         self.initial_window = frames.DEFAULT_WINDOW
@@ -91,7 +96,7 @@ class Outgoing(asyncio.Protocol):
         self.owes_table_size = False
         self._streams: dict[int, Http2Stream] = {}
         self._departed = 0
-        """Calls whose stream is gone and whose work is not done yet."""
+        """Calls whose stream is closed while the service still works on them."""
         self._blocked: dict[int, Http2Stream] = {}
         self._deferred: deque[Callable[[], None]] = deque()
         self._out: list[bytes] = []
@@ -100,7 +105,7 @@ class Outgoing(asyncio.Protocol):
         self._is_choked = False
         self._is_leaving = False
         self._has_parted = False
-        """Whether the client has said that it will close the connection."""
+        """Whether the client has sent GOAWAY."""
         self._is_closed = False
         self._patience = PATIENCE
         self._resets = RESETS
@@ -134,7 +139,7 @@ class Outgoing(asyncio.Protocol):
                 asyncio.get_running_loop().call_soon(self._pump)
 
     def answered(self, count: int) -> None:
-        """Reset the count of useless frames after useful ones."""
+        """Add to the budget of useless frames, for `count` useful ones."""
         self._patience = min(self._patience + count * PATIENCE_PER_FRAME, PATIENCE_MAX)
 
     def close_stream(self, stream: Http2Stream) -> None:
@@ -147,7 +152,7 @@ class Outgoing(asyncio.Protocol):
             asyncio.get_running_loop().call_soon(self._leave)
 
     def served_late(self) -> None:
-        """Note that the work for a closed stream is done."""
+        """Record that the service is done with a call whose stream was already closed."""
         self._departed -= 1
 
     def reset_stream(self, stream: Http2Stream, code: H2Error) -> None:
@@ -164,11 +169,11 @@ class Outgoing(asyncio.Protocol):
 
     @property
     def has_room(self) -> bool:
-        """Whether more of an answer may be sent in this turn."""
+        """Whether more response data may be sent in this turn."""
         return self.ahead_bytes < AHEAD_BYTES and not self._is_choked
 
     def _pump(self) -> None:
-        """Send what the windows allow, in turns between the waiting streams."""
+        """Send what the windows allow, round-robin among the blocked streams."""
         stuck: dict[int, Http2Stream] = {}
         blocked = self._blocked
         while blocked and self.has_room and self.send_window > 0 and not self._is_closed:
@@ -189,20 +194,20 @@ class Outgoing(asyncio.Protocol):
         return self._is_choked or self.queued_bytes > most
 
     def defer(self, work: Callable[[], None]) -> bool:
-        """Call ``work`` once the client has read what was sent; False, and no call, if it has."""
+        """Schedule ``work`` for when the client has caught up; False, and no call, if it has."""
         if self.is_full:
             self._deferred.append(work)
             return True
         return False
 
     def pause_writing(self) -> None:
-        """Note that the client reads too slowly."""
+        """Stop sending; disconnect the client if it has left too much unread."""
         self._is_choked = True
         if self.transport.get_write_buffer_size() > self.limits.output_bytes:
             self.transport.abort()
 
     def resume_writing(self) -> None:
-        """Continue to send, as the client reads again."""
+        """Resume sending, now that the client reads again."""
         self._is_choked = False
         self._pump()
 
@@ -215,7 +220,7 @@ class Outgoing(asyncio.Protocol):
             self.node.catch_up()
 
     def _leave(self) -> None:
-        """Close the connection once the last call is answered."""
+        """Close the connection if either side has sent GOAWAY and no stream is left."""
         is_over = self._is_leaving or self._has_parted
         if is_over and not self._streams and not self._is_closed:
             self.flush()

@@ -1,1 +1,1 @@
-"""The messages of etcd's API: their classes, their JSON, and their translation to our requests."""
+"""Translate the messages of etcd's API from and to JSON, and from and to our structs."""

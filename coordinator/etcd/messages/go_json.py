@@ -1,7 +1,7 @@
 """Parse JSON as Go does for etcd's gateway, with Go's error messages. Pure.
 
-As with Go's decoder, behind a value may come another one; a call that takes one message never looks
-there. Bytes that are no text, and halves of surrogate pairs, become U+FFFD.
+As with Go's decoder, several values may follow each other; a unary call reads only the first.
+Invalid UTF-8 and lone surrogates become U+FFFD.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
 _DIGITS_MAX: Final = 25
-"""More than any number of 64 bits has."""
+"""More digits than any 64-bit number has."""
 _VALUE: Final = "looking for beginning of value"
 _PLACES: Final = {
     "Expecting value": _VALUE,
@@ -30,13 +30,13 @@ _PLACES: Final = {
 
 
 class Odd(str):
-    """A number that is no ordinary integer, as it was written."""
+    """The source text of a number that is a float, or too long to be an integer."""
 
     __slots__ = ()
 
 
 class MalformedJson(ValueError):
-    """The text is no valid JSON."""
+    """The text is not valid JSON."""
 
 
 class _Constant(Exception):
@@ -55,10 +55,10 @@ _decoder = json.JSONDecoder(parse_float=Odd, parse_int=_integer, parse_constant=
 
 
 def values(body: bytes) -> Iterator[Any]:
-    """Decode one JSON value after the other.
+    """Yield the JSON values of a body, one after the other.
 
     Raises:
-        MalformedJson: What comes next is no value, or is cut off.
+        MalformedJson: The next value is invalid or truncated.
     """
     text = body.decode(errors="replace")
     at = _after_space(text, 0)
@@ -69,10 +69,10 @@ def values(body: bytes) -> Iterator[Any]:
 
 
 def only(text: str) -> Any:
-    """Decode a text that is a single JSON value.
+    """Decode a text that holds exactly one JSON value.
 
     Raises:
-        MalformedJson: It is not.
+        MalformedJson: The text is invalid, or has no value or several.
     """
     at = _after_space(text, 0)
     if at == len(text):
@@ -108,7 +108,7 @@ def _next(text: str, at: int) -> tuple[Any, int]:
 
 
 def _syntax_error(error: json.JSONDecodeError) -> str:
-    """Give Go's message for a syntax error."""
+    """Return Go's message for a syntax error."""
     if error.pos >= len(error.doc) or error.msg.startswith("Unterminated"):
         return "unexpected EOF"
     return _invalid(error.doc[error.pos], _PLACES.get(error.msg, "in a value"))

@@ -1,9 +1,9 @@
 """Convert protobuf messages from and to JSON, in the dialect of etcd's gateway. Pure.
 
-Bytes are base64, 64-bit numbers are strings in answers and strings or numbers in requests, enums
-are names in answers and names or numbers in requests, fields have the names of the table, and what
-is zero is left out. Requests may write a field's name in camelCase too; unknown fields are ignored.
-What is refused is refused in the words of Go's decoder.
+Bytes are base64. In responses, 64-bit numbers are strings, enums are names, and zero values are
+left out; requests may use numbers for both. Fields have the names in `coordinator.grpc.table`;
+requests may also write them in camelCase, and unknown fields are ignored. Errors have the wording
+of Go's decoder.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def _wrong(text: str) -> StatusError:
     return StatusError(Code.INVALID_ARGUMENT, text)
 
 
-# ---------------------------------------------------------------- answers
+# ---------------------------------------------------------------- responses
 
 
 def to_json(message: Message) -> bytes:
@@ -86,19 +86,19 @@ def _plain_value(field: FieldDescriptor, value: Any) -> Any:
 
 
 def from_json(kind: type[Message], text: bytes) -> Message:
-    """Decode a message; what follows it is ignored.
+    """Decode the first message of a text, and ignore the rest.
 
     Raises:
-        StatusError: It is no JSON, or no such message.
+        StatusError: The text is not JSON, or not a message of this type.
     """
     return next(messages(kind, text), None) or kind()
 
 
 def messages(kind: type[Message], text: bytes) -> Iterator[Message]:
-    """Decode one message after the other.
+    """Yield the messages of a text, one after the other.
 
     Raises:
-        StatusError: The next one is no JSON, or no such message.
+        StatusError: The next value is not JSON, or not a message of this type.
     """
     try:
         for content in go_json.values(text):
@@ -111,7 +111,7 @@ def messages(kind: type[Message], text: bytes) -> Iterator[Message]:
 
 
 def _unfit(value: Any, wanted: str, *, in_full: bool = False) -> StatusError:
-    """Make the error for a value of the wrong type, in the words of Go."""
+    """Make the error for a value of the wrong type, in Go's wording."""
     if value is None:
         given = "null"
     elif isinstance(value, bool):
@@ -195,7 +195,7 @@ def _go_name(enum: EnumDescriptor) -> str:
 
 
 def _number(value: Any, name: str, size: str = "") -> int:
-    """Decode an integer, also one in a string."""
+    """Decode an integer, which may be quoted; `name` is its Go type, `size` its range."""
     if type(value) is str:
         value = go_json.only(value)
         if value is None:
@@ -209,7 +209,7 @@ def _number(value: Any, name: str, size: str = "") -> int:
 
 
 def _bytes(value: Any) -> bytes:
-    """Read standard base64, as strictly as Go does, or, as there, a list of numbers."""
+    """Decode standard base64 or a list of numbers, as strictly as Go does."""
     if isinstance(value, list):
         return bytes(_octet(octet) for octet in value)
     if type(value) is not str:

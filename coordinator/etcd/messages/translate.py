@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 NO_PUT, NO_DELETE = 0, 1
 _NUMBERS = ("version", "create_revision", "mod_revision", "", "lease")
-"""Where a compare keeps its number, by target; a value is kept elsewhere."""
+"""The field that holds a compare's number, by target; the VALUE target has bytes instead."""
 _VALUE_TARGET = 3
 
 
@@ -46,7 +46,7 @@ def put_of(m: Message) -> Put:
 
 
 def range_of(m: Message) -> Range:
-    """Translate a RangeRequest; revisions below 0 stand for the current one."""
+    """Translate a RangeRequest; a negative revision means the current one."""
     return _range_of(m, max(m.revision, 0))
 
 
@@ -87,7 +87,7 @@ def _op_of(m: Message) -> Any:
     if kind == "request_put":
         return put_of(m.request_put)
     if kind == "request_range":
-        # In a transaction etcd takes a negative revision at its word: it may be compacted.
+        # In a transaction etcd takes a negative revision literally, so it may count as compacted.
         return _range_of(m.request_range, m.request_range.revision)
     if kind == "request_delete_range":
         return delete_of(m.request_delete_range)
@@ -122,7 +122,7 @@ def watch_of(m: Message) -> Watch:
 
 
 def key_value(kv: KeyValue) -> Message:
-    """Translate a record."""
+    """Translate a key-value record."""
     return KeyValueMessage(
         key=kv.key,
         create_revision=kv.create_revision,
@@ -143,14 +143,14 @@ def event(change: Event) -> Message:
     else:
         message = EventMessage(kv=key_value(kv))
     before = change.prev_kv
-    # What came and went within one transaction was not there before.
+    # A key that was created in this same revision has no previous value.
     if before is not None and before.create_revision != kv.mod_revision:
         message.prev_kv.CopyFrom(key_value(before))
     return message
 
 
 def put_response(result: PutResult) -> Message:
-    """Translate the result of a put; the header is the caller's."""
+    """Translate the result of a put; the caller adds the header."""
     if result.prev_kv is None:
         return PutResponse()
     return PutResponse(prev_kv=key_value(result.prev_kv))
@@ -173,8 +173,8 @@ def delete_response(result: DeleteResult) -> Message:
 def txn_response(result: TxnResult) -> Message:
     """Translate the result of a transaction.
 
-    The answers inside carry the revision only: up to the first change, that from before the
-    transaction. A nested transaction's header is empty.
+    The headers of inner responses carry only a revision; before the first change, that is the
+    revision from before the transaction. A nested transaction's header is empty.
     """
     response = TxnResponse(succeeded=result.succeeded)
     revision = result.revision
@@ -183,7 +183,7 @@ def txn_response(result: TxnResult) -> Message:
 
 
 def _changes(results: Sequence[Any]) -> bool:
-    """Tell whether any result is of a change."""
+    """Whether any of the results changed a key."""
     return any(
         isinstance(result, PutResult)
         or (isinstance(result, DeleteResult) and result.deleted > 0)
@@ -193,7 +193,7 @@ def _changes(results: Sequence[Any]) -> bool:
 
 
 def _fill_responses(response: Message, results: Sequence[Any], revision: int, last: int) -> int:
-    """Translate results; returns the revision for the results that follow."""
+    """Add results to a response; return the revision for the results that follow."""
     for result in results:
         message = response.responses.add()
         if isinstance(result, PutResult) or (isinstance(result, DeleteResult) and result.deleted):

@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from coordinator.etcd.calls import Call, Served
 
 EVERYTHING: Final = auth.KeyPermission(int(auth.Access.READWRITE), b"", b"\0")
-"""What the role of root allows."""
+"""The permission that is shown for the root role."""
 _Fill = Callable[[Message, Any], None]
 
 
 class AuthService(EtcdService):
-    """Serves etcd's Auth calls; permissions other than those on keys are not shown."""
+    """Serves etcd's Auth calls; only permissions on keys are shown."""
 
     NAME = "etcdserverpb.Auth"
 
@@ -96,4 +96,4 @@ _ROWS: dict[str, tuple[Callable[[Message], Any], _Fill | None]] = {
     "RoleGrantPermission": (_role_grant, None),
     "RoleRevokePermission": (_role_revoke, None),
 }
-"""For each call the request of our operation, and what fills the answer with its result."""
+"""For each method: how to translate its request, and how to fill its response from the result."""

@@ -1,6 +1,6 @@
 """The v3election service: elections among etcd's clients, on user keys.
 
-These elections and those of this program do not exclude each other.
+They are independent of Coordinator's own elections, even under the same name.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The health service of gRPC, for probes and load balancers.
 
-The status is that of this member alone. A member without a leader is serving, as a restart would
-not help.
+The status describes only this member. A member without a leader counts as serving, because a
+restart would not help.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _SERVING, _NOT_SERVING, _SERVICE_UNKNOWN = 1, 2, 3
 WHOLE_SERVER: Final = ""
-"""The one name that has a status, as with etcd: services are not told apart."""
+"""The only service name with a status: like etcd, we don't report on single services."""
 
 
 class HealthService(EtcdService):

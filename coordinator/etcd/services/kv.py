@@ -46,7 +46,7 @@ class KVService(EtcdService):
         self._serve_compact = table[Compact]
 
     def methods(self) -> list[Served]:
-        """Give the methods of the service."""
+        """Return the methods of the service."""
         return [
             Served(self.method("Range"), self._range, self._encode),
             Served(self.method("Put"), self._put, self._encode),
@@ -78,7 +78,7 @@ class KVService(EtcdService):
             self._serve_delete(call, 0, op)
 
     async def _delete_and_show(self, call: Call, op: Delete) -> None:
-        """Delete a range, and answer with the records that it had, however many."""
+        """Delete a range, and answer with its previous records, which may be very many."""
         revision, result = await self.operations.call(op, call.caller)
         await call.answer_long(0, revision, result)
 

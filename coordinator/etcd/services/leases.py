@@ -1,4 +1,4 @@
-"""The Lease service. Leases of our own sessions are hidden."""
+"""The Lease service. The leases of Coordinator's own sessions are hidden from it."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
 
 TTL_SECONDS_MAX = TTL_MS_MAX // 1000
 KEEPALIVES_MAX = 4096
-"""Renewals of one stream that may be under way; more wait until they are answered."""
+"""Renewals that one stream may have in flight; one more fails the call."""
 
 _ID, _TTL = b"\x10", b"\x18"
-"""The tags of both numbers in the answers to a grant and to a renewal."""
+"""Protobuf tags of the ID and TTL fields, in the responses to both a grant and a renewal."""
 
 
 class LeaseService(EtcdService):
@@ -101,7 +101,7 @@ class _Renewals(AuthorizedCall):
         if not self.call.caller.is_login:
             require_unexpired(self.call)
         authorize(leases.node, self.call.caller, LeaseKeepAlive([lease]))
-        # The header is that of the moment before the renewal.
+        # The response gets the header from before the renewal.
         header = leases.headers.now()
         record = leases.node.keyspace.leases.get(lease)
         self._under_way += 1

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _GET, _ACTIVATE, _DEACTIVATE = 0, 1, 2
 _ALARMS: Final = {"NOSPACE": 1, "CORRUPT": 2}
 _CANCEL = 2
-"""The action of a downgrade that ends one."""
+"""The DowngradeAction that cancels a downgrade."""
 _VERSION = re.compile(r"[0-9]+\.[0-9]+(\.[0-9]+)?([-+][0-9A-Za-z.+-]+)?")
 _ALARM_NAMES = {number: name for name, number in _ALARMS.items()}
 
@@ -76,7 +76,7 @@ class MaintenanceService(EtcdService):
 
     def _alarm(self, call: Call, m: Message) -> None:
         if m.action == _GET:
-            # For everybody, as with etcd: /health tells the same.
+            # Needs no permission, as with etcd: /health reports the same.
 
             def ready(error: CoordinatorError | None) -> None:
                 if error is not None:
@@ -130,7 +130,7 @@ class MaintenanceService(EtcdService):
         self.operations.table[LeaderMove](call, 0, LeaderMove(m.targetID or -1))
 
     def _downgrade(self, call: Call, m: Message) -> None:
-        """Refuse every version: no release of etcd could read what is stored here."""
+        """Refuse every target version: no release of etcd can read our data."""
         require_operator(self.node, call.caller)
         if m.action != _CANCEL:
             is_version = _VERSION.fullmatch(m.version) is not None
@@ -162,7 +162,7 @@ class MaintenanceService(EtcdService):
 
 
 def _file_bytes(node: Node) -> int:
-    """Give the size of the state database on disk."""
+    """Return the size of the state database on disk."""
     try:
         return os.stat(Path(node.config.data_dir) / "state.db").st_size
     except OSError:

@@ -33,7 +33,7 @@ class MemberService(EtcdService):
     NAME = "etcdserverpb.Cluster"
 
     def methods(self) -> list[Served]:
-        """Give the methods of the service."""
+        """Return the methods of the service."""
         return [
             self._row("MemberAdd", lambda m: MemberAdd(list(m.peerURLs), is_learner=m.isLearner)),
             self._row("MemberRemove", lambda m: MemberRemove(m.ID)),
@@ -68,8 +68,8 @@ class MemberService(EtcdService):
                 answer = self.method("MemberList").response()
                 call.reply(self._encode(answer, self.node.members()))
 
-        # For everybody, as with etcd. etcd 3.4 lists what the member knows; later clients may ask
-        # for more.
+        # Needs no permission, as with etcd. etcd 3.4 lists the member's local view; newer clients
+        # may ask for a linearizable read.
         self.node.read(ready, serializable=not m.linearizable)
 
     def _encode(self, answer: Message, members: list[MemberInfo]) -> bytes:

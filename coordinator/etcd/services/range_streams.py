@@ -1,4 +1,4 @@
-"""The call RangeStream: a range of any size, in portions that all show one revision."""
+"""The RangeStream call: a range of any size, sent in portions that all show one revision."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def _send(shared: Shared, call: Call, op: Range) -> None:
 
 
 def portions(kvs: list[KeyValue]) -> Iterator[list[KeyValue]]:
-    """Cut records into portions of limited number and size, unless a single one is larger."""
+    """Split records into portions of limited count and size; a larger record is its own portion."""
     portion: list[KeyValue] = []
     size = 0
     for kv in kvs:

@@ -1,7 +1,7 @@
 """The recipe that v3lock and v3election share: a queue of user keys, each under a lease.
 
-A client creates the key ``name/lease`` under its lease, and waits until all keys with that prefix
-that were created earlier are deleted.
+A client creates the key ``name/lease`` under its lease, and waits until all older keys with that
+prefix are deleted.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 SESSION_TTL_SECONDS: Final = 60
 """The TTL of the lease that is granted when a call has none."""
 AGAIN_MS: Final = 1000
-"""After how long, at most, a renewal without an answer is tried again."""
+"""The TTL assumed after a failed renewal; the retry comes after a third of it."""
 
 
 def created_at(key: bytes, revision: int) -> Compare:
@@ -55,11 +55,11 @@ def _settle(answer: asyncio.Future[Any], value: Any) -> None:
 
 
 class Recipe:
-    """One call's use of a lock or election: its key, its lease and its turn.
+    """One call's access to a lock or election.
 
     Args:
         shared: What all services use.
-        call: Who asks.
+        call: The call on whose behalf keys are read and changed.
         name: The name of the lock or election.
     """
 
@@ -71,27 +71,27 @@ class Recipe:
         self.end = prefix_end(self.prefix)
 
     async def ask(self, op: Any) -> Any:
-        """Perform an operation, and give its result.
+        """Perform an operation as the caller, and return its result.
 
         Raises:
-            CoordinatorError: It was refused.
+            CoordinatorError: The operation was refused.
         """
         return (await self.shared.operations.call(op, self._call.caller))[1]
 
     async def change(self, op: Any) -> Any:
-        """Check and make a change of keys, and give its result.
+        """Validate and perform a change of keys, and return its result.
 
         Raises:
-            CoordinatorError: It was refused.
+            CoordinatorError: The change was refused.
         """
         check.check(op, strict=False)
         return await self.ask(op)
 
     def authorize(self) -> int:
-        """Check that the caller may read the keys.
+        """Check that the caller may read the keys; return the number of checks made.
 
         Raises:
-            CoordinatorError: It may not.
+            CoordinatorError: The caller lacks the permission.
         """
         authorize(self._node, self._call.caller, Watch(self.prefix, self.end))
         return 1
@@ -100,7 +100,7 @@ class Recipe:
         """Create the call's key in the queue, unless it exists.
 
         Returns:
-            The key, its create revision, and the revision of the answer.
+            The key, its create revision, and the revision for the response header.
         """
         key = self.prefix + b"%x" % lease
         txn = Txn([created_at(key, 0)], [Put(key, value, lease)], [Range(key)])
@@ -117,15 +117,15 @@ class Recipe:
         """Queue for the lock or election, and wait until the call's turn has come.
 
         Args:
-            lease: What the call's key hangs on; 0 for a new lease.
-            value: What others read in the key.
+            lease: The lease of the call's key; 0 to grant a new one.
+            value: The value of the key.
 
         Returns:
-            The key, its create revision, its lease, and the revision of the answer.
+            The key, its create revision, its lease, and the revision for the response header.
 
         Raises:
-            CoordinatorError: The lease does not exist or cannot be granted, for one.
-            StatusError: The key is gone.
+            CoordinatorError: For example, the lease does not exist or can't be granted.
+            StatusError: The key was deleted while the call waited.
         """
         if not lease:
             lease = int((await self.ask(LeaseGrant(SESSION_TTL_SECONDS * 1000))).lease)
@@ -141,11 +141,11 @@ class Recipe:
         """Wait until every earlier key is deleted, and renew the lease meanwhile.
 
         Returns:
-            The revision at which that was seen.
+            The revision at which the call's key was seen to be the oldest.
 
         Raises:
-            Exhausted: The user has too many streams; a call that waits is one.
-            StatusError: The own key is gone.
+            Exhausted: The user has too many streams; a waiting call counts as one.
+            StatusError: The call's own key was deleted.
         """
         waiting = _WaitingCall(self, self._call)
         keeping = asyncio.ensure_future(self._keep(lease))
@@ -164,7 +164,7 @@ class Recipe:
         return own.revision
 
     def _leave(self, key: bytes, created: int) -> None:
-        """Delete the call's key, as the caller waits no more."""
+        """Delete the call's key because the call has stopped waiting."""
         caller = self._call.caller
         self._node.propose(
             Txn([created_at(key, created)], [Delete(key)]),
@@ -176,7 +176,7 @@ class Recipe:
         )
 
     async def first_at(self) -> tuple[KeyValue | None, int]:
-        """Give the oldest key, which is the owner's, and the revision at which it was read."""
+        """Return the oldest key, which is the owner's, and the revision at which it was read."""
         return await self._first(SortOrder.ASCEND)
 
     async def _first(self, order: SortOrder, created_max: int = 0) -> tuple[KeyValue | None, int]:
@@ -193,7 +193,7 @@ class Recipe:
         return (result.kvs[0] if result.kvs else None), result.revision
 
     async def changed(self, op: Watch) -> list[Event]:
-        """Wait for the next events of a watch; none if their history is compacted."""
+        """Wait for the next events of a watch; empty if its start revision is compacted."""
         authorize(self._node, self._call.caller, op)
         events_seen: asyncio.Future[list[Event]] = asyncio.get_running_loop().create_future()
         hub = self._node.hub
@@ -225,7 +225,7 @@ class Recipe:
 
 
 class _WaitingCall(AuthorizedCall):
-    """A call that waits for its turn; it ends when the caller may not read the keys any more."""
+    """A call that waits for its turn; it ends if the caller may no longer read the keys."""
 
     def __init__(self, recipe: Recipe, call: Call) -> None:
         super().__init__(recipe.shared.serving, call)

@@ -27,13 +27,13 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Watch, WatchItem
 
 FRAGMENT_BYTES = 2 << 20
-"""From here on an answer is cut into parts, for a watch that asked for it."""
+"""Responses of this size or more are split, for watches that asked for fragments."""
 CODEC = "etcd"
-"""The name under which an `EncodedBatch` keeps what `encode_item` made of it."""
+"""The key under which an `EncodedBatch` caches the result of `encode_item`."""
 _WATCH_ID, _FRAGMENT, _EVENT = b"\x10", b"\x38\x01", b"\x5a"
-"""Tags of the fields of an answer that are written by hand."""
+"""Protobuf tags of the WatchResponse fields that are encoded by hand."""
 _NOBODY = _WATCH_ID + varint(-1)
-"""The watch id -1."""
+"""Watch id -1, which marks a progress response for the whole stream."""
 
 
 class WatchService(EtcdService):
@@ -60,7 +60,7 @@ class WatchCall(AuthorizedCall):
         self._fragmented: set[int] = set()
         self._next_id = 0
 
-    # ------------------------------------------------------------- what the client says
+    # ------------------------------------------------------------- requests of the client
 
     def received(self, message: Message) -> None:
         """Create or cancel a watch, or send progress."""
@@ -102,7 +102,7 @@ class WatchCall(AuthorizedCall):
             self._node.catch_up()
 
     def _problem_with(self, number: int, op: Watch) -> str:
-        """Say why a watch can't be created; empty if it can."""
+        """Return the reason why a watch can't be created; empty if it can."""
         if number and number in self._watchers:
             return DUPLICATE_WATCH_ID
         if len(self._watchers) >= self._watches_max:
@@ -123,7 +123,7 @@ class WatchCall(AuthorizedCall):
         return ""
 
     def authorize_again(self) -> int:
-        """End the watches that the caller has no permission for; returns how many were checked."""
+        """Cancel the watches that the caller has no permission for; return the number checked."""
         checked = len(self._ops)
         for number, op in list(self._ops.items()):
             try:
@@ -142,12 +142,12 @@ class WatchCall(AuthorizedCall):
         self.call.fail(0, error)
 
     def _cancel(self, number: int, reason: str = "", compact_revision: int = 0) -> None:
-        """End a watch and tell the client.
+        """Cancel a watch, and notify the client.
 
         Args:
-            number: Its id.
-            reason: Why, unless the client has asked for it.
-            compact_revision: Up to where history is gone, if the watch needs some of that.
+            number: The watch id.
+            reason: The error text; empty if the client asked for it or the history is compacted.
+            compact_revision: The compact revision, if the watch needs history from before it.
         """
         self._watchers.pop(number, None)
         self._ops.pop(number, None)
@@ -160,7 +160,7 @@ class WatchCall(AuthorizedCall):
             cancel_reason=reason,
             compact_revision=compact_revision,
         )
-        # As etcd does, which names no revision with a watch that needs compacted ones.
+        # Like etcd, leave the revision out when a watch is cancelled by compaction.
         revision = 0 if compact_revision else self._node.hub.revision
         self.call.send(self._headers.at(revision) + encoded(answer))
 
@@ -173,7 +173,7 @@ class WatchCall(AuthorizedCall):
     def _tell_progress(self) -> None:
         """Send the stream's progress, unless one of its watches lags.
 
-        Clients take the answer for every watch of the stream, also for those that are further.
+        Clients apply the response to every watch of the stream, even to those that are ahead.
         """
         if all(watcher.state is WatcherState.SYNCED for watcher in self._watchers.values()):
             self.call.send(self._headers.at(self._node.hub.revision) + _NOBODY)
@@ -181,7 +181,7 @@ class WatchCall(AuthorizedCall):
     def _answer(self, answer: Message) -> None:
         self.call.send(self._headers.at(self._node.hub.latest) + encoded(answer))
 
-    # ------------------------------------------------------------- what the hub says
+    # ------------------------------------------------------------- events from the hub
 
     @property
     def is_full(self) -> bool:
@@ -189,14 +189,14 @@ class WatchCall(AuthorizedCall):
         return self.call.is_full
 
     def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
-        """Send an item. Called in the node's turn: it must not raise."""
+        """Send a batch to some watches. Called in the node's turn, so it must not raise."""
         try:
             self._deliver(ids, revision, batch)
         except Exception as error:
             self._node.soon(partial(self.call.fail, 0, error))
 
     def _deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
-        """Send an item; it is encoded once for all of etcd's clients."""
+        """Send a batch, which is encoded only once for all etcd clients."""
         item = batch.item
         if isinstance(item, WatchCancelled):
             for number in ids:
@@ -228,12 +228,12 @@ class WatchCall(AuthorizedCall):
 
 
 def _reason(status: StatusError) -> str:
-    """Format an error as the reason why a watch ends, as etcd's Go clients parse it."""
+    """Format a status as a watch's cancel reason, in the form that etcd's Go clients parse."""
     return f"rpc error: code = {status.code.go_name} desc = {status.message}"
 
 
 def _without_compacted(item: WatchEvents, compacted: int) -> WatchEvents:
-    """Leave out the records that were replaced up to the compact revision: they are history."""
+    """Drop the previous values from events up to the compact revision: they are compacted."""
     events = [
         Event(event.type, event.kv) if event.kv.mod_revision <= compacted else event
         for event in item.events
