@@ -1,4 +1,4 @@
-"""What this member keeps on its disk: the log, the state database, and copies of it.
+"""This member's data on disk: the log, the state database, snapshots and backups.
 
-May import `config`, `metrics` and everything below them. Only this room imports SQLAlchemy.
+May import `config`, `metrics` and everything below them. Only this package imports SQLAlchemy.
 """

@@ -1,9 +1,8 @@
-"""Backups: one file that any SQLite tool can read, and that proves itself unaltered.
+"""Write, verify and restore backups: single SQLite files with a checksum.
 
-Imports only from `coordinator.storage`. A backup is a compact copy of the state database, followed
-by a trailer: a magic word in a block of 512 bytes, and the SHA-256 of everything before the digest.
-SQLite ignores what lies behind its last page; clients of etcd expect whole blocks and a digest of a
-snapshot.
+A backup is a compact copy of the state database, followed by a trailer: a magic word padded to 512
+bytes, and the SHA-256 of everything before the digest. SQLite ignores data after its last page, so
+any SQLite tool can read the file. etcd's clients expect a snapshot to be whole blocks and a digest.
 
 Invariants: the file appears under its name only once it is complete and durable; a backup is never
 used before its digest has been checked.
@@ -43,7 +42,7 @@ TRAILER_BYTES: Final = len(MAGIC) + hashlib.sha256().digest_size
 
 _CHUNK_BYTES: Final = 1 << 20
 _ETCD_MAGIC: Final = bytes.fromhex("edda0ced")
-"""At offset 16 of the databases that etcd's snapshots are."""
+"""The magic number at offset 16 of etcd's snapshot files."""
 _COUNT_KEYS: Final = """
     SELECT count(*) FROM (
         SELECT version, max(mod_revision) FROM versions WHERE space = 0 GROUP BY key
@@ -52,12 +51,12 @@ _COUNT_KEYS: Final = """
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """What a backup holds."""
+    """A summary of a backup."""
 
     size_bytes: int
-    """Of the file, with the trailer."""
+    """The size of the file, including the trailer."""
     sha256: str
-    """In hexadecimal digits, as in the trailer."""
+    """The digest in the trailer, in hexadecimal."""
     schema: str
     """Schema revision."""
     revision: int
@@ -83,7 +82,7 @@ async def save_backup(
         store: The state database.
         target: The file; replaced if it exists.
         write_behind: The queue in front of the database; flushed first.
-        facts: Single facts to add to the copy, such as the id of the cluster.
+        facts: Metadata to add to the copy, such as the cluster id.
 
     Raises:
         DiskFull: The disk is full; the target is untouched.
@@ -120,7 +119,7 @@ def _add_facts(part: Path, facts: Mapping[str, object]) -> None:
 
 
 def _seal_file(part: Path, final: Path) -> None:
-    """Append the trailer, make the file durable and give it its name."""
+    """Append the trailer, sync the file, and rename it to its final name."""
     files = DiskFiles()
     with os_errors(f"writing {final}"):
         with part.open("r+b") as file:
@@ -134,10 +133,10 @@ def _seal_file(part: Path, final: Path) -> None:
 
 
 def verify_backup(path: str | os.PathLike[str]) -> BackupStatus:
-    """Check a backup from its first to its last bit and say what it holds. Blocks.
+    """Verify a backup's checksum, and return its summary. Blocks.
 
     Raises:
-        ArchiveDamaged: It is incomplete, altered, or no backup.
+        ArchiveDamaged: The file is incomplete, altered, or not a backup.
         SchemaTooNew: A newer release made it.
         StorageFailed: It cannot be read.
     """
@@ -170,7 +169,7 @@ def verify_backup(path: str | os.PathLike[str]) -> BackupStatus:
 
 
 def _revisions(facts: Mapping[str, Any]) -> tuple[int, int]:
-    """Return the revision and the compact revision: the first two numbers of the keyspace's."""
+    """Return the revision and the compact revision, which start the keyspace's metadata."""
     if "keyspace" not in facts:
         return 0, 0
     revision, compact_revision, *_ = decode_meta(facts["keyspace"])
@@ -178,7 +177,7 @@ def _revisions(facts: Mapping[str, Any]) -> tuple[int, int]:
 
 
 def _check_digest(source: Path) -> tuple[int, str]:
-    """Return size and digest of an unaltered backup."""
+    """Verify a backup's trailer, and return the file's size and digest."""
     try:
         size = source.stat().st_size
         _refuse_etcd(source)
@@ -214,19 +213,19 @@ def _refuse_etcd(source: Path) -> None:
 def restore_backup(
     source: str | os.PathLike[str], state_path: str | os.PathLike[str]
 ) -> BackupStatus:
-    """Make a new state database from a backup, after checking it. Blocks.
+    """Verify a backup, and create a new state database from it. Blocks.
 
     Args:
         source: The backup.
         state_path: The new database; must not exist.
 
     Returns:
-        What the backup holds.
+        The backup's summary.
 
     Raises:
         ArchiveDamaged: The backup is incomplete or altered.
         SchemaTooNew: A newer release made it.
-        StorageFailed: There is a database already, or the disk failed.
+        StorageFailed: The database exists already, or the disk failed.
         DiskFull: The disk is full.
     """
     _check_digest(Path(source))
@@ -239,7 +238,7 @@ def restore_backup(
         discard(files, str(part))
         create_private_file(part)
         shutil.copyfile(source, part)
-        # The copy is what counts, should the original change meanwhile.
+        # Verify the copy, in case the original has changed meanwhile.
         status = verify_backup(part)
         os.truncate(part, status.size_bytes - TRAILER_BYTES)
         sync_file(files, str(part))

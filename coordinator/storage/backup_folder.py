@@ -1,8 +1,8 @@
-"""A folder of backups that a cluster makes by itself: their names, and which of them may go.
+"""The folder of a cluster's scheduled backups: file names and retention.
 
-Imports only from `coordinator.storage`. A name tells whose the backup is, when it was made and at
-which revision: `coordinator-CLUSTER-20300131T020000Z-REVISION.db`. Files with other names, and
-backups of other clusters, are left alone.
+A name holds the cluster id, the time and the revision:
+`coordinator-CLUSTER-20300131T020000Z-REVISION.db`. Files with other names, and backups of other
+clusters, are left alone.
 """
 
 from __future__ import annotations
@@ -16,11 +16,12 @@ from pathlib import Path
 from typing import Final
 
 PART: Final = ".part"
-"""What the name of a file ends with while it is written."""
+"""The suffix of a backup while it is being written."""
 ABANDONED_SECONDS: Final = 86_400
-"""A part that nobody has written to for so long was left behind by a crash."""
+"""A partial file that was not modified for this long was left behind by a crash."""
 REMOVED_AT_ONCE: Final = 2
-"""How many backups one new one may replace: with a wrong clock, all would seem to be old."""
+"""How many old backups each new one may remove; with a wrong clock, all of them would seem
+expired."""
 
 _NAME: Final = re.compile(r"coordinator-([0-9a-f]{16})-(\d{8}T\d{6}Z)-(\d{1,19})\.db")
 _TIME: Final = "%Y%m%dT%H%M%SZ"
@@ -28,14 +29,14 @@ _TIME: Final = "%Y%m%dT%H%M%SZ"
 
 @dataclass(frozen=True, slots=True)
 class ScheduledBackup:
-    """A backup in the folder, as its name tells.
+    """A backup in the folder, as described by its name.
 
     Attributes:
         path: The file.
-        cluster_id: Whose it is.
+        cluster_id: The cluster that made it.
         saved_ms: When it was made, in Unix time.
-        revision: It holds at least what had happened up to this revision.
-        size_bytes: Of the file.
+        revision: The backup includes at least all changes up to this revision.
+        size_bytes: The size of the file.
     """
 
     path: Path
@@ -50,8 +51,8 @@ class BackupRetention:
     """How many backups to keep; 0 means without limit.
 
     Attributes:
-        count: That many of the newest.
-        age_ms: Those that are younger.
+        count: Keep at most this many, the newest ones.
+        age_ms: Keep only backups younger than this.
     """
 
     count: int = 0
@@ -65,7 +66,7 @@ def backup_name(cluster_id: int, saved_ms: int, revision: int) -> str:
 
 
 def list_backups(folder: Path, cluster_id: int) -> list[ScheduledBackup]:
-    """Return the backups of a cluster, in the order in which they were made; blocks.
+    """Return the backups of a cluster, oldest first. Blocks.
 
     Raises:
         OSError: The folder can't be read.
@@ -78,17 +79,17 @@ def list_backups(folder: Path, cluster_id: int) -> list[ScheduledBackup]:
         saved_ms = timegm(time.strptime(match[2], _TIME)) * 1000
         size = entry.stat().st_size
         backups.append(ScheduledBackup(Path(entry.path), cluster_id, saved_ms, int(match[3]), size))
-    # By revision first: a clock may have been wrong.
+    # Sort by revision first, as a clock may have been wrong.
     return sorted(backups, key=lambda backup: (backup.revision, backup.saved_ms))
 
 
 def surplus(
     backups: list[ScheduledBackup], retention: BackupRetention, now_ms: int
 ) -> list[ScheduledBackup]:
-    """Return the backups that may go now that the last one is there; never that one.
+    """Return the backups that the retention policy removes; never the newest one.
 
     Args:
-        backups: All of them, in the order in which they were made.
+        backups: All backups, oldest first.
         retention: How many to keep.
         now_ms: Unix time.
     """
@@ -103,13 +104,13 @@ def surplus(
 
 
 def remove_abandoned(folder: Path, cluster_id: int, now: float) -> None:
-    """Remove what crashed members have left half written; blocks.
+    """Remove the partial files that crashed members have left. Blocks.
 
     Raises:
-        OSError: It can't be removed.
+        OSError: A file can't be removed.
     """
     for entry in os.scandir(folder):
-        # SQLite may have left a journal beside the part.
+        # This also matches a journal that SQLite left next to the partial file.
         name, part, _ = entry.name.partition(PART)
         match = _NAME.fullmatch(name)
         if part and match is not None and int(match[1], 16) == cluster_id:

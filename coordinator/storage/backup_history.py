@@ -1,7 +1,7 @@
-"""What a backup can be restored to: the revisions whose history it has, and when they happened.
+"""Find the revisions to which a backup can be restored, and their times.
 
-Imports only from `coordinator.storage`. A backup holds all versions of every key that had not been
-compacted when it was made. So it can become the state of each of these revisions.
+A backup holds every key version that was not yet compacted when it was made, so it can be restored
+to any of these revisions.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from coordinator.storage.errors import StateDamaged
 from coordinator.storage.state import decode_meta, select_meta
 
 SAMPLE_MS: Final = 1000
-"""Times are known of one revision a second."""
+"""The time is recorded for one revision per second."""
 _VERSIONS: Final = (
     "SELECT space, key, mod_revision, version, lease FROM versions ORDER BY mod_revision, sub"
 )
@@ -25,16 +25,16 @@ _VERSIONS: Final = (
 
 @dataclass(frozen=True)
 class BackupHistory:
-    """What a backup tells of the past.
+    """The range of revisions in a backup, and their times.
 
     Attributes:
         path: The file.
-        cluster_id: Whose it is.
+        cluster_id: The cluster that made it.
         saved_ms: When it was made, in Unix time; 0 if an earlier release made it.
-        revision: The newest revision that it has.
-        compact_revision: The oldest one.
-        times: When revisions happened, oldest first: Unix time and revision.
-        saved_revision: The newest one at `saved_ms`; later ones came while it was being made.
+        revision: The newest revision in it.
+        compact_revision: The oldest revision in it.
+        times: Samples of (Unix time, revision), oldest first.
+        saved_revision: The newest revision at `saved_ms`; later ones came during the backup.
     """
 
     path: Path
@@ -46,17 +46,17 @@ class BackupHistory:
     saved_revision: int = 0
 
     def has(self, revision: int) -> bool:
-        """Tell whether the state of a revision can be made of it."""
+        """Whether the backup can be restored to a revision."""
         return max(1, self.compact_revision) <= revision <= self.revision
 
     def revision_at(self, moment_ms: int) -> int:
-        """Return the last revision up to a time, at most a second's too early; 0 if unknown."""
+        """Return the last revision up to a time, at most a second too early; 0 if unknown."""
         position = bisect_right(self.times, moment_ms, key=lambda sample: sample[0])
         if not position or moment_ms > self.saved_ms:
             return 0
         clock_ms, revision = self.times[position - 1]
         if moment_ms < clock_ms + SAMPLE_MS:
-            return revision  # Others of the same second may have come later.
+            return revision  # Later revisions of the same second may be after the moment.
         if position < len(self.times):
             return self.times[position][1] - 1
         return self.saved_revision or self.revision
@@ -68,10 +68,10 @@ class BackupHistory:
 
 
 def read_history(path: Path) -> BackupHistory:
-    """Read what a backup tells of the past, without checking the file as a whole; blocks.
+    """Read the history of a backup, without verifying its checksum. Blocks.
 
     Raises:
-        StateDamaged: It is no backup.
+        StateDamaged: The file is not a backup.
         StorageFailed: It can't be read.
     """
     facts = select_meta(path)
@@ -88,13 +88,13 @@ def read_history(path: Path) -> BackupHistory:
 
 @dataclass
 class Differences:
-    """How the state of a revision differs from the newest one of a backup.
+    """What changes if a backup is restored to an earlier revision instead of its newest one.
 
     Attributes:
-        back: Keys that come back.
+        back: Deleted keys that come back.
         former: Keys that get an earlier value.
-        gone: Keys that were made later.
-        records: Records of the cluster's own that differ, but for those that end with a session.
+        gone: Keys that disappear, as they were created later.
+        records: System keys that differ, except those that end with a session.
     """
 
     back: list[bytes] = field(default_factory=list)
@@ -104,7 +104,7 @@ class Differences:
 
 
 def differences(path: Path, revision: int) -> Differences:
-    """Compare the state of a revision with the newest one of a backup; blocks.
+    """Compare the state at a revision with the newest state of a backup. Blocks.
 
     Raises:
         StorageFailed: It can't be read.

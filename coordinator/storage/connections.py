@@ -1,7 +1,7 @@
-"""The engine and connections of SQLAlchemy Core for coroutines.
+"""A minimal asyncio wrapper for the engine and connections of SQLAlchemy Core.
 
-Imports SQLAlchemy and aiosqlite. `sqlalchemy.ext.asyncio` has them as well, but imports the whole
-ORM, which nobody needs here: it would take every member time to start, and memory.
+`sqlalchemy.ext.asyncio` offers the same, but imports the whole ORM, which we don't use and which
+would cost every member start-up time and memory.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ class AsyncConnection:
     """A connection to a database, for one task at a time; get one from `AsyncEngine.connect`."""
 
     def __init__(self, sync_connection: Connection) -> None:
-        """Stand in front of a connection whose driver is asynchronous."""
+        """Wrap a connection whose driver is asynchronous."""
         self.sync_connection = sync_connection
 
     async def execute(self, statement: str, parameters: Row | Sequence[Row] = ()) -> list[Row]:
-        """Run a statement as the driver takes it, and return its rows as plain tuples.
+        """Run a statement in the driver's SQL dialect, and return its rows as plain tuples.
 
         Args:
             statement: The SQL.
-            parameters: Those of the statement; or a list of them, to run it once for each.
+            parameters: The statement's parameters, or a list of them to run it once for each.
         """
         return await greenlet_spawn(self._execute, statement, parameters)
 
@@ -40,30 +40,30 @@ class AsyncConnection:
         return [tuple(row) for row in result.all()] if result.returns_rows else []
 
     async def driver(self) -> Any:
-        """Return what SQLAlchemy stands in front of: a connection of aiosqlite."""
+        """Return the underlying aiosqlite connection."""
         pooled = await greenlet_spawn(getattr, self.sync_connection, "connection")
         return pooled.driver_connection
 
     async def close(self) -> None:
-        """Give the connection back to its engine."""
+        """Return the connection to its engine's pool."""
         await greenlet_spawn(self.sync_connection.close)
 
 
 class AsyncEngine:
-    """Opens connections to a database, and keeps those that are given back.
+    """A pool of connections to a database.
 
     Attributes:
-        sync_engine: The engine behind it, for events.
+        sync_engine: The underlying SQLAlchemy engine, for event listeners.
     """
 
     def __init__(self, url: URL, **options: Any) -> None:
-        """Take what `sqlalchemy.create_engine` takes, with an asynchronous driver."""
+        """Take the arguments of `sqlalchemy.create_engine`; the driver must be asynchronous."""
         self.sync_engine = create_engine(url, **options)
 
     async def connect(self) -> AsyncConnection:
-        """Return a connection that nobody else uses."""
+        """Take a connection from the pool, for exclusive use."""
         return AsyncConnection(await greenlet_spawn(self.sync_engine.connect))
 
     async def dispose(self) -> None:
-        """Close the connections that have been given back."""
+        """Close the idle connections in the pool."""
         await greenlet_spawn(self.sync_engine.dispose)

@@ -1,4 +1,4 @@
-"""Connections to a state database: how it is opened, and what its errors mean.
+"""Open connections to a state database, and translate SQLite's errors.
 
 Imports SQLAlchemy and aiosqlite.
 """
@@ -17,21 +17,22 @@ from coordinator.storage.connections import AsyncEngine
 from coordinator.storage.errors import REMEDY, DiskFull, StateDamaged, StorageError, StorageFailed
 
 WAL_BYTES: Final = 32 << 20
-"""What the write-ahead file keeps once everything in it has been moved into the database."""
+"""The size to which the write-ahead file is truncated after a complete checkpoint."""
 
 CACHE_BYTES: Final = 16 << 20
-"""What each connection keeps of the database in memory."""
+"""The page cache of each connection."""
 
 CACHE: Final = f"cache_size = -{CACHE_BYTES >> 10}"
 SMALL_CACHE: Final = "cache_size = -1024"
-"""For a copy, which is written when it does not fit in the cache."""
+"""The cache size while making a copy, whose pages are written only once they overflow the cache."""
 BUSY_TIMEOUT: Final = "busy_timeout = 10000"
 
 SHRINKABLE: Final = "auto_vacuum = INCREMENTAL"
-"""The pragma with which a database can give pages back; it counts only before the first table."""
+"""The pragma that lets a database release free pages; it works only before the first table
+exists."""
 
 SYNC_PRAGMAS: Final = ("synchronous = FULL", "fullfsync = ON", "checkpoint_fullfsync = ON")
-"""Only with the last two a sync on macOS reaches the disk itself; elsewhere they change nothing."""
+"""On macOS a sync reaches the disk itself only with the last two; elsewhere they have no effect."""
 
 _PRAGMAS: Final = (
     "journal_mode = WAL",
@@ -56,15 +57,15 @@ def open_engine(path: Path, *, is_scratch: bool = False) -> AsyncEngine:
 
     Args:
         path: The file.
-        is_scratch: Whether the file is worthless until it is complete: nothing in it is protected
-            against a crash, and the one who fills it makes it durable.
+        is_scratch: Whether the file is worthless until it is complete. It then has no crash
+            protection, and the caller must sync it.
     """
     url = URL.create("sqlite+aiosqlite", database=str(path))
     return _engine(url, _SCRATCH_PRAGMAS if is_scratch else _PRAGMAS)
 
 
 def open_immutable(path: Path) -> AsyncEngine:
-    """Return an engine for a database that nobody writes to; it creates no file beside it."""
+    """Return an engine for a database that is not being written; it creates no other files."""
     query = {"immutable": "1", "uri": "true"}
     database = f"file:{quote(str(path))}"
     return _engine(URL.create("sqlite+aiosqlite", database=database, query=query), _READING_PRAGMAS)
@@ -73,7 +74,7 @@ def open_immutable(path: Path) -> AsyncEngine:
 def _engine(url: URL, pragmas: tuple[str, ...]) -> AsyncEngine:
     engine = AsyncEngine(
         url,
-        # Transactions are begun and ended in so many words, not by the driver's guess.
+        # We write BEGIN and COMMIT ourselves, instead of letting the driver guess.
         isolation_level="AUTOCOMMIT",
         pool_size=4,
         max_overflow=-1,
@@ -91,7 +92,7 @@ def _engine(url: URL, pragmas: tuple[str, ...]) -> AsyncEngine:
 
 
 def connect_immutable(path: str | os.PathLike[str]) -> sqlite3.Connection:
-    """Open a database that nobody writes to, without creating any file beside it."""
+    """Open a database that is not being written, without creating any other files."""
     return sqlite3.connect(f"file:{quote(os.fspath(path))}?immutable=1", uri=True)
 
 
@@ -108,17 +109,17 @@ def translate_sqlite(error: BaseException, doing: str) -> StorageError:
 
     Args:
         error: What the driver raised, bare or wrapped by SQLAlchemy.
-        doing: What was tried, as in "writing the state database".
+        doing: The failed action, as in "writing the state database".
     """
     error = getattr(error, "orig", None) or error
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if code == sqlite3.SQLITE_FULL:
         return DiskFull(f"no space left while {doing}: {error}")
-    # SQLITE_ERROR: our statements are right, so a table or a column is missing.
+    # Our statements are valid, so SQLITE_ERROR means that a table or a column is missing.
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR):
         return StateDamaged(f"{doing} failed: {error}; {REMEDY}")
     if str(error).startswith("Could not decode to UTF-8"):
-        # Python's own error, without a code. It quotes the row, which may be a secret.
+        # This error comes from Python and has no code. It quotes the row, which may be a secret.
         return StateDamaged(f"{doing} failed: a text is not UTF-8; {REMEDY}")
     if code == sqlite3.SQLITE_IOERR:
         return StorageFailed(f"{doing} failed: {error}; the disk may be full, or it fails")

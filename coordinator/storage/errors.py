@@ -1,4 +1,4 @@
-"""What can go wrong on this member's disk.
+"""Errors of this member's storage.
 
 Imports nothing. The tree is ordered by what the caller has to do about it:
 
@@ -6,12 +6,12 @@ Imports nothing. The tree is ordered by what the caller has to do about it:
     ├─ DiskFull           wait: the disk or the quota of the file system is full; nothing is lost
     ├─ StorageClosed      the log or the database was closed by its owner
     ├─ StorageFailed      stop the process: the disk failed and what it holds is unknown
-    ├─ StorageDamaged     rebuild: what was once durable cannot be read back
+    ├─ StorageDamaged     rebuild: data that was once durable cannot be read back
     │  ├─ LogDamaged      … the log, with file and offset
     │  ├─ StateDamaged    … the state database
-    │  │  └─ FactsDamaged … what a member has to know of it to take part at all
+    │  │  └─ FactsDamaged … its metadata, without which a member cannot take part at all
     │  └─ ArchiveDamaged  … a snapshot stream or a backup file
-    ├─ HistoryGone        ask for a revision that there is
+    ├─ HistoryGone        ask for a revision that exists
     └─ DirectoryRefused   do not start on this data directory
        ├─ DirectoryInUse  … another process holds it
        ├─ DirectoryForeign … it belongs to another member, or to another program
@@ -21,10 +21,10 @@ Imports nothing. The tree is ordered by what the caller has to do about it:
 from typing import Final
 
 SPACE_RETRY_SECONDS: Final = 1.0
-"""How long to wait, unless told otherwise, before trying a full disk again."""
+"""The default pause before retrying after a full disk."""
 
 REMEDY: Final = "restore a backup or, in a cluster, rebuild this member from its peers"
-"""What to do about damage, as messages end with it."""
+"""The advice with which every message about damage ends."""
 
 
 class StorageError(Exception):
@@ -42,8 +42,8 @@ class StorageClosed(StorageError):
 class StorageFailed(StorageError):
     """The disk failed in a way that leaves its content unknown.
 
-    After a failed fdatasync the kernel may have thrown the data away and forgotten the error, so
-    nothing is ever tried again: the process has to stop.
+    After a failed fdatasync the kernel may have discarded the data and cleared the error, so
+    nothing is retried: the process has to stop.
     """
 
 
@@ -57,11 +57,10 @@ class LogDamaged(StorageDamaged):
     Attributes:
         path: The damaged segment.
         offset: Byte offset in it at which reading had to stop.
-        reason: What was found there, in a few words.
+        reason: A short description of the damage.
     """
 
     def __init__(self, path: str, offset: int, reason: str) -> None:
-        """Compose the one-sentence message from the place and the reason."""
         super().__init__(f"log segment {path} is damaged at offset {offset}: {reason}; {REMEDY}")
         self.path = path
         self.offset = offset
@@ -73,9 +72,9 @@ class StateDamaged(StorageDamaged):
 
 
 class FactsDamaged(StateDamaged):
-    """Single facts of the state database were altered, such as the applied index or the voters.
+    """Metadata of the state database was altered, such as the applied index or the voters.
 
-    With them a member could harm the others, so it does not start.
+    With wrong metadata a member could harm the others, so it does not start.
     """
 
 
@@ -84,10 +83,9 @@ class ArchiveDamaged(StorageDamaged):
 
 
 class HistoryGone(StorageError):
-    """A state does not have the revision that is asked for."""
+    """A state does not contain the requested revision."""
 
     def __init__(self, revision: int, first: int, last: int) -> None:
-        """Compose the one-sentence message from the revision and those that there are."""
         super().__init__(f"there is no revision {revision} in it, only {max(1, first)} to {last}")
 
 
@@ -104,7 +102,6 @@ class DirectoryInUse(DirectoryRefused):
     """
 
     def __init__(self, path: str, pid: int) -> None:
-        """Compose the one-sentence message from the directory and the holder."""
         holder = f"process {pid}" if pid else "another process"
         super().__init__(f"data directory {path} is in use by {holder}; stop it first")
         self.path = path
@@ -124,7 +121,6 @@ class SchemaTooNew(DirectoryRefused):
     """
 
     def __init__(self, path: str, revision: str, newest: str) -> None:
-        """Compose the one-sentence message from both revisions."""
         super().__init__(
             f"{path} has revision {revision}, this release knows up to {newest}; "
             "start the newer release again, or restore a backup taken before the upgrade"

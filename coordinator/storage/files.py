@@ -1,7 +1,7 @@
 """The few file operations that storage needs, behind one small interface.
 
-Imports only the standard library. Everything the log does to a disk goes through `Files`, so that
-tests and the simulator can put a disk underneath that fails, fills up or forgets.
+The log accesses the disk only through `Files`, so that tests and the simulator can substitute a
+disk that fails, fills up or loses unsynced data.
 
 Invariants: files are created with mode 0600 and directories with 0700; a name is durable only after
 `sync_directory`.
@@ -50,16 +50,16 @@ class Files(Protocol):
         """Write at `offset` and return how many bytes were written, perhaps fewer than given."""
 
     def truncate(self, fd: int, size: int) -> None:
-        """Cut or extend (with zeros) a file to `size` bytes."""
+        """Truncate a file to `size` bytes, or extend it with zeros."""
 
     def sync_data(self, fd: int) -> None:
-        """Make the content durable; not its time stamps."""
+        """Make the content durable, but not the time stamps."""
 
     def sync(self, fd: int) -> None:
         """Make the content and all attributes durable."""
 
     def rename(self, source: str, target: str) -> None:
-        """Give a file another name in one step, replacing what had that name."""
+        """Rename a file atomically, replacing the target if it exists."""
 
     def unlink(self, path: str) -> None:
         """Remove a name."""
@@ -151,7 +151,7 @@ class DiskFiles:
 
 
 def is_no_space(error: OSError) -> bool:
-    """Whether an error says that the file system, or the quota on it, is full."""
+    """Whether an error means that the file system is full, or the quota on it is used up."""
     return error.errno in _NO_SPACE_ERRNOS
 
 
@@ -159,8 +159,8 @@ def translate(error: OSError, doing: str) -> StorageError:
     """Return the storage error for an operating system error.
 
     Args:
-        error: What the operating system said.
-        doing: What was tried, as in "writing segment 7".
+        error: The operating system's error.
+        doing: The failed action, as in "writing segment 7".
     """
     if is_no_space(error):
         return DiskFull(f"no space left while {doing}: {error}")
@@ -180,7 +180,7 @@ def write_all(files: Files, fd: int, data: bytes, offset: int) -> None:
     """Write all of `data` at `offset`, however many calls that takes.
 
     Raises:
-        OSError: The disk refused; some of the bytes may have been written.
+        OSError: A write failed; some of the bytes may have been written.
     """
     written = files.write(fd, data, offset)
     while written < len(data):
@@ -205,7 +205,7 @@ def read_file(files: Files, path: str) -> bytes:
 
 
 def sync_file(files: Files, path: str) -> None:
-    """Make a file durable that somebody else has written."""
+    """Make a file durable that was written through another descriptor."""
     fd = files.open(path)
     try:
         files.sync(fd)
@@ -214,23 +214,23 @@ def sync_file(files: Files, path: str) -> None:
 
 
 def create_private_file(path: os.PathLike[str]) -> None:
-    """Create an empty file of mode 0600 unless there is a file; SQLite would ask the umask."""
+    """Create an empty file with mode 0600 unless it exists; SQLite would use the umask."""
     os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE))
 
 
 def discard(files: Files, path: str) -> None:
-    """Remove a file that may not be there."""
+    """Remove a file if it exists."""
     with contextlib.suppress(FileNotFoundError):
         files.unlink(path)
 
 
 def write_file(files: Files, directory: str, name: str, data: bytes) -> None:
-    """Create or replace a small file in one durable step.
+    """Create or replace a small file atomically and durably.
 
     After a crash the file has either its old content or the new one.
 
     Raises:
-        OSError: The disk refused; the old content is still there.
+        OSError: The disk failed; the old content is still there.
     """
     final = f"{directory}/{name}"
     beside = f"{final}.tmp"

@@ -1,11 +1,12 @@
-"""Group commit: which of the waiting batches go to disk together, and what becomes of the others.
+"""Group commit: decide which waiting batches are written and synced together.
 
-No thread and no clock: `wal.py` calls `turn` from its thread, and a simulator step by step.
+There is no thread and no clock here: `wal.py` calls `turn` from its thread, and the simulator calls
+it step by step.
 
-Invariants: batches become durable in the order in which they were added, whatever happens; a batch
-is reported once, after it is durable or once it is certain that it never will be. On a full disk
-batches are held back, not refused, so that their order survives; a batch that may use the reserve
-takes those before it along.
+Invariants: batches always become durable in the order in which they were added. Each batch is
+reported once, when it is durable or certain never to be. On a full disk batches are held back
+instead of refused, which preserves their order; a batch that may use the reserve takes all earlier
+ones along.
 """
 
 from collections import deque
@@ -19,30 +20,30 @@ from coordinator.storage.segments import SegmentedLog
 from coordinator.storage.term_runs import BatchSpan, span_of
 
 GROUP_BYTES: Final = 8 << 20
-"""Most bytes of encoded batches in one record; a single batch may be larger."""
+"""The size limit of the encoded batches in one record; a single batch may exceed it."""
 
 _FAILURES: Final = (StorageError, ValueError, AssertionError, OSError)
-"""What writing may meet: the disk, or a broken promise of the caller or of this module."""
+"""Errors that a write can raise: from the disk, or from a bug in the caller or in this module."""
 
 BatchCallback = Callable[[StorageError | None], None]
-"""Told once per batch: None when it is durable, else why it is not and never will be."""
+"""Called once per batch: with None when it is durable, or with the reason why it never will be."""
 
 
 class LogState(Enum):
-    """What the log can do at the moment."""
+    """Whether the log can be written."""
 
     OPEN = "open"
-    """Everything."""
+    """All batches are written."""
     NO_SPACE = "no_space"
-    """The disk is full: only batches submitted with `reserve` are written, as long as there is
-    room in what is already allocated."""
+    """The disk is full: only batches submitted with `reserve` are written, and only while they fit
+    into the space that is already allocated."""
     FAILED = "failed"
-    """Nothing, for good: the disk failed."""
+    """The disk failed; nothing is ever written again."""
     CLOSED = "closed"
 
 
 class WaitingBatch(NamedTuple):
-    """One encoded batch on its way to the disk."""
+    """An encoded batch that waits to be written."""
 
     piece: bytes
     span: BatchSpan
@@ -51,7 +52,7 @@ class WaitingBatch(NamedTuple):
 
 
 def encode_waiting(batch: LogBatch, callback: BatchCallback, *, reserve: bool) -> WaitingBatch:
-    """Return a batch ready to be added.
+    """Encode a batch for `GroupCommit.add`.
 
     Raises:
         ValueError: The indexes of its entries have gaps.
@@ -60,17 +61,16 @@ def encode_waiting(batch: LogBatch, callback: BatchCallback, *, reserve: bool) -
 
 
 class BatchOutcome(NamedTuple):
-    """What one turn decided: these callbacks are due, in this order."""
+    """The result of one turn: the callbacks to call, in order, and their argument."""
 
     callbacks: list[BatchCallback]
     error: StorageError | None
 
 
 class GroupCommit:
-    """The batches that wait for the disk, in front of one log."""
+    """The queue of batches that wait to be written to one log."""
 
     def __init__(self, log: SegmentedLog) -> None:
-        """Stand in front of an open log."""
         self.log = log
         self.state = LogState.OPEN
         self.error: StorageError | None = None
@@ -80,7 +80,7 @@ class GroupCommit:
 
     @property
     def waiting_bytes(self) -> int:
-        """Encoded bytes of the batches that wait; large only while the disk is full."""
+        """The size of the waiting batches; large only while the disk is full."""
         return sum(len(batch.piece) for batch in self._waiting)
 
     @property
@@ -89,10 +89,10 @@ class GroupCommit:
         return bool(self._waiting) and (self.state is not LogState.NO_SPACE or bool(self._take()))
 
     def write_now(self, batch: LogBatch) -> bool:
-        """Make a batch durable that nothing stands in front of and that only extends the log.
+        """Write and sync a batch at once, if the queue is empty and it only extends the log.
 
         Returns:
-            Whether it is durable. If not, it has to be added, and the next turn tells what it met.
+            Whether the batch is durable. If not, `add` it; the next turn reports any error.
         """
         if self._waiting or self._cut_index >= 0 or self.state is not LogState.OPEN:
             return False
@@ -111,18 +111,18 @@ class GroupCommit:
         self._cut_index = max(self._cut_index, index)
 
     def set_space(self, *, has_space: bool) -> None:
-        """Note that the disk got full, or has space again."""
+        """Record that the disk is full, or has space again."""
         if self.state in (LogState.OPEN, LogState.NO_SPACE):
             self.state = LogState.OPEN if has_space else LogState.NO_SPACE
 
     def fail(self, error: StorageError) -> None:
-        """Never write again; the first reason given is kept."""
+        """Stop writing for good; only the first error is kept."""
         if self.error is None:
             self.error = error
             self.state = LogState.FAILED
 
     def turn(self) -> BatchOutcome | None:
-        """Make as many waiting batches durable as one sync can; None if nobody is to be told."""
+        """Write as many waiting batches as one sync can cover; None if no callback is due."""
         if self.error is None:
             group = self._take()
             if not group and self._cut_index < 0:
@@ -140,16 +140,16 @@ class GroupCommit:
         return self._abandon(self.error)
 
     def _note_failure(self, error: Exception) -> None:
-        """Wait for space if that is all there is to an error; otherwise never write again."""
+        """Wait for space if the disk is full; after any other error, stop writing for good."""
         if isinstance(error, DiskFull):
             self.state = LogState.NO_SPACE
         elif isinstance(error, StorageError):
             self.fail(error)
-        else:  # Stop rather than limp.
+        else:  # An unexpected error: stopping is safer than continuing.
             self.fail(StorageFailed(f"the log cannot go on: {error}"))
 
     def close(self) -> BatchOutcome | None:
-        """Give up what still waits."""
+        """Fail all batches that still wait."""
         outcome = self._abandon(self.error or StorageClosed("the log has been closed"))
         if self.error is None:
             self.state = LogState.CLOSED
@@ -173,7 +173,7 @@ class GroupCommit:
         return BatchOutcome(callbacks, error) if callbacks else None
 
     def _take(self) -> list[WaitingBatch]:
-        """Return the batches from the front that go to disk next."""
+        """Return the batches at the front of the queue that are written next."""
         if self.state is LogState.NO_SPACE:
             return self._take_reserve()
         size = 0
@@ -186,7 +186,7 @@ class GroupCommit:
         return group
 
     def _take_reserve(self) -> list[WaitingBatch]:
-        """Return what may use the space that is left, as far as it fits there."""
+        """Return the batches up to the last one with `reserve`, as far as they still fit."""
         count = 0
         for position, batch in enumerate(self._waiting, 1):
             if batch.reserve:

@@ -1,19 +1,19 @@
-"""The data directory of one member: its lock, and who it belongs to.
+"""The data directory of one member: its lock and its identity.
 
-Imports only from `coordinator.storage`. Layout:
+Layout:
 
     lock            held by the running process, contains its process id
     log/identity    member id, data-directory id and cluster id
     log/*.log       the Raft log, with term and vote
     state.db        the state database
     backup.tmp      a backup while it is being made
-    tls/            certificates of our own making; may be there before anything else
+    tls/            self-generated certificates; may exist before anything else
 
-The identity lies beside the log and not in the database: both are rebuilt from peers, but a member
-that has lost its votes must not come back as itself.
+The identity is stored with the log, not in the database. Both can be rebuilt from peers, but a
+member that has lost its votes must not rejoin under its old id.
 
-Invariants: at most one process; the identity is written once the log exists and never changes,
-except that the cluster id may be filled in.
+Invariants: at most one process uses the directory. The identity is written once the log exists, and
+never changes, except that the cluster id may be filled in.
 """
 
 import errno
@@ -53,26 +53,26 @@ _IDENTITY: Final = "identity"
 _BACKUP: Final = "backup.tmp"
 _TLS: Final = "tls"
 REPLICA: Final = "replica"
-"""Whom a directory belongs to whose log another system keeps."""
+"""The name of the identity file in the directory of a replica on a shared log."""
 _OURS: Final = (_LOCK, _LOG, _STATE, "lost+found")
 
 
 class MemberIdentity(msgspec.Struct, frozen=True, kw_only=True):
-    """Who a data directory belongs to."""
+    """The member that a data directory belongs to."""
 
     member_id: int
-    """The member of the cluster; a positive 63-bit number."""
+    """A positive 63-bit number."""
     directory_id: int
-    """Drawn when the directory was made: tells it from any other of the same member."""
+    """Chosen at random for each new directory, to distinguish it from others of the same member."""
     cluster_id: int
     """0 as long as the cluster is not known."""
 
 
 class _IdentityFile(msgspec.Struct, kw_only=True):
-    """The content of the file: ids in the notation of the tools, and a checksum over them.
+    """The content of the identity file: the ids in hexadecimal, and a checksum over them.
 
     Attributes:
-        format: The format of the cluster; a release that does not know it must not open this.
+        format: The cluster's format; a release that does not know it must refuse the directory.
     """
 
     format: int
@@ -83,7 +83,7 @@ class _IdentityFile(msgspec.Struct, kw_only=True):
 
 
 def backup_path(data_dir: str | os.PathLike[str]) -> Path:
-    """Return where in a data directory a backup is made before it is sent away."""
+    """Return the path in a data directory at which a backup is built before it is sent."""
     return Path(data_dir) / _BACKUP
 
 
@@ -91,30 +91,29 @@ class DataDirectory:
     """A data directory locked by this process. Get one from `open`."""
 
     def __init__(self, path: Path, lock_fd: int, files: Files) -> None:
-        """Stand for a locked directory; use `open` instead."""
         self.path = path
         self.log_path = path / _LOG
         self.state_path = path / _STATE
         self.identity: MemberIdentity | None = None
-        """Who it belongs to; None in a new directory."""
+        """None in a new directory."""
         self.format = 1
-        """The format of its cluster, as far as it is noted here."""
+        """The cluster's format, as last recorded here."""
         self._lock_fd = lock_fd
         self._files = files
 
     @classmethod
     def open(cls, path: str | os.PathLike[str], files: Files | None = None) -> "DataDirectory":
-        """Lock a data directory, creating it if need be, and read whom it belongs to.
+        """Lock a data directory, creating it if necessary, and read its identity.
 
-        The folder it lies in must exist.
+        Its parent must exist.
 
         Raises:
             DirectoryInUse: Another process has locked it.
-            DirectoryForeign: It holds something that is not ours.
+            DirectoryForeign: It holds files of another program, or a replica's cache.
             StorageDamaged: Its identity is lost or altered.
             SchemaTooNew: A newer release wrote it.
             DiskFull: The disk is full.
-            StorageFailed: The disk failed, or the rights do not suffice.
+            StorageFailed: The disk failed, or permissions are missing.
         """
         files = files or DiskFiles()
         folder = Path(path)
@@ -144,14 +143,14 @@ class DataDirectory:
         return directory
 
     def create_identity(self, member_id: int, cluster_id: int = 0) -> MemberIdentity:
-        """Say whom a new directory belongs to, durably. Call it once the log exists.
+        """Write the identity of a new directory, durably. Call this once the log exists.
 
         Args:
             member_id: The member.
             cluster_id: The cluster; 0 if it is not known yet.
 
         Raises:
-            DirectoryForeign: It belongs to somebody already.
+            DirectoryForeign: The directory already has an identity.
             DiskFull: The disk is full.
             StorageFailed: The disk failed.
         """
@@ -160,7 +159,7 @@ class DataDirectory:
         return self._write_identity(new_identity(member_id, cluster_id))
 
     def change_cluster(self, cluster_id: int) -> MemberIdentity:
-        """Let the member be one of another cluster from now on, durably.
+        """Replace the cluster id in the identity, durably.
 
         Raises:
             DirectoryForeign: The directory does not belong to any member yet.
@@ -170,7 +169,7 @@ class DataDirectory:
         return self._write_identity(msgspec.structs.replace(self.require(), cluster_id=cluster_id))
 
     def raise_format(self, format: int) -> None:
-        """Note that the cluster has a later format, durably: older releases refuse the directory.
+        """Record a newer cluster format durably, so that older releases refuse the directory.
 
         Raises:
             DirectoryForeign: The directory does not belong to any member yet.
@@ -185,17 +184,17 @@ class DataDirectory:
             raise
 
     def require(self) -> MemberIdentity:
-        """Return whom the directory belongs to.
+        """Return the identity.
 
         Raises:
-            DirectoryForeign: It does not belong to any member yet.
+            DirectoryForeign: The directory does not belong to any member yet.
         """
         if self.identity is None:
             raise DirectoryForeign(f"data directory {self.path} does not belong to any member yet")
         return self.identity
 
     def close(self) -> None:
-        """Let go of the lock."""
+        """Release the lock."""
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
             self._lock_fd = -1
@@ -224,7 +223,7 @@ class DataDirectory:
 
 
 def refuse_foreign(folder: Path) -> None:
-    """Refuse a directory in which there is something, but nothing of ours."""
+    """Refuse a directory that is not empty but holds none of our files."""
     try:
         names = [name for name in os.listdir(folder) if name != _TLS]
     except FileNotFoundError:
@@ -239,7 +238,7 @@ def refuse_foreign(folder: Path) -> None:
 
 
 def _refuse_replica(folder: Path) -> None:
-    """Refuse what holds no member, but what a replica has read of a log that others keep."""
+    """Refuse a directory that is the cache of a replica on a shared log."""
     if (folder / REPLICA).exists():
         raise DirectoryForeign(
             f"{folder} is the cache of a replica whose log another system keeps: name that log "
@@ -249,7 +248,7 @@ def _refuse_replica(folder: Path) -> None:
 
 
 def lock_directory(folder: Path) -> int:
-    """Lock the directory and leave the process id in the lock file."""
+    """Lock the directory, write our process id to the lock file, and return its descriptor."""
     fd = os.open(folder / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -272,7 +271,7 @@ def new_identity(member_id: int, cluster_id: int) -> MemberIdentity:
 
 
 def encode_identity(identity: MemberIdentity, format: int) -> bytes:
-    """Write whom a directory belongs to, and the format of its cluster."""
+    """Encode the identity file."""
     ids = [f"{number:016x}" for number in msgspec.structs.astuple(identity)]
     checksum = f"{google_crc32c.value(' '.join(ids).encode()):08x}"
     content = _IdentityFile(
@@ -286,7 +285,7 @@ def encode_identity(identity: MemberIdentity, format: int) -> bytes:
 
 
 def decode_identity(path: Path, content: bytes) -> tuple[MemberIdentity, int] | None:
-    """Return whom the directory belongs to, and the format of its cluster."""
+    """Decode the identity file to the identity and the cluster's format; None if it is damaged."""
     try:
         facts = msgspec.json.decode(content, type=_IdentityFile)
         identity = MemberIdentity(

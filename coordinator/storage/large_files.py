@@ -1,9 +1,8 @@
-"""Gives the space of large files back in portions, so that nobody waits until all of it is free.
+"""Free large files in portions, so that removing them does not stall the member.
 
-Imports only the standard library. To free a large file takes long: whoever removes it, or closes
-it as the last one, stands still meanwhile. So does the next sync of the log, because the file
-system frees the blocks in the same transaction. Only for files that nobody else can have open, as
-they would find them empty.
+Freeing a large file is slow. It blocks the thread that removes the file or closes it last, and also
+the next sync of the log, because the file system frees the blocks in the same transaction. Use this
+only for files that nothing else can have open, as a reader would find them truncated.
 """
 
 from __future__ import annotations
@@ -14,14 +13,14 @@ import os
 from typing import BinaryIO, Final
 
 PORTION_BYTES: Final = 8 << 20
-"""How much is freed before the disk is waited for."""
+"""Bytes freed between two syncs."""
 
 
 def remove_large(path: str | os.PathLike[str]) -> None:
-    """Remove a file that may be large, or may not be there; blocks. Its name goes first.
+    """Unlink a possibly large file if it exists, and then free it in portions. Blocks.
 
     Raises:
-        OSError: It can't be removed.
+        OSError: The file can't be removed.
     """
     with contextlib.suppress(FileNotFoundError), open(path, "r+b") as file:
         os.unlink(path)
@@ -29,7 +28,7 @@ def remove_large(path: str | os.PathLike[str]) -> None:
 
 
 def free(file: BinaryIO) -> None:
-    """Empty a file that is open for writing, from its end; blocks."""
+    """Truncate a file that is open for writing to zero, in portions. Blocks."""
     fd = file.fileno()
     size = os.fstat(fd).st_size
     while size > 0:
@@ -39,10 +38,10 @@ def free(file: BinaryIO) -> None:
 
 
 def close_nameless(file: BinaryIO) -> None:
-    """Have a thread free and close a file that has lost its name; nobody waits for that."""
+    """Free and close an unlinked file in a background thread, without waiting for it."""
     try:
         asyncio.get_running_loop().run_in_executor(None, _free_and_close, file)
-    except RuntimeError:  # The program ends: there is no loop, or its threads have ended.
+    except RuntimeError:  # The program is exiting: there is no loop, or its executor is shut down.
         file.close()
 
 

@@ -1,10 +1,11 @@
-"""Bringing a state database to the schema of this release.
+"""Create a state database, or migrate it to the schema of this release.
 
-Imports Alembic only when there is something to migrate: a start with an up-to-date database must
-not pay for it. The scripts lie beside the package in a checkout and inside it in a wheel.
+Alembic is imported only when there is something to migrate, so that a start with an up-to-date
+database does not pay for it. The scripts are next to the package in a checkout, and inside it in a
+wheel.
 
-Invariants: a database of an unknown revision is refused and left alone; a migration that stops half
-way leaves the old schema.
+Invariants: a database of an unknown revision is refused and left alone; an interrupted migration
+leaves the old schema.
 """
 
 import os
@@ -30,10 +31,10 @@ _PACKAGE: Final = Path(__file__).resolve().parent.parent
 
 
 def migrations_directory() -> Path:
-    """Return the folder of the migration scripts, of the wheel or else of the checkout.
+    """Return the folder of the migration scripts, in the wheel or else in the checkout.
 
     Raises:
-        StorageFailed: Neither is there: the installation is incomplete.
+        StorageFailed: Neither exists: the installation is incomplete.
     """
     for folder in (_PACKAGE / "_alembic", _PACKAGE.parent / "alembic"):
         if (folder / "env.py").is_file():
@@ -46,7 +47,7 @@ def schema_revision(path: str | os.PathLike[str], *, is_immutable: bool = False)
 
     Args:
         path: The database.
-        is_immutable: Whether nobody writes to it, so that no file beside it is needed.
+        is_immutable: Whether it is not being written, so that SQLite needs no other files.
 
     Raises:
         StateDamaged: The file is not a state database.
@@ -75,7 +76,7 @@ def _revision(connection: sqlite3.Connection, path: str | os.PathLike[str]) -> s
 
 
 def upgrade(path: str | os.PathLike[str], revision: str = SCHEMA_HEAD) -> None:
-    """Create a state database, or bring it up to date. Blocks; not for a running event loop.
+    """Create a state database, or bring it up to date. Blocks, so keep it off the event loop.
 
     Args:
         path: The database; its folder must exist.
@@ -133,7 +134,7 @@ def run_migrations(path: str | os.PathLike[str], revision: str) -> None:
 def alembic_config(path: str | os.PathLike[str]) -> "Config":
     """Return the Alembic configuration for one database.
 
-    The address travels in `attributes`, where a percent sign needs no escape.
+    The path is passed in `attributes`, where a percent sign needs no escaping.
     """
     from alembic.config import Config
 

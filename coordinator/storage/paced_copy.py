@@ -1,7 +1,7 @@
-"""Writes the copy of a database in portions, so that nobody waits until all of it is on the disk.
+"""Sync a database copy in portions while it is written, so that it does not stall the log.
 
-A sync of the log also waits for much of what others have written and not synced. Of a large copy
-that would be all: every change would stand still for as long as the disk needs for it.
+A sync of the log also waits for much of the unsynced data of other files. With a large unsynced
+copy, every write would stall until the disk has taken all of it.
 """
 
 from __future__ import annotations
@@ -12,28 +12,28 @@ from typing import Final
 from coordinator.storage.files import DiskFiles
 
 UNSYNCED_BYTES_MAX: Final = 1 << 20
-"""How much of a copy waits for the disk before it is synced."""
+"""The copy is synced whenever it has grown by this much."""
 STEPS_PER_ROW: Final = 4
-"""Instructions of SQLite that copy one, about."""
+"""Approximate number of SQLite instructions that copy one row."""
 STEPS_MIN: Final = 8
 STEPS_MAX: Final = 20_000
-"""Between two looks at the copy: well under a millisecond, where rows are small."""
+"""Upper bound of the instructions between two checks: well under a millisecond with small rows."""
 
 
 def steps_between_looks(size_bytes: int, rows: int) -> int:
-    """Give how many instructions copy a quarter of what may wait, in a database of some size."""
+    """Return how many SQLite instructions copy about a quarter of `UNSYNCED_BYTES_MAX`."""
     rows_of_quarter = UNSYNCED_BYTES_MAX // 4 * rows // max(1, size_bytes)
     return min(STEPS_MAX, max(STEPS_MIN, STEPS_PER_ROW * rows_of_quarter))
 
 
 class PacedCopy:
-    """A file that SQLite copies into, within ``with``; `keep_in_step` is its progress handler.
+    """Context manager for a file that SQLite copies into; `keep_in_step` is the progress handler.
 
     Args:
-        path: The file, which exists.
+        path: The file, which must exist.
 
     Attributes:
-        error: What went wrong when it was synced; the copy ends then.
+        error: The error of a failed sync, which also ends the copy.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
@@ -52,10 +52,10 @@ class PacedCopy:
         self._files.close(fd)
 
     def keep_in_step(self) -> int:
-        """Sync what was written if it is much; called by the thread that copies.
+        """Sync the copy if it has grown enough; called by the copying thread.
 
         Returns:
-            Whether to give up, as SQLite wants to know it.
+            Nonzero to make SQLite abort the copy.
         """
         if self._fd < 0:
             return 0

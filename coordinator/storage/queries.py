@@ -1,4 +1,4 @@
-"""Statements on one connection of a state database, past the row objects of SQLAlchemy."""
+"""Run statements on a connection to a state database, bypassing SQLAlchemy's row objects."""
 
 from collections.abc import AsyncIterator
 from typing import Any, Final
@@ -24,13 +24,13 @@ async def stream_rows(
 ) -> AsyncIterator[list[Any]]:
     """Yield the rows of a query in lists of plain tuples.
 
-    Goes past SQLAlchemy's row objects, straight to the driver: a start reads every row there is.
+    This uses the driver directly, for speed: a start reads every row of the database.
 
     Args:
-        connection: Where to read; a pinned one, to see one state.
+        connection: The connection; use a pinned one to see a consistent state.
         query: The statement, without parameters.
-        batch_rows: Most rows per list.
-        batch_bytes: About the most bytes per list; 0 for no limit.
+        batch_rows: The maximum number of rows per list.
+        batch_bytes: The approximate maximum of bytes per list; 0 for no limit.
     """
     driver = await connection.driver()
     count = batch_rows if not batch_bytes else 1
@@ -39,13 +39,13 @@ async def stream_rows(
             while rows := await cursor.fetchmany(count):
                 yield list(rows)
                 if batch_bytes:
-                    # Values may have a megabyte each: only then is the next list made longer.
+                    # A value can be a megabyte, so size the next list by the rows just read.
                     each = max(1, sum(map(row_bytes, rows)) // len(rows))
                     count = max(1, min(batch_rows, batch_bytes // each, count * 8))
 
 
 def row_bytes(row: tuple[Any, ...]) -> int:
-    """Return about how much a row of any table takes."""
+    """Estimate the size of a row of any table."""
     return 8 * len(row) + sum(len(field) for field in row if isinstance(field, bytes))
 
 
@@ -54,5 +54,5 @@ async def roll_back(connection: AsyncConnection) -> None:
     try:
         await connection.execute("ROLLBACK")
     except exc.SQLAlchemyError:
-        # The error that led here is the one to report.
+        # The caller reports the original error instead.
         return

@@ -1,25 +1,26 @@
 """One record of the log: the bytes of one synced batch.
 
-Imports `wire` and nothing that touches a disk. A record is
+This module does no I/O. A record is
 
     magic     4 bytes
     checksum  4        CRC-32C of the next four fields
     length    4        bytes of the body
     body sum  4        CRC-32C of the body
-    epoch     8        which opening of the log wrote it; never falls along the log
+    epoch     8        counts the openings of the log; never decreases along the log
     previous  8        log position at which the previous synced batch ended
     body      length   MessagePack array of `StoredBatch`, then one closing byte
 
-A body with long runs of zeros is stored masked: its first byte is `MASKED`, and all between that
-and the closing byte is combined with a pad that follows from the salt.
+A body with long runs of zeros is stored masked: its first byte is `MASKED`, and everything between
+that and the closing byte is XORed with a pad derived from the salt.
 
 All integers are little-endian. Both checksums start from a salt that differs from log to log and
 from segment to segment, so that neither a stray segment nor bytes chosen by a client inside a value
 can pass for a record.
 
 Invariants: a record is written only after the previous one is durable. So at most the last record
-of a log can be torn, and a valid header vouches for everything before its `previous`. Unwritten
-space is zero, and what a record puts into a sector never is: a sector of zeros was not written.
+of a log can be torn, and a valid header proves that everything before its `previous` was durable.
+Unwritten space is zero, and a record never fills a sector with zeros: such a sector was not
+written.
 """
 
 import hashlib
@@ -35,16 +36,16 @@ MAGIC: Final = b"\xc1LOG"
 """Starts with the one byte that MessagePack never uses."""
 
 CLOSING: Final = b"\xa5"
-"""Ends every body. Unwritten space is zero: a body without it was not written to its end."""
+"""The last byte of every body. Unwritten space is zero, so a body without it is incomplete."""
 
 SECTOR_BYTES: Final = 512
-"""The least a disk writes in one piece, if it writes it at all."""
+"""The unit that a disk writes atomically."""
 
 MASKED: Final = 0xC1
 """First byte of a masked body; MessagePack never begins with it."""
 
 _ZEROS: Final = bytes(SECTOR_BYTES // 2)
-"""A whole sector that holds at most one other byte has such a run."""
+"""Any sector with at most one nonzero byte contains this run of zeros."""
 _PAD_BYTES: Final = 4093
 
 _FIELDS: Final = struct.Struct("<IIQQ")
@@ -56,9 +57,9 @@ BODY_OVERHEAD_BYTES: Final = _ARRAY_32.size + len(CLOSING)
 
 
 class CutMark(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Everything up to an index has been dropped from the log.
+    """Records that all entries up to an index have been dropped from the log.
 
-    Carries what the dropped segments may have been the last to know.
+    It repeats the state whose only copy may have been in the dropped segments.
     """
 
     index: int
@@ -68,24 +69,24 @@ class CutMark(msgspec.Struct, array_like=True, frozen=True, gc=False):
     first_segment: int
     """Sequence number of the oldest segment that is still needed."""
     hard_state: HardState
-    """The newest one at the time."""
+    """The hard state at the time of the cut."""
 
 
 class LogBatch(msgspec.Struct, array_like=True, gc=False):
-    """What one turn wants to have on disk; durable as a whole or not at all.
+    """The log writes of one turn, which become durable atomically.
 
     Replayed in the order of the fields.
     """
 
     install: SnapshotMetadata | None = None
-    """Reset the log: it continues after this snapshot, and everything else in it is void."""
+    """Resets the log: it continues after this snapshot, and all its entries are discarded."""
     entries: list[Entry] = []
     """Consecutive entries. They may start below the end of the log, and then replace its suffix."""
     hard_state: HardState | None = None
 
 
 class StoredBatch(LogBatch, array_like=True, gc=False):
-    """A batch as it is read back: the log adds its own bookkeeping."""
+    """A batch as it is stored, with the log's own bookkeeping."""
 
     cut: CutMark | None = None
 
@@ -103,7 +104,7 @@ _encoder: Final = msgspec.msgpack.Encoder()
 _decoder: Final = msgspec.msgpack.Decoder(list[StoredBatch])
 
 encode_batch: Final = _encoder.encode
-"""Return the bytes of one `LogBatch` or `StoredBatch`, a piece for `build_record`."""
+"""Encodes a `LogBatch` or `StoredBatch` as a piece for `build_record`."""
 
 
 def salt_of(log_id: bytes, sequence: int) -> int:
@@ -123,7 +124,7 @@ def build_record(pieces: list[bytes], salt: int, epoch: int, previous_end: int) 
 
 
 def _masked(data: bytes, salt: int) -> bytes:
-    """Return data combined with the pad of a salt; doing it twice gives the data back."""
+    """XOR data with the pad of a salt; doing it twice restores the data."""
     pad = hashlib.shake_128(salt.to_bytes(4, "little")).digest(_PAD_BYTES)
     pad = (pad * (len(data) // _PAD_BYTES + 1))[: len(data)]
     mixed = int.from_bytes(data, "little") ^ int.from_bytes(pad, "little")

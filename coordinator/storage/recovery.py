@@ -1,11 +1,12 @@
-"""Reading the log back after a stop of any kind.
+"""Read the log back after a shutdown or a crash.
 
-Replays the records of all segments in order and decides, where reading has to stop, between the two
-possible reasons: the last batch was being written when the machine stopped, which is normal and
-costs nothing that was ever acknowledged; or something that was durable is gone, which is damage.
+Recovery replays the records of all segments in order. Where it can't read on, it distinguishes two
+causes. Either the last batch was being written when the machine stopped, which is normal and loses
+nothing that was acknowledged; or durable data is gone, which is damage.
 
-Invariant: nothing is ever guessed. What is neither the clean end of the log nor a torn last batch
-(`tail.py`) raises LogDamaged; only what was altered where no record ever was is no more than told.
+Invariant: nothing is guessed. Anything other than a clean end or a torn last batch (`tail.py`)
+raises LogDamaged. The only exception is altered space that never held a record, which is merely
+reported.
 """
 
 from dataclasses import dataclass, field
@@ -32,14 +33,14 @@ class LogContents:
     """The entries after the boundary, without gaps."""
     hard_state: HardState = field(default_factory=HardState)
     install: SnapshotMetadata | None = None
-    """The newest snapshot the log was reset to, if that is still on record.
+    """The newest snapshot that the log was reset to, if its record has not been dropped.
 
     If the state database is older than it, the installation was interrupted and has to be finished.
     """
     torn_bytes: int = 0
     """Bytes of a torn last batch that were cut off; 0 after a clean stop."""
     strays: list[str] = field(default_factory=list)
-    """Places, as "FILE at offset N", where the disk altered what was never used."""
+    """Places, as "FILE at offset N", where the disk altered unused space."""
 
     @property
     def last_index(self) -> int:
@@ -61,7 +62,7 @@ class SegmentSpan:
 
 @dataclass(slots=True)
 class RecoveredLog:
-    """Everything an open log has to know to go on."""
+    """The result of recovery: everything needed to continue writing the log."""
 
     contents: LogContents
     spans: list[SegmentSpan] = field(default_factory=list)
@@ -73,7 +74,7 @@ class RecoveredLog:
     offset: int = segment.RECORDS_START
     """Offset in the last segment at which the next record goes."""
     first_segment: int = 1
-    """Sequence number of the oldest segment that is still needed; older ones can go."""
+    """Sequence number of the oldest segment that is still needed; older ones can be removed."""
     last_record: bytes = b""
     """The record that ends at `offset`; empty if the last segment has none."""
 
@@ -81,24 +82,24 @@ class RecoveredLog:
 class LogReplay:
     """Builds the contents of the log from its batches, strictly in order.
 
-    When older segments have been dropped, the start of the log is not known before the mark that
-    dropped them has been read; `is_anchored` tells.
+    If older segments have been dropped, the start of the log is unknown until the `CutMark` that
+    dropped them has been read; `is_anchored` says whether it is known.
     """
 
     def __init__(self, oldest_segment: int) -> None:
         """Start with an empty log.
 
         Args:
-            oldest_segment: Sequence number of the oldest segment there is.
+            oldest_segment: Sequence number of the oldest segment on disk.
         """
         self.contents = LogContents()
         self.is_anchored = oldest_segment == 1
         self.first_segment = 1
-        """The oldest segment that the newest mark asks for."""
+        """The oldest segment that the newest `CutMark` still needs."""
         self._oldest_segment = oldest_segment
 
     def apply(self, batch: StoredBatch) -> str | None:
-        """Replay one batch; return what is wrong with it, or None."""
+        """Replay one batch; return a description of the problem if it is invalid."""
         if batch.install is not None:
             self._install(batch.install)
         problem = self._append(batch.entries) if batch.entries else None
@@ -135,7 +136,7 @@ class LogReplay:
         self.first_segment = mark.first_segment
         contents.hard_state = mark.hard_state
         if mark.first_segment < self._oldest_segment:
-            # An earlier cut, which has been overtaken: what it kept has been dropped since.
+            # A later cut has superseded this one, and dropped segments that it kept.
             return None
         if not contents.boundary_index <= mark.index <= contents.last_index and (
             self.is_anchored or contents.entries
@@ -149,13 +150,13 @@ class LogReplay:
 
 
 def recover(files: Files, directory: str) -> RecoveredLog | None:
-    """Read the log in `directory`; return None if there is not a single segment.
+    """Read the log in `directory`; return None if it has no segment.
 
     Changes nothing on disk.
 
     Raises:
-        LogDamaged: Something that was durable is missing or altered.
-        OSError: The disk refused.
+        LogDamaged: Data that was durable is missing or altered.
+        OSError: Reading failed.
     """
     numbers = [n for n in map(segment.segment_sequence, files.names(directory)) if n is not None]
     if not numbers:
@@ -167,7 +168,7 @@ def recover(files: Files, directory: str) -> RecoveredLog | None:
 
 
 class _Scan:
-    """Walks the segments in order; holds what has to agree between them."""
+    """Reads the segments in order, and checks that they fit together."""
 
     def __init__(self, files: Files, directory: str, oldest_segment: int) -> None:
         self.files = files
@@ -204,7 +205,7 @@ class _Scan:
             self._note_stray(path, used - 1)
 
     def _look_at_padding(self, path: str, image: bytes) -> None:
-        """The header has its sector to itself: what else is in there has come by itself."""
+        """Report nonzero bytes in the rest of the header's sector, which is never written."""
         padding = image[segment.HEADER_BYTES : segment.RECORDS_START]
         if any(padding):
             self._note_stray(path, segment.HEADER_BYTES + len(padding.rstrip(b"\0")) - 1)
@@ -213,7 +214,7 @@ class _Scan:
         self.log.contents.strays.append(f"{path} at offset {offset}")
 
     def _join(self, path: str, header: segment.SegmentHeader) -> None:
-        """Check that a segment follows the one before it, and vouches for all of it."""
+        """Check that a segment follows the previous one, and that we read all records of that."""
         before = self.log.spans[-1]
         if header.log_id != self.log.log_id:
             raise LogDamaged(path, 0, "the segment belongs to another log")
@@ -282,7 +283,7 @@ class _Scan:
 
 
 def note_batch(spans: list[SegmentSpan], batch: StoredBatch) -> None:
-    """Keep the `last_index` of the segments right after a batch went to the last of them."""
+    """Update the `last_index` of the segments for a batch in the last of them."""
     if batch.install is not None:
         limit_spans(spans, batch.install.index)
     if batch.entries:
@@ -291,6 +292,6 @@ def note_batch(spans: list[SegmentSpan], batch: StoredBatch) -> None:
 
 
 def limit_spans(spans: list[SegmentSpan], index: int) -> None:
-    """Note that no segment is needed for what it holds above `index`: that was written anew."""
+    """Cap the `last_index` of all segments, as the entries above `index` were replaced."""
     for span in spans:
         span.last_index = min(span.last_index, index)

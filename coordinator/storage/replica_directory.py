@@ -1,13 +1,13 @@
-"""The data directory of a replica whose log another system keeps: a cache, and nothing more.
+"""The data directory of a replica on a shared log, which is only a cache.
 
-Imports only from `coordinator.storage`. Layout:
+Layout:
 
     lock            held by the running process, contains its process id
     replica         replica id, directory id and cluster id
     state.db        the state database
-    tls/            certificates of our own making
+    tls/            self-generated certificates
 
-Whatever is missing or damaged here is taken from the shared log.
+Anything that is missing or damaged here is restored from the shared log.
 """
 
 import os
@@ -34,13 +34,13 @@ class ReplicaDirectory(DataDirectory):
 
     @classmethod
     def open(cls, path: str | os.PathLike[str], files: Files | None = None) -> "ReplicaDirectory":
-        """Lock a data directory, creating it if need be, and read whom it belongs to.
+        """Lock a data directory, creating it if necessary, and read its identity.
 
         Raises:
             DirectoryInUse: Another process has locked it.
-            DirectoryForeign: It holds something that is not ours, or a member with a log.
+            DirectoryForeign: It holds files of another program, or a member with its own log.
             DiskFull: The disk is full.
-            StorageFailed: The disk failed, or the rights do not suffice.
+            StorageFailed: The disk failed, or permissions are missing.
         """
         files = files or DiskFiles()
         folder = Path(path)
@@ -62,7 +62,7 @@ class ReplicaDirectory(DataDirectory):
         return directory
 
     def _find_identity(self) -> None:
-        """Read whom it belongs to; without that, its state is of no use."""
+        """Read the identity; if there is none, discard the state, which is useless without it."""
         path = self.path / REPLICA
         if os.path.exists(path):
             decoded = decode_identity(path, read_file(self._files, str(path)))
@@ -77,7 +77,7 @@ class ReplicaDirectory(DataDirectory):
             discard(self._files, f"{self.state_path}{suffix}")
 
     def forget_identity(self) -> None:
-        """Have the next start draw a new id, and take the state from the log."""
+        """Remove the identity, so that the next start picks a new id and loads the log's state."""
         discard(self._files, str(self.path / REPLICA))
 
     def create_identity(self, member_id: int, cluster_id: int = 0) -> MemberIdentity:

@@ -1,9 +1,9 @@
 """The tables of the state database.
 
-Imports SQLAlchemy; the one list of tables that the store, the migrations, snapshots and backups
-share. All rows are replicated state: the same on every member that applied the same entries.
+This is the only list of tables; the store, the migrations, snapshots and backups all use it. All
+rows are replicated state: the same on every member that applied the same entries.
 
-To add a table of records: one line in `RECORD_TABLES`, one migration.
+To add a record table, add a line to `RECORD_TABLES` and write a migration.
 """
 
 from typing import Any, Final
@@ -49,7 +49,7 @@ meta: Final = Table(
     Column("value", LargeBinary, nullable=False),
     sqlite_with_rowid=False,
 )
-"""Single facts, in MessagePack: applied_index, revision, chain, …"""
+"""Metadata: named values ("facts") in MessagePack, such as applied_index, revision and chain."""
 
 
 def _record_table(name: str, key: str, key_type: Any) -> Table:
@@ -76,7 +76,7 @@ RECORD_TABLES: Final[dict[str, Table]] = {
         _record_table("audit", "revision", Integer),
     )
 }
-"""Tables of one key and one opaque value: what is not keyed by revision."""
+"""Record tables, with one key and one opaque value per row, for state outside the keyspace."""
 
 _VERSION_TABLE: Final = (
     "CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL, "
@@ -85,7 +85,7 @@ _VERSION_TABLE: Final = (
 
 
 def create_statements() -> list[str]:
-    """Return the SQL that gives an empty database the newest schema, marked as such."""
+    """Return the SQL that creates the newest schema in an empty database, with its revision."""
     dialect = sqlite.dialect()
     tables = [str(CreateTable(table).compile(dialect=dialect)) for table in metadata.sorted_tables]
     mark = f"INSERT INTO alembic_version (version_num) VALUES ('{SCHEMA_HEAD}')"
@@ -93,7 +93,7 @@ def create_statements() -> list[str]:
 
 
 def insert_statement(table: Table, verb: str = "INSERT", rows: int = 1) -> str:
-    """Return the SQL that inserts whole rows of a table; `verb` may say OR REPLACE."""
+    """Return the SQL that inserts whole rows into a table; `verb` may add OR REPLACE."""
     marks = ", ".join("?" * len(table.columns))
     values = ", ".join([f"({marks})"] * rows)
     return f"{verb} INTO {table.name} ({', '.join(table.columns.keys())}) VALUES {values}"

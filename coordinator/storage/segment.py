@@ -1,10 +1,10 @@
-"""One file of the log: its header, its name, and how it is laid out.
+"""One segment file of the log: its header, its name and its layout.
 
 A segment is filled with zeros when it is created, so that a later fdatasync has no metadata to
-write. Its first sector holds the header alone; records follow, and what is left is zero.
+write. The first sector holds only the header; records follow, and the rest is zero.
 
-Positions: the log is one line of bytes that starts at 0 and never restarts; a segment covers
-[base, base + size) of it.
+Log positions count bytes across all segments, from 0 on; a segment covers the positions [base, base
++ size).
 """
 
 import struct
@@ -29,7 +29,7 @@ _FIELDS: Final = struct.Struct("<II16sQQQQQ")
 
 
 class SegmentHeader(NamedTuple):
-    """What the first sector of a segment says."""
+    """The header in the first sector of a segment."""
 
     log_id: bytes
     """16 random bytes, the same in all segments of a log."""
@@ -38,11 +38,11 @@ class SegmentHeader(NamedTuple):
     base: int
     """Log position of the first byte of the file."""
     size: int
-    """Bytes of the file."""
+    """The size of the file in bytes."""
     previous_end: int
     """Log position at which the last record before this segment ended."""
     epoch: int
-    """Epoch of the log when the segment was begun."""
+    """Epoch of the log when the segment was started."""
 
     def encode(self) -> bytes:
         """Return the bytes for the start of the file."""
@@ -91,11 +91,11 @@ def segment_sequence(name: str) -> int | None:
 def create_zeroed(files: Files, path: str, size: int) -> int:
     """Create a file of `size` zeros, durably, and return its descriptor.
 
-    Written and synced piece by piece, so that a sync of the log next to it never waits for more
-    than one piece. Leaves nothing behind when it fails.
+    The file is written and synced in pieces, so that a concurrent sync of the log never waits for
+    more than one piece. It is removed if that fails.
 
     Raises:
-        OSError: The disk refused.
+        OSError: A write or a sync failed.
     """
     fd = files.create(path)
     try:

@@ -1,10 +1,10 @@
-"""The segmented log itself: appends records, begins new segments, drops old ones.
+"""The segmented log: append records, start new segments, and drop old ones.
 
-One thread at a time; blocks. `wal.py` puts a thread around it, and a simulator runs it step
-by step. What a batch means is not looked at here beyond its indexes and terms.
+Methods block, and are for one thread at a time. `wal.py` runs them in a thread, and the simulator
+step by step. Only the indexes and terms of a batch matter here, not the content of its entries.
 
-Invariants: a record never spans two segments; it is written only after the previous one is
-durable; when an operation raises DiskFull the log is as before it; after any other failure the log
+Invariants: a record never spans two segments, and is written only after the previous one is
+durable. An operation that raises DiskFull leaves the log unchanged; after any other failure the log
 must not be used again.
 """
 
@@ -34,12 +34,11 @@ _TEMPORARY: Final = "new-segment.tmp"
 
 
 class SegmentedLog:
-    """An open log on a disk. See the module docstring for what holds between its methods."""
+    """An open log on a disk; get one from `open_segments`. See the module for its invariants."""
 
     def __init__(
         self, files: Files, directory: str, state: RecoveredLog, segment_bytes: int
     ) -> None:
-        """Take over a recovered log; use `open_segments` instead."""
         self._files = files
         self._directory = directory
         self._segment_bytes = segment_bytes
@@ -59,7 +58,7 @@ class SegmentedLog:
 
     @property
     def room_bytes(self) -> int:
-        """Bytes that records can still take in the current segment."""
+        """Free bytes in the current segment."""
         return self._spans[-1].size - self._offset
 
     @property
@@ -69,11 +68,11 @@ class SegmentedLog:
 
     @property
     def has_dropped(self) -> bool:
-        """Whether `remove_dropped` has something to do."""
+        """Whether dropped segments wait for `remove_dropped`."""
         return bool(self._dropped)
 
     def fits(self, pieces_bytes: int) -> bool:
-        """Whether a record of encoded batches of that size fits without any new disk space."""
+        """Whether a record with this many bytes of batches fits without allocating disk space."""
         size = record.record_bytes(pieces_bytes)
         if size <= self.room_bytes:
             return True
@@ -85,11 +84,11 @@ class SegmentedLog:
         Args:
             pieces: The batches, from `record.encode_batch`.
             spans: Their spans, in the same order.
-            cut_index: Drop whole segments up to this index along with it; -1 for none. Files
-                disappear only in `remove_dropped`. Not together with a batch that resets the log.
+            cut_index: Also drop whole segments up to this index; -1 for none. Their files are
+                removed by `remove_dropped`. Not allowed together with a batch that resets the log.
 
         Raises:
-            DiskFull: There is no room; the log is as before.
+            DiskFull: There is no room; the log is unchanged.
             StorageFailed: The disk failed. The log must not be used again.
             ValueError: The entries do not continue the log; nothing was written.
         """
@@ -109,14 +108,14 @@ class SegmentedLog:
             self._drop(mark)
 
     def extend(self, batch: LogBatch) -> bool:
-        """Write a batch that only goes on behind the last entry, in its term, and make it durable.
+        """Fast path of `append` for a batch that only adds entries in the log's last term.
 
         Returns:
-            Whether it is durable. If not, it is another one, or does not fit into the current
-            segment: nothing has happened, and `append` takes it.
+            Whether the batch is durable. If it is another kind of batch, or does not fit into the
+            current segment, nothing has happened, and `append` must write it.
 
         Raises:
-            DiskFull: There is no room; the log is as before.
+            DiskFull: There is no room; the log is unchanged.
             StorageFailed: The disk failed. The log must not be used again.
         """
         entries, terms = batch.entries, self._terms
@@ -133,11 +132,11 @@ class SegmentedLog:
         return True
 
     def _write(self, pieces: list[bytes], size: int) -> None:
-        """Write one record, which has a size and fits into the current segment, and sync it."""
+        """Write and sync one record of `size` bytes, which must fit into the current segment."""
         span, start = self._spans[-1], self._offset
         data = record.build_record(pieces, self._salt, self._epoch, self._end)
         if self._soiled_end:
-            # What a full disk took of a longer record must not show behind this one.
+            # Overwrite the remains of a longer record that a full disk cut short.
             data += bytes(max(0, self._soiled_end - start - size))
         try:
             write_all(self._files, self._fd, data, start)
@@ -161,16 +160,16 @@ class SegmentedLog:
             self._hard_state = span.hard_state
 
     def _sync(self, fd: int, path: str) -> None:
-        """Make a file durable; any failure at all is final, a full disk too."""
+        """Make a file durable; every failure is final, even a full disk."""
         try:
             self._files.sync_data(fd)
         except OSError as error:
             raise StorageFailed(f"syncing {path} failed: {error}") from error
 
-    # Beginning a segment.
+    # Starting a segment.
 
     def prepare_spare(self) -> None:
-        """Prepare the next segment unless it is; the one method another thread may call.
+        """Prepare the next segment unless it is ready; another thread may call this.
 
         Raises:
             DiskFull: The disk is full; nothing is left behind.
@@ -181,7 +180,7 @@ class SegmentedLog:
                 self._spare_fd = self._create(self._segment_bytes, _SPARE)
 
     def _create(self, size: int, name: str) -> int:
-        """Create a zeroed file under a temporary name and then give it its name, durably."""
+        """Create a zeroed file under a temporary name, and rename it to `name`, durably."""
         files = self._files
         temporary = f"{self._directory}/{name}.tmp"
         with os_errors("preparing a log segment"):
@@ -196,7 +195,7 @@ class SegmentedLog:
         return fd
 
     def _begin_segment(self, record_size: int) -> None:
-        """Go over to a new segment with room for a record of the given size."""
+        """Switch to a new segment with room for a record of the given size."""
         size = max(self._segment_bytes, segment.RECORDS_START + record_size)
         if size == self._segment_bytes:
             name = _SPARE
@@ -281,29 +280,29 @@ class SegmentedLog:
     # Opening.
 
     def repair(self, first_segment: int, tail_bytes: int, last_record: bytes) -> None:
-        """Bring the files in order after a stop: part of opening the log.
+        """Repair the files after a shutdown or a crash, as part of opening the log.
 
-        Makes the last record durable, wipes a torn batch, drops segments that a cut had left,
-        adopts the spare segment.
+        This makes the last record durable, wipes a torn batch, removes segments that a cut left
+        behind, and adopts the spare segment.
 
         Args:
             first_segment: The oldest segment that is still needed.
             tail_bytes: Bytes of a torn batch after the last record.
-            last_record: The record before them.
+            last_record: The last intact record.
 
         Raises:
-            OSError: The disk refused.
+            OSError: A file operation failed.
         """
         files, span = self._files, self._spans[-1]
         if files.size(self._fd) != span.size:
             files.truncate(self._fd, span.size)
             files.sync(self._fd)
         if tail_bytes:
-            # Wiped before anything is written behind it: a leftover of this batch must never look
-            # like a record that follows a later, shorter one.
+            # Wipe before any new write: a leftover of this batch must never look like a record that
+            # follows a later, shorter one.
             write_all(files, self._fd, bytes(tail_bytes), self._offset)
-        # What was read may lie in the cache only: the process was killed before its sync, or the
-        # sync failed, after which the cache passes for clean. So the record is written once more.
+        # The record may exist only in the page cache: the process was killed before its sync, or
+        # the sync failed, which marks the pages as clean. So write it once more.
         write_all(files, self._fd, last_record, self._offset - len(last_record))
         files.sync_data(self._fd)
         while self._spans[0].sequence < first_segment:
@@ -339,20 +338,20 @@ def open_segments(
     first_segment_bytes: int = FIRST_SEGMENT_BYTES,
     random_bytes: Callable[[int], bytes] = os.urandom,
 ) -> tuple[SegmentedLog, LogContents]:
-    """Open the log in `directory`, repair what a stop may have left, and return its contents.
+    """Open the log in `directory`, repair it after a crash, and return it with its contents.
 
     Args:
         files: The disk.
         directory: Where the segments are; its parent must exist.
-        create: Begin a new log if there is none. False where one must exist: a member that has
-            voted must not start with an empty log.
+        create: Whether to start a new log if there is none. Pass False where one must exist: a
+            member that has voted must not start with an empty log.
         segment_bytes: Size of new segments.
         first_segment_bytes: Size of the first segment of a new log; small, so that a first start is
             quick.
-        random_bytes: Where the id of a new log comes from.
+        random_bytes: The source of a new log's id.
 
     Raises:
-        LogDamaged: Something that was durable is missing or altered.
+        LogDamaged: Data that was durable is missing or altered.
         DiskFull: There is no room for a new log.
         StorageFailed: The disk failed.
     """

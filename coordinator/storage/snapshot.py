@@ -1,15 +1,15 @@
-"""The state of one member on its way into another: installing a snapshot.
+"""Install a snapshot from another member in place of the state database.
 
-Imports only from `coordinator.storage`; the stream itself is `stream.py`.
+`stream.py` defines the format of the snapshot.
 
-Installation, so that a crash at any step leaves a member that can start:
+The steps are ordered so that the member can start after a crash at any of them:
 
-1. the rows go to a database beside the real one, which is verified and made durable;
-2. the caller notes the snapshot in the log: from here on the old state is void;
-3. `finish_install` puts the new database in the place of the old one.
+1. the rows are written to a second database, which is verified and made durable;
+2. the caller records the snapshot in the log, which makes the old state obsolete;
+3. `finish_install` replaces the old database with the new one.
 
-A start calls `finish_install` with what the log says, before it opens the database: it completes an
-installation that was noted, and removes what is left of one that was not.
+At start, before it opens the database, a member calls `finish_install` with the snapshot index from
+its log. That completes a recorded installation, and removes the remains of an unrecorded one.
 """
 
 import asyncio
@@ -36,17 +36,16 @@ _IMPOSSIBLE_ROWS: Final = (
     exc.InterfaceError,
     exc.ProgrammingError,
 )
-"""What SQLite says of rows that no table of ours can have held."""
+"""SQLite's errors for rows that can't have come from one of our tables."""
 
 
 class SnapshotInstaller:
-    """Writes an incoming snapshot beside the state database.
+    """Writes an incoming snapshot to a second database next to the state database.
 
     Call `write` for each chunk in order, then `finish`, or `abort` at any time. One task only.
     """
 
     def __init__(self, state_path: str | os.PathLike[str]) -> None:
-        """Prepare to write beside the database at `state_path`; nothing happens on disk yet."""
         self._path = Path(f"{os.fspath(state_path)}{INSTALL_SUFFIX}")
         self._engine = open_engine(self._path, is_scratch=True)
         self._connection: AsyncConnection | None = None
@@ -54,16 +53,16 @@ class SnapshotInstaller:
 
     @property
     def header(self) -> SnapshotHeader | None:
-        """What the snapshot is of; None before the first chunk."""
+        """The snapshot's header; None before the first chunk."""
         return self._reader.header
 
     async def write(self, chunk: bytes) -> None:
-        """Take the next chunk.
+        """Write the next chunk.
 
         Raises:
             ArchiveDamaged: The chunk does not continue the snapshot.
             SchemaTooNew: A newer release made it.
-            DiskFull: The disk is full; only `abort` is left.
+            DiskFull: The disk is full; the caller must `abort`.
             StorageFailed: The disk failed.
         """
         part = self._reader.take(chunk)
@@ -74,10 +73,10 @@ class SnapshotInstaller:
             await self._insert(self._connection, part)
 
     async def finish(self) -> SnapshotHeader:
-        """Make the complete snapshot durable beside the database and return its header.
+        """Make the complete snapshot durable, and return its header.
 
         Raises:
-            ArchiveDamaged: Its end is missing.
+            ArchiveDamaged: The end of the snapshot is missing.
             DiskFull: The disk is full.
             StorageFailed: The disk failed.
         """
@@ -90,7 +89,7 @@ class SnapshotInstaller:
         return header
 
     async def open(self) -> StateStore:
-        """Open what `finish` made durable, to read it where it lies; close it before it moves.
+        """Open the finished snapshot for reading; close it before `finish_install` moves it.
 
         Raises:
             StateDamaged: It cannot be read back.
@@ -98,7 +97,7 @@ class SnapshotInstaller:
         return await StateStore.open_beside(self._path)
 
     async def abort(self) -> None:
-        """Remove what has been written, finished or not."""
+        """Remove the snapshot, finished or not."""
         await self._close()
         await asyncio.to_thread(_remove_install, self._path)
 
@@ -145,15 +144,15 @@ def _remove_install(path: Path) -> None:
 
 
 def finish_install(state_path: str | os.PathLike[str], index: int | None) -> bool:
-    """Put a noted snapshot in the place of the state database. Blocks.
+    """Replace the state database with the snapshot that the log has recorded. Blocks.
 
     The state database must not be open. May be repeated after a crash at any point.
 
     Args:
         state_path: The state database.
         index: The applied index of the snapshot that the log was last reset to; None if there is
-            none. A snapshot of any other index beside the database is what an interrupted,
-            unnoted installation has left, and is removed.
+            none. A snapshot with any other index is left over from an interrupted, unrecorded
+            installation, and is removed.
 
     Returns:
         Whether the database was replaced.
@@ -169,7 +168,7 @@ def finish_install(state_path: str | os.PathLike[str], index: int | None) -> boo
         if index is None or _applied_index(beside) != index:
             _remove_install(beside)
             return False
-        # The old database is void; its own log must not be replayed onto the new one.
+        # The old database's write-ahead file must not be replayed onto the new one.
         for suffix in ("-wal", "-shm"):
             discard(DiskFiles(), f"{path}{suffix}")
         os.replace(beside, path)
@@ -178,7 +177,7 @@ def finish_install(state_path: str | os.PathLike[str], index: int | None) -> boo
 
 
 def _applied_index(path: Path) -> object:
-    """Return the applied index of a snapshot beside the database; None if it is incomplete."""
+    """Return the applied index of a received snapshot; None if it is incomplete."""
     try:
         if schema_revision(path, is_immutable=True) != schema.SCHEMA_HEAD:
             return None

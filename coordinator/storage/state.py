@@ -1,10 +1,10 @@
 """The state database: everything the state machine holds, at some applied index.
 
-Imports SQLAlchemy and aiosqlite; SQLite in WAL mode with synchronous=FULL. The log is what makes a
-write durable; this database follows behind (`write_behind.py`) and is what a start begins from.
+This is SQLite in WAL mode with synchronous=FULL. The Raft log is what makes a write durable; the
+database follows later (`write_behind.py`). A start loads it, and replays the log from its index.
 
-Invariants: one `StateBatch` is one transaction, and carries the applied index it leads to; rows are
-never updated in place, except in the tables of records; readers never wait for the writer.
+Invariants: one `StateBatch` is one transaction, and carries the applied index that it leads to;
+only the record tables are updated in place; readers never wait for the writer.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ VersionRow = tuple[int, int, int, bytes, int, int, int, bytes]
 
 KEY: Final = 3
 VALUE: Final = 7
-"""Where a `VersionRow` has its key, and its value."""
+"""The positions of key and value in a `VersionRow`."""
 
 _key_of = itemgetter(KEY)
 _value_of = itemgetter(VALUE)
@@ -65,20 +65,20 @@ VersionId = tuple[int, int]
 RecordKey = int | str | bytes
 
 VERSION_ROW_BYTES: Final = 64
-"""What a version row takes beside its key and value, about."""
+"""Approximate memory of a version row, without its key and value."""
 VERSION_ID_BYTES: Final = 32
-"""What the id of a version to delete takes, about."""
+"""Approximate memory of the id of a version to delete."""
 
 DUMP_BYTES: Final = 256 << 10
 
 REVISIONS_BYTES: Final = 8 << 20
-"""Values of the past that are read at once, about."""
+"""Approximate limit for the values that one `fetch_revisions` reads."""
 
 ROWS_AT_ONCE: Final = 50
-"""Versions that one statement writes, where there are so many: that takes a quarter less."""
+"""Versions per multi-row INSERT, which takes a quarter less time than inserting them one by one."""
 
 READERS_MAX: Final = 4
-"""Queries that run at once, each on a connection and a thread of its own; others wait in turn."""
+"""The limit of concurrent queries, each with its own connection and thread; more are queued."""
 
 _SIZES: Final = (
     "SELECT page_count * page_size, freelist_count * page_size "
@@ -93,21 +93,21 @@ _INSERT_VERSIONS: Final = schema.insert_statement(
 )
 _DELETE_VERSION: Final = schema.delete_statement(schema.versions)
 encode_meta: Final = msgspec.msgpack.Encoder().encode
-"""Returns the stored form of a single fact."""
+"""Encodes a metadata value for storage."""
 
 decode_meta: Final = msgspec.msgpack.Decoder().decode
-"""Returns a single fact from its stored form."""
+"""Decodes a stored metadata value."""
 
 
 class StateBatch:
-    """Changes that belong into one transaction.
+    """The changes of one transaction.
 
     Attributes:
         versions: Rows to add, in the order of their revisions.
         drop_versions: Rows to delete, by (mod_revision, sub); after the additions.
-        tables: Per table of records: key → new value, or None to delete.
-        meta: Facts to set; `applied_index` says which index the batch leads to.
-        nbytes: About how much memory it takes.
+        tables: Per record table: key → new value, or None to delete.
+        meta: Metadata to set; `applied_index` is the index that the batch leads to.
+        nbytes: The approximate memory that the batch takes.
     """
 
     __slots__ = ("drop_versions", "meta", "nbytes", "tables", "versions")
@@ -119,12 +119,12 @@ class StateBatch:
         *,
         version_bytes: int | None = None,
     ) -> None:
-        """Start with changes of versions, or with none.
+        """Make a batch, optionally with changes of versions.
 
         Args:
             versions: Rows to add.
             drop_versions: Rows to delete.
-            version_bytes: What the rows to add take, about, if the caller knows.
+            version_bytes: The approximate size of `versions`, if the caller already knows it.
         """
         self.versions = list(versions)
         self.drop_versions = list(drop_versions)
@@ -143,7 +143,7 @@ class StateBatch:
         return bool(self.versions or self.drop_versions or self.tables or self.meta)
 
     def put(self, table: str, key: RecordKey, data: bytes | None) -> None:
-        """Set a record, or delete it (None). The last one for a key wins."""
+        """Set a record, or delete it with None. The last call for a key wins."""
         self.tables.setdefault(table, {})[key] = data
         self.nbytes += VERSION_ROW_BYTES + (len(data) if data else 0)
 
@@ -155,10 +155,9 @@ class StateStore:
     """
 
     def __init__(self, path: Path, engine: AsyncEngine) -> None:
-        """Stand in front of an engine; use `open` instead."""
         self.path = path
         self.on_commit: Callable[[float], None] | None = None
-        """Told how many seconds each transaction took that made changes durable."""
+        """Called with the duration of each write transaction, in seconds."""
         self.durable_index = 0
         """Applied index of the last transaction on disk."""
         self._digests: tables.Digests | None = None
@@ -173,7 +172,7 @@ class StateStore:
 
     @classmethod
     async def open(cls, path: str | os.PathLike[str]) -> StateStore:
-        """Open a state database; create it, or bring it up to date, if need be.
+        """Open a state database, creating or migrating it if necessary.
 
         Raises:
             SchemaTooNew: A newer release wrote it.
@@ -187,7 +186,7 @@ class StateStore:
 
     @classmethod
     async def open_beside(cls, path: str | os.PathLike[str]) -> StateStore:
-        """Open a complete database that nobody writes to, only to read; leaves no trace.
+        """Open a complete database that is not being written, read-only; creates no files.
 
         Raises:
             StateDamaged: The file is not a state database, or is damaged.
@@ -210,9 +209,9 @@ class StateStore:
         return store
 
     async def close(self) -> None:
-        """Close all connections; SQLite then moves its own log into the database.
+        """Close all connections, upon which SQLite checkpoints its write-ahead file.
 
-        Waits for the reads and the write in progress, pinned snapshots among them.
+        Waits for the reads and the write in progress, including pinned snapshots.
         """
         if self._is_closed:
             return
@@ -225,12 +224,12 @@ class StateStore:
     # Reading.
 
     async def load_meta(self) -> dict[str, Any]:
-        """Return all single facts, without the digests that `verify` compares."""
+        """Return all metadata, except the digests that `verify` compares."""
         rows = await self._fetch("SELECT name, value FROM meta", ())
         return _decode_facts(rows)
 
     async def load_table(self, name: str) -> dict[Any, bytes]:
-        """Return a table of records, in the order of its keys.
+        """Return a record table, in key order.
 
         Raises:
             KeyError: There is no such table.
@@ -241,7 +240,7 @@ class StateStore:
     async def load_records(
         self, name: str, batch_rows: int = LOAD_ROWS
     ) -> AsyncIterator[list[tuple[Any, bytes]]]:
-        """Yield a table of records in the order of its keys, in lists of `batch_rows`.
+        """Yield a record table in key order, in lists of `batch_rows`.
 
         Raises:
             KeyError: There is no such table.
@@ -258,7 +257,7 @@ class StateStore:
                 yield rows
 
     async def fetch_values(self, ids: Sequence[VersionId]) -> list[bytes | None]:
-        """Return the values of versions, in the order asked for; None for those that are gone."""
+        """Return the values of versions in the order of `ids`; None for deleted versions."""
         values: dict[VersionId, bytes] = {}
         for start in range(0, len(ids), _PAIRS_PER_QUERY):
             part = ids[start : start + _PAIRS_PER_QUERY]
@@ -274,7 +273,7 @@ class StateStore:
         return [values.get(pair) for pair in ids]
 
     async def fetch_records(self, name: str, keys: Sequence[RecordKey]) -> dict[Any, bytes]:
-        """Return some records of a table, by key; those that are not there are left out.
+        """Return the records of a table with these keys; missing ones are left out.
 
         Raises:
             KeyError: There is no such table.
@@ -290,9 +289,9 @@ class StateStore:
         Args:
             first: First revision.
             last: Last revision, included.
-            limit: About how many rows to return. Only whole revisions are returned, and at least
-                one if there is any in the range: go on after the revision of the last row, until
-                nothing comes. Large ones are fewer: `REVISIONS_BYTES` are enough.
+            limit: The approximate number of rows; fewer if their values reach `REVISIONS_BYTES`.
+                Only whole revisions are returned, and at least one if the range has any. To read
+                all, continue after the last row's revision until the result is empty.
         """
         sizes = await self._fetch(_RANGE_SIZES, (first, last, limit))
         total = 0
@@ -312,8 +311,8 @@ class StateStore:
     ) -> AsyncGenerator[tuple[str, list[Any]], None]:
         """Yield every row of every table, from one pinned state, as (table, rows).
 
-        The single facts come first and in one piece, so that whoever reads knows at once what the
-        rest belongs to. Later pieces have about `batch_bytes`.
+        The metadata comes first and in one piece, so that the reader knows at once which state this
+        is. Later pieces have about `batch_bytes`.
         """
         async with self.snapshot() as connection:
             yield (
@@ -326,24 +325,24 @@ class StateStore:
                     yield str(table.name), rows
 
     async def verify(self) -> None:
-        """Compare records and single facts with the digests that were written with them.
+        """Check the records and the metadata against the digests that were stored with them.
 
         Raises:
-            StateDamaged: A disk has altered something; the message names the tables.
+            StateDamaged: The disk has altered data; the message names the tables.
         """
         async with self.snapshot() as connection:
             await tables.verify(connection, self.path)
 
     @asynccontextmanager
     async def snapshot(self) -> AsyncIterator[AsyncConnection]:
-        """Pin one state of the database, on a connection of its own, for as long as needed.
+        """Pin the current state of the database, in a read transaction on its own connection.
 
-        What is written meanwhile is not seen, and cannot be moved out of SQLite's own log.
+        Later writes are invisible to it, and can't be checkpointed until it ends.
         """
         async with self._lend() as connection:
             try:
                 await execute(connection, "BEGIN")
-                # A transaction sees the state of its first read, not of its beginning.
+                # A transaction sees the state at its first read, not at its BEGIN.
                 await execute(connection, "SELECT 1 FROM meta LIMIT 1")
                 yield connection
             finally:
@@ -354,7 +353,7 @@ class StateStore:
     async def write(self, batch: StateBatch) -> None:
         """Write a batch as one durable transaction.
 
-        A write that is cancelled may take place all the same.
+        A cancelled write may still take effect.
 
         Raises:
             DiskFull: The disk is full; nothing was written.
@@ -370,7 +369,7 @@ class StateStore:
         statements = list(_statements(batch, records))
         index = batch.meta.get("applied_index", self.durable_index)
         assert isinstance(index, int)
-        # SQLAlchemy gives up a connection on which a statement was cancelled: let it finish.
+        # SQLAlchemy discards a connection on which a statement was cancelled, so let it finish.
         await asyncio.shield(self._commit(statements, records, index))
 
     async def _commit(
@@ -389,7 +388,7 @@ class StateStore:
                     digests = await tables.follow(self._writer, previous, records, index)
                     fact = {tables.FACT: encode_meta(digests)}
                     statements += tables.statements(str(schema.meta.name), fact)
-                    # Straight to the driver: SQLAlchemy would copy every row on the event loop.
+                    # Use the driver directly: SQLAlchemy would copy every row on the event loop.
                     for statement, rows in statements:
                         await driver.executemany(statement, rows)
                     await self._writer.execute("COMMIT")
@@ -400,20 +399,20 @@ class StateStore:
             if self.on_commit is not None:
                 self.on_commit(perf_counter() - started)
 
-    # Giving space back: see `upkeep.py`.
+    # Releasing space: see `upkeep.py`.
 
     async def measure(self) -> tuple[int, int]:
-        """Return the bytes of the database, and how many of them are unused."""
+        """Return the size of the database in bytes, and how many of them are unused."""
         ((size, unused),) = await self._fetch(_SIZES, ())
         return size, unused
 
     async def shrink(self, size: int) -> None:
-        """Give about so many unused bytes back; nothing is written meanwhile."""
+        """Release about `size` unused bytes to the file system; writes wait meanwhile."""
         await asyncio.shield(self._maintain(f"PRAGMA incremental_vacuum({max(1, size // 4096)})"))
 
     async def empty_wal(self) -> None:
-        """Move all of the write-ahead file into the database, as far as readers let it."""
-        # No reader is waited for: nothing could be written until it is done.
+        """Checkpoint and truncate the write-ahead file, as far as open readers allow."""
+        # Don't wait for readers, as that would block all writes until they are done.
         script = f"PRAGMA busy_timeout = 0; PRAGMA wal_checkpoint(TRUNCATE); PRAGMA {BUSY_TIMEOUT}"
         await asyncio.shield(self._maintain(script))
 
@@ -425,7 +424,7 @@ class StateStore:
         async with self._writing:
             self._require_open()
             with sqlite_errors(f"shrinking {self.path}"):
-                # As a script: a single statement without columns would end after its first page.
+                # Run as a script: a single statement without columns would stop after one page.
                 await (await self._writer.driver()).executescript(script)
 
     async def vacuum_into(self, target: str | os.PathLike[str]) -> None:
@@ -446,7 +445,7 @@ class StateStore:
                 try:
                     await execute(connection, "VACUUM INTO ?", (os.fspath(target),))
                 except asyncio.CancelledError:
-                    # Else whoever closes the database would wait for the rest of the copy.
+                    # Otherwise `close` would have to wait for the rest of the copy.
                     await driver.interrupt()
                     raise
                 except StorageError:
@@ -459,7 +458,7 @@ class StateStore:
 
     @asynccontextmanager
     async def _lend(self) -> AsyncIterator[AsyncConnection]:
-        """Give a connection to one reader, who may be cancelled at any time."""
+        """Lend a connection to one reader, which may be cancelled at any time."""
         self._require_open()
         self._lent += 1
         self._is_idle.clear()
@@ -495,12 +494,12 @@ _RANGE_SIZES: Final = (
 
 
 def whole_revisions(rows: list[VersionRow], limit: int) -> list[VersionRow]:
-    """Return the rows from the front that make up whole revisions, about `limit` of them.
+    """Return about the first `limit` rows, cut at the end of a revision.
 
     Args:
         rows: Rows in order; the last revision in it may be incomplete if there are more than
             `limit`, unless it is the only one.
-        limit: How many rows are wanted; at least one revision is returned whatever its size.
+        limit: The number of rows wanted; at least one revision is returned, whatever its size.
     """
     if len(rows) <= limit:
         return rows
@@ -509,7 +508,7 @@ def whole_revisions(rows: list[VersionRow], limit: int) -> list[VersionRow]:
 
 
 def select_meta(path: Path) -> dict[str, Any]:
-    """Return all single facts of a database that nobody has open. Blocks; leaves no trace.
+    """Return all metadata of a database that is not open. Blocks; creates no files.
 
     Raises:
         StateDamaged: The file is not a state database, or is damaged.
@@ -532,12 +531,12 @@ def _decode_facts(rows: Iterable[tuple[str, bytes]]) -> dict[str, Any]:
 def _statements(
     batch: StateBatch, records: dict[str, tables.Records]
 ) -> Iterable[tuple[str, Iterable[Any]]]:
-    """Yield the SQL of a batch, each with the rows it is to be run for."""
+    """Yield the SQL statements of a batch, each with the rows to run it for."""
     versions = batch.versions
     if whole := len(versions) // ROWS_AT_ONCE * ROWS_AT_ONCE:
-        # Each run of a statement passes Python's lock to others and takes it back.
+        # Each execution of a statement releases the GIL and has to acquire it again.
         starts = range(0, whole, ROWS_AT_ONCE)
-        # Put together by the thread that writes them, not by the one that everybody waits for.
+        # A generator, so that the database thread joins the rows and not the event loop.
         together = (chain.from_iterable(versions[at : at + ROWS_AT_ONCE]) for at in starts)
         yield _INSERT_VERSIONS, map(tuple, together)
     if len(versions) > whole:

@@ -1,9 +1,8 @@
-"""The stream that a snapshot travels as: chunks of rows, and what proves them complete.
+"""The format in which a snapshot is transferred: chunks of rows, and a final checksum.
 
-Imports only from `coordinator.storage`. A stream is a series of chunks, each a MessagePack array:
-one `SnapshotHeader`, any number of `SnapshotRows`, one `SnapshotEnd` with a SHA-256 of all chunks
-before it. It holds rows and no pages, so that sender and receiver may differ in everything but the
-schema.
+A stream is a series of chunks, each a MessagePack array: one `SnapshotHeader`, any number of
+`SnapshotRows`, and one `SnapshotEnd` with the SHA-256 of all chunks before it. It holds rows
+instead of database pages, so sender and receiver need to agree only on the schema.
 """
 
 import contextlib
@@ -23,19 +22,19 @@ if TYPE_CHECKING:
 
 
 class SnapshotHeader(msgspec.Struct, array_like=True, tag=0, frozen=True):
-    """What a snapshot is of."""
+    """The first chunk of a snapshot, which describes its state."""
 
     format: int
-    """The format of the cluster; who does not know it refuses the snapshot."""
+    """The cluster's format; a receiver that does not know it refuses the snapshot."""
     schema: str
     """Schema revision of the sender."""
     columns: dict[str, list[str]]
     """The tables that follow, each with its columns in the order of the rows."""
     facts: dict[str, bytes]
-    """The single facts, as stored; see `fact`."""
+    """The metadata, still encoded; see `fact`."""
 
     def fact(self, name: str) -> Any:
-        """Return a single fact, such as "applied_index"; None if the sender does not know it."""
+        """Return a metadata value, such as "applied_index"; None if the snapshot has none."""
         raw = self.facts.get(name)
         return None if raw is None else decode_meta(raw)
 
@@ -52,7 +51,7 @@ class SnapshotEnd(msgspec.Struct, array_like=True, tag=2, frozen=True):
 
     rows_total: int
     sha256: bytes
-    """Of all chunks before this one."""
+    """The digest of all chunks before this one."""
 
 
 _encoder: Final = msgspec.msgpack.Encoder()
@@ -65,12 +64,12 @@ async def read_snapshot(
 ) -> AsyncGenerator[bytes, None]:
     """Yield the chunks of a snapshot of one state of the database.
 
-    The state is pinned when the first chunk is asked for and let go after the last one. Decode the
-    first chunk with `read_header` to know which state it is.
+    The state is pinned when the first chunk is requested, and released after the last one. Decode
+    the first chunk with `read_header` to learn which state it is.
 
     Args:
         store: The database.
-        chunk_bytes: About the size of a chunk; one with a single large row may exceed it.
+        chunk_bytes: The approximate size of a chunk; a single large row may exceed it.
     """
     digest = hashlib.sha256()
     rows_total = 0
@@ -125,22 +124,21 @@ def _decode(chunk: bytes) -> _Chunk:
 
 
 class SnapshotReader:
-    """Takes the chunks of a stream apart and checks that they are exactly what was sent.
+    """Decodes the chunks of a snapshot, and verifies that they are exactly what was sent.
 
     Attributes:
-        header: What the snapshot is of; None before the first chunk.
-        is_complete: Whether the end has come and proved everything before it.
+        header: The snapshot's header; None before the first chunk.
+        is_complete: Whether the last chunk has arrived, with the right checksum.
     """
 
     def __init__(self) -> None:
-        """Wait for the header."""
         self.header: SnapshotHeader | None = None
         self.is_complete = False
         self._digest = hashlib.sha256()
         self._rows_total = 0
 
     def take(self, chunk: bytes) -> SnapshotHeader | SnapshotRows | None:
-        """Return what a chunk holds; None for the end.
+        """Decode the next chunk; return None for the last one.
 
         Raises:
             ArchiveDamaged: The chunk does not continue the snapshot.
@@ -169,7 +167,7 @@ class SnapshotReader:
         """Return the header of a complete snapshot.
 
         Raises:
-            ArchiveDamaged: Its end is missing.
+            ArchiveDamaged: The end of the snapshot is missing.
         """
         if self.header is None or not self.is_complete:
             raise ArchiveDamaged("the snapshot is incomplete")

@@ -1,10 +1,11 @@
-"""The tables of records and single facts: how they are written, and how altered ones are found.
+"""Write the record tables and the metadata, and detect altered rows by digests.
 
-Imports only from `coordinator.storage`. The digest of a table is the sum of those of its rows,
-whatever their order, so that a batch changes it by what it writes and what it replaces. All of them
-are one single fact, written in the same transaction. It names the applied index that it belongs to:
-a release that does not know the fact leaves it behind as it was, and then it says nothing. Such a
-release changes other facts with the applied index; where that alone differs, a disk has altered it.
+A table's digest is the sum of the digests of its rows, so a batch can update it from only the rows
+that it writes and replaces. All digests are stored as one metadata value, in the same transaction.
+
+That value names the applied index that it belongs to. An older release, which does not know the
+digests, leaves them as they were; they are then stale and ignored. Such a release changes other
+metadata along with the applied index, so if only the index differs, the disk has altered it.
 """
 
 from __future__ import annotations
@@ -32,10 +33,10 @@ if TYPE_CHECKING:
     """Key → new value of a record, or None to delete it."""
 
 FACT: Final = "records"
-"""The name of the fact that holds the digests."""
+"""The name of the metadata value that holds the digests."""
 
 COUNT_BYTES: Final = 1 << 20
-"""Rows that are read at once to be counted, about."""
+"""Approximate bytes of rows that are read at once to compute a table's digest."""
 
 _KEYS_PER_QUERY: Final = 400
 _MASK: Final = (1 << 64) - 1
@@ -47,17 +48,17 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class Digests(msgspec.Struct, array_like=True, frozen=True):
-    """The digests of all tables of records."""
+    """The digests of the record tables and of the metadata."""
 
     index: int
-    """The applied index at which they hold."""
+    """The applied index at which they are valid."""
     tables: dict[str, int]
-    """By table; one that is not named is empty. That of the single facts leaves out the index and
-    the digests themselves."""
+    """By table name; a table without an entry is empty. The digest of the metadata leaves out the
+    applied index and the digests themselves."""
 
 
 def statements(name: str, records: Records) -> Iterable[tuple[str, list[Any]]]:
-    """Yield the SQL that writes records of a table, each with the rows it is to be run for."""
+    """Yield the SQL statements that write records to a table, each with the rows to run it for."""
     table = _TABLES[name]
     upserts = [(key, data) for key, data in records.items() if data is not None]
     deletes = [(key,) for key, data in records.items() if data is None]
@@ -79,11 +80,11 @@ def select_by_keys(table: Table, keys: Sequence[Any]) -> Iterable[tuple[str, tup
 async def follow(
     connection: AsyncConnection, stored: Digests | None, tables: Mapping[str, Records], index: int
 ) -> Digests:
-    """Return the digests as they will be once some records are written.
+    """Compute the digests as they will be after some records are written.
 
     Args:
-        connection: In the transaction that writes them, before it does.
-        stored: The digests so far, if they are known.
+        connection: Inside the transaction that will write the records.
+        stored: The current digests, if the caller has them.
         tables: The records, by table.
         index: The applied index to which the transaction leads.
     """
@@ -106,15 +107,15 @@ async def follow(
 
 
 async def verify(connection: AsyncConnection, path: Path) -> None:
-    """Compare all records and single facts with the digests stored with them, if there are any.
+    """Check all records and the metadata against the stored digests, if there are any.
 
     Args:
-        connection: One that has pinned a state.
-        path: The database, for the message.
+        connection: A connection with a pinned state.
+        path: The database, for the error message.
 
     Raises:
-        FactsDamaged: Single facts are not what was written.
-        StateDamaged: Records are not.
+        FactsDamaged: Metadata was altered.
+        StateDamaged: Records were altered.
     """
     driver = await connection.driver()
     facts = dict(await driver.execute_fetchall(_FACTS))
@@ -142,7 +143,7 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
 
 
 def set_facts(connection: sqlite3.Connection, facts: Mapping[str, bytes]) -> None:
-    """Set single facts of a database that nobody else has open, in a transaction of the caller."""
+    """Set metadata in a database that is not open elsewhere, within the caller's transaction."""
     stored = dict(connection.execute(schema.select_statement(schema.meta)).fetchall())
     if FACT in stored:
         digests = _decode(stored[FACT])
@@ -154,7 +155,7 @@ def set_facts(connection: sqlite3.Connection, facts: Mapping[str, bytes]) -> Non
 
 
 async def _stored(connection: AsyncConnection) -> Digests | None:
-    """Return the stored digests; None if the last one to write did not know them."""
+    """Return the stored digests; None if they are missing or stale."""
     driver = await connection.driver()
     facts = dict(await driver.execute_fetchall(_FACTS))
     if FACT not in facts:
@@ -177,7 +178,7 @@ def _decode(fact: bytes) -> Digests:
 
 
 async def _count(connection: AsyncConnection, name: str) -> int:
-    """Return the digest of a table as it is."""
+    """Compute the digest of a table from all its rows."""
     total = 0
     query = schema.select_statement(_TABLES[name])
     async for rows in stream_rows(connection, query, batch_bytes=COUNT_BYTES):

@@ -1,10 +1,10 @@
-"""What lies behind the last intact record of a log: nothing, a torn write, or damage.
+"""Classify the bytes after the last intact record of a log: clean, a torn write, or damage.
 
-The space of a record is zero before the record is written, nothing else is written until it is
-durable, and a disk writes whole sectors, or at worst bytes from the front. So what a stop leaves of
-a record are sectors that are right and sectors of zeros. Whatever else is found was altered.
+A record's space is zero before it is written, nothing else is written until it is durable, and a
+disk writes whole sectors, or at worst a prefix of one. So after a crash, each sector of a record is
+either correct or zero. Anything else was altered.
 
-Imports the bytes of a record, and nothing that touches a disk.
+This module does no I/O.
 """
 
 from enum import Enum
@@ -15,26 +15,26 @@ _ZEROS = bytes(65_536)
 
 
 class Tail(Enum):
-    """What is behind the last record."""
+    """What follows the last intact record."""
 
     CLEAN = "clean"
     """Zeros."""
     TORN = "torn"
     """A record that was being written when the machine stopped: it was never acknowledged."""
     STRAY = "stray"
-    """Something that no record left, in space where none was: nothing is lost, but the disk has
-    altered what it held."""
+    """Nonzero bytes in space that never held a record: nothing is lost, but the disk has altered
+    data."""
     ALTERED = "altered"
-    """What may have been an acknowledged record."""
+    """A damaged record that may have been acknowledged."""
 
 
 def judge_tail(image: bytes, offset: int, used: int, header: RecordHeader | None) -> Tail:
-    """Tell what follows the last intact record of a segment.
+    """Classify the bytes after the last intact record of a segment.
 
     Args:
         image: The whole segment.
-        offset: Where the last intact record ends.
-        used: Where the last byte ends that is not zero.
+        offset: The end of the last intact record.
+        used: The end of the last nonzero byte.
         header: The intact header at `offset`, if there is one; its body is not intact.
     """
     if used <= offset:
@@ -42,7 +42,7 @@ def judge_tail(image: bytes, offset: int, used: int, header: RecordHeader | None
     if header is not None:
         return Tail.TORN if is_torn(image, offset, header) else Tail.ALTERED
     if used - offset <= HEADER_BYTES:
-        # Nothing of a body: nothing that was ever complete.
+        # No byte of a body is there, so this was never a complete record.
         return Tail.TORN if _begins_record(image, offset, used) else Tail.STRAY
     border = _next_sector(offset)
     if is_lone_byte(image, offset, used):
@@ -56,11 +56,11 @@ def judge_tail(image: bytes, offset: int, used: int, header: RecordHeader | None
 
 
 def is_torn(image: bytes, offset: int, header: RecordHeader) -> bool:
-    """Whether a body that is not intact was only partly written, and not altered since."""
+    """Whether a body with a wrong checksum was only partly written, rather than altered later."""
     start = offset + HEADER_BYTES
     end = start + header.length
     if image[end - 1 : end] != CLOSING:
-        # Not yet written is zero, and nothing else.
+        # An unwritten byte can only be zero.
         return image[end - 1 : end] == b"\0"
     while start < end:
         border = min(end, _next_sector(start))
@@ -71,7 +71,7 @@ def is_torn(image: bytes, offset: int, header: RecordHeader) -> bool:
 
 
 def used_length(image: bytes) -> int:
-    """Give the length of a segment without the zeros at its end, of which there may be 64 MiB."""
+    """Return the length of a segment without its trailing zeros, which may be 64 MiB."""
     end = len(image)
     while image.endswith(_ZEROS, 0, end):
         end -= len(_ZEROS)
@@ -80,7 +80,7 @@ def used_length(image: bytes) -> int:
 
 
 def is_lone_byte(image: bytes, offset: int, used: int) -> bool:
-    """Whether all that is not zero from an offset on is one byte, and not the end of a record."""
+    """Whether there is only one nonzero byte from `offset` on, and it is not a closing byte."""
     return not image[offset : used - 1].strip(b"\0") and image[used - 1 : used] != CLOSING
 
 
@@ -89,6 +89,6 @@ def _next_sector(offset: int) -> int:
 
 
 def _begins_record(image: bytes, offset: int, end: int) -> bool:
-    """Whether a record may have begun at an offset of which only the bytes up to `end` came."""
+    """Whether the bytes from `offset` to `end` can be the start of a record."""
     written = image[offset : min(end, offset + len(MAGIC))]
     return written == MAGIC[: len(written)]

@@ -7,7 +7,7 @@ from coordinator.wire.raft import Entry, HardState
 
 
 class BatchSpan(NamedTuple):
-    """What the log has to know of a batch once it is encoded."""
+    """The indexes, terms and hard state of a batch: all that the log needs once it is encoded."""
 
     reset_index: int
     """Index the log is reset to before the entries; -1 for none."""
@@ -48,7 +48,6 @@ class TermRuns:
     """The terms of a log, kept as one pair per run of equal terms."""
 
     def __init__(self, boundary_index: int, boundary_term: int) -> None:
-        """Start with an empty log after the boundary."""
         self.boundary_index = boundary_index
         self.boundary_term = boundary_term
         self.last_index = boundary_index
@@ -75,7 +74,7 @@ class TermRuns:
                 last = span.last_index
 
     def add(self, span: BatchSpan) -> None:
-        """Follow one batch that has been checked."""
+        """Record a batch that has passed `check`."""
         runs = self._runs
         if span.reset_index >= 0:
             runs.clear()
@@ -92,7 +91,7 @@ class TermRuns:
         self.last_term = span.runs[-1][1]
 
     def are_next(self, entries: list[Entry]) -> bool:
-        """Whether entries go on behind the last one, in its term: then only `last_index` moves."""
+        """Whether entries directly follow the last one, in its term; only `last_index` changes."""
         first, last, index = entries[0], entries[-1], self.last_index
         return (
             first.index == index + 1

@@ -1,9 +1,9 @@
-"""Giving disk space back while a state database is in use.
+"""Release free space of a state database to the file system while the database is in use.
 
-Pages that compaction has freed are moved to the end of the file, a few at a time and between the
-writes, and cut off there. The write-ahead file is emptied once nobody reads a state that needs it.
+Pages that compaction has freed are moved to the end of the file and truncated, a few at a time and
+between writes. The write-ahead file is truncated once no reader needs it.
 
-A database that was made without this ability is copied once, before it is opened.
+A database that was created without incremental vacuum is converted by a copy, before it is opened.
 """
 
 import asyncio
@@ -22,15 +22,15 @@ if TYPE_CHECKING:
     from coordinator.storage.state import StateStore
 
 LOOK_SECONDS: Final = 5.0
-"""Pause between two looks at how much space is unused."""
+"""The interval between checks for unused space."""
 UNUSED_BYTES: Final = 16 << 20
-"""So much may stay unused, for what is written next."""
+"""This much space may stay unused, for later writes."""
 UNUSED_PART: Final = 8
-"""Or one part in so many of the file, if that is more."""
+"""Or the file's size divided by this, if that is more."""
 STEP_BYTES: Final = 1 << 20
-"""What is given back in one step, during which nothing else can be written."""
+"""Bytes released in one step, during which writes are blocked."""
 REST: Final = 1.0
-"""Pause after a step, as a multiple of what it took."""
+"""The pause after a step, as a multiple of the step's duration."""
 
 _COPY_SUFFIX: Final = ".copy"
 
@@ -38,10 +38,9 @@ _log = logging.getLogger("coordinator.storage")
 
 
 class Upkeep:
-    """Looks now and then whether a database has space to give back."""
+    """Checks periodically whether a database has space to release."""
 
     def __init__(self, store: "StateStore") -> None:
-        """Stand beside an open database; `start` begins."""
         self._store = store
         self._task: asyncio.Task[None] | None = None
 
@@ -50,7 +49,7 @@ class Upkeep:
         self._task = asyncio.create_task(self._run(), name="upkeep")
 
     async def stop(self) -> None:
-        """End it, at the latest after a step."""
+        """Stop the task, at the latest after its current step."""
         if self._task is not None:
             self._task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -67,7 +66,7 @@ class Upkeep:
                 _log.warning("no space was given back: %s", error)
 
     async def look(self) -> None:
-        """Give back what is more than the next writes will want."""
+        """Release unused space if there is too much, or else truncate a large write-ahead file."""
         size, unused = await self._store.measure()
         allowed = max(UNUSED_BYTES, size // UNUSED_PART)
         if unused > allowed:
@@ -77,7 +76,7 @@ class Upkeep:
 
 
 async def give_back(store: "StateStore", allowed: int = 0) -> int:
-    """Give unused space back in small steps; return how many bytes.
+    """Release unused space in small steps; return the number of bytes released.
 
     Args:
         store: The database.
@@ -91,20 +90,20 @@ async def give_back(store: "StateStore", allowed: int = 0) -> int:
         await asyncio.sleep((loop.time() - started) * REST)
         left = (await store.measure())[1]
         if left >= unused:
-            break  # Others free more than we give back; there is another time.
+            break  # Space is freed faster than we release it; try again later.
         unused = left
     await store.empty_wal()
     return before - (await store.measure())[0]
 
 
 def make_shrinkable(path: Path) -> bool:
-    """Make a database that nobody has open able to give space back, by a copy. Blocks.
+    """Enable incremental vacuum on a database that is not open, by copying it. Blocks.
 
     Returns:
-        Whether it is able now; without room for the copy it stays as it is.
+        Whether it is enabled now; without room for the copy, the database stays as it is.
 
     Raises:
-        StorageFailed: The disk failed; the database is as before.
+        StorageFailed: The disk failed; the database is unchanged.
     """
     copy = Path(f"{path}{_COPY_SUFFIX}")
     try:
@@ -133,7 +132,7 @@ def _replace_by_copy(path: Path, copy: Path) -> bool:
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
         connection.execute(f"PRAGMA {SHRINKABLE}").close()
         connection.execute("VACUUM INTO ?", (str(copy),)).close()
-        # What is in the write-ahead file must not be replayed onto the copy, nor get lost.
+        # The write-ahead file's content must neither be lost nor be replayed onto the copy.
         is_busy, *_ = connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
     if is_busy or wal_bytes(path):
         files.unlink(str(copy))

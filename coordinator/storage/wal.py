@@ -1,20 +1,19 @@
-"""The Raft log on disk: one thread that makes batches durable, several at a time.
+"""The Raft log on disk, with a writer thread that syncs several batches at a time.
 
-Imports only the standard library and `coordinator.storage`. The node hands over what Raft wants to
-have on disk with `LogWriter.submit` and goes on; the thread takes everything that has come in,
-writes it as one record, calls fdatasync once, and has the callbacks run, in order, where the caller
-wants them.
+The node passes Raft's writes to `LogWriter.submit` and continues. The thread takes all batches that
+have arrived, writes them as one record, calls fdatasync once, and has their callbacks run in order
+in the caller's thread.
 
-Waking a thread and being woken by it costs as much as the sync itself. So a caller that has nothing
-else to do may ask with `write_now` for the sync to happen in its own thread; that is granted only
-while nothing else is under way and the disk has been quick of late.
+Waking a thread and being woken by it costs as much as the sync itself. So an otherwise idle caller
+can use `write_now` to sync in its own thread, which is allowed only while no other write is in
+flight and recent syncs were fast.
 
-A second thread does what must not hold up a commit: it prepares the next segment ahead of time and
-removes the files of dropped ones.
+A second thread does the work that must not delay a commit: it prepares the next segment ahead of
+time, and removes the files of dropped segments.
 
-Invariants: a callback with None means durable, as promised to the whole cluster. After the first
-failure of the disk nothing is ever reported durable again. See `record.py` for what a stop at any
-moment may leave behind, and `recovery.py` for how that is told from damage.
+Invariants: a callback with None means that the batch is durable, which the whole cluster relies on.
+After the first disk failure, nothing is ever reported as durable again. `record.py` describes what
+a crash can leave behind, and `recovery.py` how that is distinguished from damage.
 """
 
 import os
@@ -45,10 +44,11 @@ from coordinator.storage.segments import (
 )
 
 QUICK_SYNC_SECONDS: Final = 0.0005
-"""A disk is quick while most of its last syncs took less: `write_now` may wait for it."""
+"""The disk counts as fast, and `write_now` is allowed, while most recent syncs took less than
+this."""
 
 _LAST_SYNCS: Final = 8
-"""By how many the disk is judged: a single slow one says nothing about the next."""
+"""How many recent syncs are considered; a single slow one says nothing about the next."""
 _LAST_SYNCS_MASK: Final = (1 << _LAST_SYNCS) - 1
 
 Notify = Callable[[Callable[[], None]], object]
@@ -58,7 +58,7 @@ Notify = Callable[[Callable[[], None]], object]
 class LogWriter:
     """An open log with its threads. Get one from `open_log`.
 
-    All methods are to be called from one thread, the one that `notify` leads to.
+    All methods must be called from one thread: the one in which `notify` runs functions.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class LogWriter:
 
     @property
     def state(self) -> LogState:
-        """What the log can do at the moment."""
+        """Whether the log can be written."""
         return self._group.state
 
     @property
@@ -103,20 +103,20 @@ class LogWriter:
 
     @property
     def waiting_bytes(self) -> int:
-        """Encoded bytes held back because the disk is full; an estimate otherwise."""
+        """The size of the batches held back by a full disk; otherwise only an estimate."""
         return self._group.waiting_bytes
 
     def submit(self, batch: LogBatch, callback: BatchCallback, *, reserve: bool = False) -> None:
         """Make a batch durable; returns at once.
 
         Batches become durable in the order of the calls. On a full disk they are held back until
-        there is space again, or until one with `reserve` comes after them.
+        there is space again, or until a batch with `reserve` follows them.
 
         Args:
             batch: What to write; encoded before this returns.
             callback: Called once, with None when the batch is durable, or with the error after
                 which it never will be: StorageFailed, or StorageClosed.
-            reserve: Whether it may use what is left of the allocated space when the disk is full.
+            reserve: Whether the batch may use the remaining allocated space when the disk is full.
 
         Raises:
             StorageClosed: `close` has been called.
@@ -128,14 +128,14 @@ class LogWriter:
         self._outstanding += 1
 
     def write_now(self, batch: LogBatch) -> bool:
-        """Make a batch durable before returning, if that is quick.
+        """Write and sync a batch in the calling thread, if that is likely to be fast.
 
         Args:
-            batch: What to write: entries that go on behind the last one, in its term.
+            batch: Entries that directly follow the log's last one, in its term.
 
         Returns:
-            Whether the batch is durable already. This took one sync, during which the calling
-            thread was blocked. If not, whatever the reason, `submit` it: that tells.
+            Whether the batch is now durable, which blocked the calling thread for one sync. If not,
+            for whatever reason, `submit` it; its callback reports any error.
 
         Raises:
             StorageClosed: `close` has been called.
@@ -158,22 +158,22 @@ class LogWriter:
     def cut(self, index: int) -> None:
         """Drop whole segments that hold nothing above `index`; returns at once.
 
-        Only entries that are applied, and whose effects are durable in the state database, may go.
-        Ignored if no segment would become free.
+        Only entries that are applied, and whose effects are durable in the state database, may be
+        dropped. Ignored if no segment would become free.
         """
         if not self._is_closing:
             self._queue.put(partial(self._group.cut, index))
 
     def retry_space(self) -> None:
-        """Look at once, instead of after a while, whether the disk has space again."""
+        """Check now, instead of after the retry interval, whether the disk has space again."""
         self._is_retry_due = True
         self._wake_keeper.set()
 
     def close(self) -> None:
         """Write what was submitted, stop the threads and close the files.
 
-        Blocks for a last sync. Callbacks that are still due have been handed to `notify` when this
-        returns.
+        Blocks for a last sync. When this returns, all remaining callbacks have been passed to
+        `notify`.
         """
         if self._is_closing:
             return
@@ -190,7 +190,7 @@ class LogWriter:
         is_open = True
         while is_open:
             items = [queue.get()]
-            # Nobody else takes from the queue, so what is counted is there.
+            # This is the only consumer, so `qsize` items can be taken without waiting.
             items += [queue.get_nowait() for _ in range(queue.qsize())]
             with self._turning:
                 for item in items:
@@ -224,7 +224,7 @@ class LogWriter:
         return outcome
 
     def _note_sync(self, took: float) -> None:
-        """Note how many seconds it took to write and sync."""
+        """Record how many seconds a write and its sync took."""
         is_slow = took >= QUICK_SYNC_SECONDS
         self._slow_syncs = (self._slow_syncs << 1 | is_slow) & _LAST_SYNCS_MASK
         if self._on_sync is not None:
@@ -251,7 +251,7 @@ class LogWriter:
         try:
             self._notify(function)
         except RuntimeError as error:
-            # Its loop is closed. Nobody can be told anything, so nothing may be written either.
+            # The caller's loop is closed. No result can be reported, so nothing may be written.
             self._group.fail(StorageClosed(f"the owner of the log is gone: {error}"))
 
     def _keep(self) -> None:
@@ -265,7 +265,7 @@ class LogWriter:
                 break
             is_news = self.state is LogState.NO_SPACE and timeout_seconds is None
             if is_news and not self._is_retry_due:
-                # The writer has just met the full disk; looking again at once would be in vain.
+                # The writer has just hit the full disk, so an immediate retry is pointless.
                 timeout_seconds = self._space_retry_seconds
                 continue
             self._is_retry_due = False
@@ -278,7 +278,7 @@ class LogWriter:
             except StorageError as error:
                 self._queue.put(partial(group.fail, error))
             else:
-                # The writer may not have read yet that the disk was full.
+                # The writer may not have processed our report of the full disk yet.
                 if self.state is LogState.NO_SPACE or timeout_seconds is not None:
                     timeout_seconds = None
                     self._queue.put(partial(group.set_space, has_space=True))
@@ -296,7 +296,7 @@ def open_log(
     files: Files | None = None,
     on_sync: Callable[[float], None] | None = None,
 ) -> tuple[LogWriter, LogContents]:
-    """Open or begin the log in `directory`, and start its threads.
+    """Open or create the log in `directory`, and start its threads.
 
     Blocks while it reads the log, about 0.4 s per 100 MB.
 
@@ -305,19 +305,19 @@ def open_log(
         notify: Runs a function in the caller's thread, as `loop.call_soon_threadsafe` does. The
             writer thread calls it once per sync, with the function that runs the callbacks.
         on_state: Called in the caller's thread with every new `LogWriter.state`.
-        create: Begin a new log if there is none.
+        create: Whether to start a new log if there is none.
         segment_bytes: Size of new segments.
         first_segment_bytes: Size of the first segment of a new log.
-        space_retry_seconds: How long to wait before looking for disk space again.
+        space_retry_seconds: The pause before retrying after a full disk.
         files: The disk; the real one by default.
         on_sync: Called with the seconds that writing and syncing a group took, by the thread that
             did it; never by two threads at once.
 
     Returns:
-        The writer, and what the log holds.
+        The writer, and the log's contents.
 
     Raises:
-        LogDamaged: Something that was durable is missing or altered.
+        LogDamaged: Data that was durable is missing or altered.
         SchemaTooNew: A newer release wrote the log.
         DiskFull: There is no room for a new log.
         StorageFailed: The disk failed.

@@ -1,12 +1,11 @@
-"""What the state machine did, on its way to the state database.
+"""Write the state machine's changes to the state database in the background.
 
-Imports only from `coordinator.storage`. The node adds changes after each turn without waiting; one
-task writes what has gathered as one transaction, again and again. Reads of history see what is
-still on its way.
+The node adds changes after each turn without waiting; one task repeatedly writes all that have
+accumulated as one transaction. Reads of history include the changes that are not written yet.
 
-Invariants: changes reach the database in the order in which they were added; what is on its way is
-bounded by the caller, who asks `is_full` before it proposes and never while it applies. A full disk
-is waited for; any other failure is reported once and ends it for good.
+Invariants: changes reach the database in the order in which they were added. The caller bounds the
+backlog by checking `is_full` before it proposes, never while it applies. A full disk is retried;
+any other failure is reported once and stops the queue for good.
 """
 
 import asyncio
@@ -36,7 +35,7 @@ from coordinator.storage.state import (
 PENDING_BYTES: Final = 64 << 20
 FLUSH_BYTES: Final = 1 << 20
 LET_GO: Final = 5000
-"""Rows that are freed at once."""
+"""Written rows that are freed in one turn of the event loop."""
 
 _id_of = itemgetter(0, 1)
 
@@ -55,16 +54,17 @@ class WriteBehind:
         flush_bytes: int = FLUSH_BYTES,
         space_retry_seconds: float = SPACE_RETRY_SECONDS,
     ) -> None:
-        """Stand in front of an open database; `start` starts the task.
+        """Make the queue for an open database; `start` starts the task.
 
         Args:
-            store: The database; nobody else may write to it.
-            on_error: Told once, when the database failed for good.
-            flush_interval_seconds: How long changes gather before they are written together.
-            on_space: Told False when the disk is full, True when there is space again.
-            pending_bytes: From this much on, `is_full` says so.
-            flush_bytes: From this much on, nothing is waited for before writing.
-            space_retry_seconds: How long to wait before trying a full disk again.
+            store: The database; nothing else may write to it.
+            on_error: Called once, when the database has failed for good.
+            flush_interval_seconds: How long changes accumulate before they are written together.
+            on_space: Called with False when the disk is full, and True when it has space again.
+            pending_bytes: The backlog from which `is_full` is true.
+            flush_bytes: The backlog from which changes are written without waiting for the
+                interval.
+            space_retry_seconds: The pause before retrying after a full disk.
         """
         self._store = store
         self._on_error = on_error
@@ -83,17 +83,17 @@ class WriteBehind:
         self._is_closing = False
         self._disk_full: DiskFull | None = None
         self.error: StorageError | None = None
-        """Why nothing is written any more, or None."""
+        """Why the queue has stopped writing, or None."""
         self._task: asyncio.Task[None] | None = None
 
     @property
     def is_full(self) -> bool:
-        """Whether so much is on its way that nothing more should be proposed for now."""
+        """Whether the backlog is so large that nothing more should be proposed for now."""
         return self.pending_bytes >= self._pending_bytes
 
     @property
     def pending_bytes(self) -> int:
-        """About how much is on its way."""
+        """The approximate size of the changes that are not written yet."""
         return self._pending.batch.nbytes + self._writing.batch.nbytes
 
     @property
@@ -109,10 +109,10 @@ class WriteBehind:
     def add(self, batch: StateBatch) -> None:
         """Queue the changes of a turn; never waits.
 
-        After a failure nothing is kept, and `flush` says so.
+        After a failure, changes are dropped, and `flush` raises the error.
 
         Args:
-            batch: The changes; not to be touched afterwards.
+            batch: The changes; the caller must not modify them afterwards.
         """
         if not batch:
             return
@@ -131,9 +131,9 @@ class WriteBehind:
             waits_for_space: Whether to wait, however long, while the disk is full.
 
         Raises:
-            DiskFull: The disk is full, and is not to be waited for.
+            DiskFull: The disk is full, and `waits_for_space` is false.
             StorageError: The database failed.
-            StorageClosed: It was closed before that.
+            StorageClosed: The queue was closed first.
         """
         ticket = self._added
         self._is_urgent.set()
@@ -151,7 +151,7 @@ class WriteBehind:
             raise self._disk_full
 
     async def close(self) -> None:
-        """Write what is left, unless the disk is full, and end the task."""
+        """Write the remaining changes, unless the disk is full, and stop the task."""
         self._is_closing = True
         self._has_work.set()
         self._is_urgent.set()
@@ -161,12 +161,12 @@ class WriteBehind:
             await self._end(StorageClosed("the write-behind queue has been closed"))
 
     async def discard(self) -> None:
-        """Forget what has not begun to be written, and end the task: its database is void."""
+        """Drop the changes whose write has not started, and stop: the database is obsolete."""
         self._pending = _Gathered()
         await self.close()
 
     async def fetch_values(self, ids: Sequence[VersionId]) -> list[bytes | None]:
-        """Return the values of versions, also of those on their way; None for those gone."""
+        """Return the values of versions, including unwritten ones; None for deleted versions."""
         waiting = [self._find(pair) for pair in ids]
         missing = [pair for pair, row in zip(ids, waiting, strict=True) if row is None]
         if not missing:
@@ -178,7 +178,7 @@ class WriteBehind:
         ]
 
     async def fetch_records(self, name: str, keys: Sequence[RecordKey]) -> dict[Any, bytes]:
-        """Return some records of a table, also of those on their way."""
+        """Return the records of a table with these keys, including unwritten changes."""
         waiting: dict[RecordKey, bytes | None] = {}
         for gathered in (self._writing, self._pending):
             waiting.update(gathered.batch.tables.get(name, {}))
@@ -190,11 +190,11 @@ class WriteBehind:
     async def fetch_revisions(self, first: int, last: int, limit: int) -> list[VersionRow]:
         """Return whole revisions of a range; see `StateStore.fetch_revisions`.
 
-        Rows on their way come after all that is in the database, so they are looked at only when
-        nothing older is left to return.
+        Unwritten rows are newer than all rows in the database, so they are returned only when no
+        older row is left in the range.
         """
-        # Taken before the database is read: what is written in between is then seen twice rather
-        # than not at all.
+        # Collect these before reading the database: a row that is written in between is then seen
+        # twice rather than not at all.
         waiting = self._in_range(first, last)
         border = waiting[0][0] if waiting else last
         rows = await self._store.fetch_revisions(first, border, limit)
@@ -219,7 +219,7 @@ class WriteBehind:
         ]
 
     async def _run(self) -> None:
-        """The task: gather, write, again."""
+        """Write the accumulated changes, until the queue is closed or the database fails."""
         while not self._is_closing or self._pending:
             await self._has_work.wait()
             await self._wait(self._is_urgent, self._flush_interval_seconds)
@@ -242,7 +242,7 @@ class WriteBehind:
                 self._has_written.notify_all()
 
     async def _write(self) -> bool:
-        """Write what has gathered; returns False if the disk is full and the queue is closing."""
+        """Write the current batch; return False if the disk is full and the queue is closing."""
         batch = self._writing.finish()
         while batch:
             try:
@@ -259,17 +259,17 @@ class WriteBehind:
             await self._note_disk_full(None)
         self._writing = _Gathered()
         while len(batch.versions) > LET_GO:
-            # To free very many at once would take long.
+            # Freeing very many rows at once would block the event loop.
             del batch.versions[-LET_GO:]
             await asyncio.sleep(0)
         return True
 
     def retry_space(self) -> None:
-        """Try at once, instead of after a while, whether the disk has space again."""
+        """Check now, instead of after the retry interval, whether the disk has space again."""
         self._is_urgent.set()
 
     async def _note_disk_full(self, error: DiskFull | None) -> None:
-        """Tell those who wait that the disk is full, or with None that it has space again."""
+        """Report that the disk is full or, with None, that it has space again."""
         async with self._has_written:
             self._disk_full = error
             self._has_written.notify_all()
@@ -292,16 +292,16 @@ class WriteBehind:
 
 
 class _Gathered:
-    """Several batches on their way to become one."""
+    """Batches that are being merged into one transaction."""
 
     __slots__ = ("_indexed", "_portions", "batch", "first_revision")
 
     def __init__(self) -> None:
         self.batch = StateBatch()
         self.first_revision = 0
-        """That of the first row; 0 if there is none."""
+        """The revision of the first row; 0 if there is none."""
         self._portions: list[list[VersionRow]] = []
-        """Rows that nobody has looked for yet: to find them costs more than to write them."""
+        """Rows that are not indexed yet. Indexing costs more than writing, so it is lazy."""
         self._indexed: dict[VersionId, VersionRow] = {}
 
     def __bool__(self) -> bool:
@@ -316,7 +316,7 @@ class _Gathered:
         return self._indexed
 
     def find(self, pair: VersionId) -> VersionRow | None:
-        """Return a row that is on its way."""
+        """Return a row by its id; None if it is not among these batches."""
         return self.rows.get(pair) if 0 < self.first_revision <= pair[0] else None
 
     def add(self, more: StateBatch) -> None:
@@ -325,7 +325,7 @@ class _Gathered:
             self._portions.append(more.versions)
             self.first_revision = self.first_revision or more.versions[0][0]
         for pair in more.drop_versions:
-            # What never got there needs no deleting.
+            # A row that is not written yet is dropped here, and needs no DELETE.
             if self.find(pair) is None:
                 batch.drop_versions.append(pair)
             else:
