@@ -1,4 +1,4 @@
-"""Accepts connections of other members: checks the greeting, then hands them on by purpose."""
+"""Accept connections from other members: check the hello, then pass them on by purpose."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
 
 
 class Acceptor:
-    """Shakes hands with whoever dials.
+    """Performs the handshake on incoming connections.
 
     Args:
-        handler: Says who we are and whom we want.
-        limits: The bounds.
-        connections: Where every connection is noted.
-        notices: Where unwanted ones are told.
-        takers: Who takes an admitted connection, by its purpose.
+        handler: Provides our hello, and decides which peers are admitted.
+        limits: The transport's limits.
+        connections: The registry of all connections.
+        notices: Logs warnings about unwanted connections.
+        takers: For each purpose, the function that takes over an admitted connection.
     """
 
     def __init__(
@@ -47,7 +47,7 @@ class Acceptor:
         self.is_closed = False
 
     def protocol(self) -> PeerConnection:
-        """Make the protocol of the next connection."""
+        """Make the protocol object for a new connection."""
         connection = PeerConnection(self._limits, self._connections)
         connection.on_open = self._begin
         return connection
@@ -88,5 +88,5 @@ class Acceptor:
             self._takers[hello.purpose](connection, hello)
 
     def warn(self, text: str) -> None:
-        """Tell of an unwanted connection, unless there was one a moment ago."""
+        """Log a warning about an unwanted connection, subject to throttling."""
         self._notices.warn(text, asyncio.get_running_loop().time())

@@ -1,7 +1,7 @@
 """A TCP connection with another member, in either direction and for any purpose.
 
-Sends and receives frames, shows that it lives, notices when the other side does not, and says once
-why it ended. What the frames mean is for the one who holds the connection.
+It sends and receives frames, pings, detects a silent peer, and reports once why it ended. Its owner
+interprets the frames.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ class Ending(Enum):
 
 
 class PeerConnection(asyncio.Protocol):
-    """A connection, from its first byte on.
+    """A connection to a peer, before and after the handshake.
 
     Attributes:
         on_open: Called with the connection once it is made.
-        on_frame: Called with (kind, body) for every frame that is no ping.
-        on_end: Called once, when nothing will come any more.
-        on_drained: Called when half of the limit is left after more than that was unsent.
-        is_full: Whether more than the limit is unsent; what is sent now should be dropped.
-        is_open: Whether frames are still taken and delivered.
-        ending: Why it is over.
-        detail: The same, more precisely, for the log.
-        other: Address of the other side, for the log.
+        on_frame: Called with (kind, body) for every frame except pings.
+        on_end: Called once, when no more frames will be delivered.
+        on_drained: Called when a full write buffer has drained to half of its limit.
+        is_full: Whether the write buffer is over its limit, so that new frames should be dropped.
+        is_open: Whether frames are still sent and delivered.
+        ending: Why the connection ended.
+        detail: A more precise reason, for the log.
+        other: The peer's address, for the log.
     """
 
     def __init__(self, limits: TransportLimits, register: PeerConnections) -> None:
@@ -68,7 +68,7 @@ class PeerConnection(asyncio.Protocol):
     # ---------------------------------------------------------------- from the event loop
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin with the preamble; who does not say hello in time is closed."""
+        """Send the preamble, and start the handshake timeout."""
         self._transport = transport = cast("asyncio.Transport", transport)
         self.other = _address(transport)
         self.is_open = True
@@ -94,14 +94,14 @@ class PeerConnection(asyncio.Protocol):
             self.abort(Ending.VIOLATION, str(violation))
 
     def eof_received(self) -> None:
-        """End at once: nothing is sent to one who does not listen any more."""
+        """Abort, as half-closed connections are not used."""
         self.abort(Ending.BY_PEER)
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Take note that it is over."""
+        """Unregister the connection, and report why it ended."""
         if self._deadline:
             self._deadline.cancel()
-        # First: whatever those who are told do about it, this one is gone.
+        # Unregister first, so that it happens whatever `on_end` does.
         self._register.remove(self)
         if isinstance(error, ConnectionError):
             self._end(Ending.BY_PEER, str(error))
@@ -111,37 +111,37 @@ class PeerConnection(asyncio.Protocol):
             self._end(Ending.BY_PEER, "")
 
     def pause_writing(self) -> None:
-        """Take note that too much is unsent."""
+        """Mark the write buffer as full."""
         self.is_full = True
 
     def resume_writing(self) -> None:
-        """Take note that there is room again."""
+        """Mark the write buffer as drained, and notify the owner."""
         self.is_full = False
         if self.is_open:
             self.on_drained()
 
-    # ---------------------------------------------------------------- for the holder
+    # ---------------------------------------------------------------- for the owner
 
     def send(self, kind: int, body: bytes = b"") -> None:
-        """Send a frame; nothing happens if the connection is over."""
+        """Send a frame; does nothing if the connection has ended."""
         if self.is_open:
             try:
                 self._transport.write(encode(kind, body))
             except RuntimeError:
-                pass  # uvloop: it has just broken, and we shall hear of it in the next turn
+                pass  # uvloop: the connection just broke; `connection_lost` follows
 
     @property
     def waiting_bytes(self) -> int:
-        """How much was sent and waits here until the network takes it."""
+        """The number of bytes in the write buffer."""
         return self._transport.get_write_buffer_size() if self.is_open else 0
 
     @property
     def round_trip_s(self) -> float | None:
-        """Until the other machine acknowledges what is sent, in seconds; None if unknown."""
+        """The TCP round trip time in seconds; None if unknown."""
         return round_trip_s(self._transport.get_extra_info("socket")) if self.is_open else None
 
     def establish(self) -> None:
-        """Both sides know each other: from now on frames may be large and silence is noticed."""
+        """Complete the handshake: allow large frames, and start to ping and detect silence."""
         assert self._deadline
         self._deadline.cancel()
         self._deadline = None
@@ -149,17 +149,17 @@ class PeerConnection(asyncio.Protocol):
         self.allow_large_frames()
 
     def allow_large_frames(self) -> None:
-        """Take large frames while the time for the handshake still runs."""
+        """Raise the frame size limit without stopping the handshake timeout."""
         self._reader.body_bytes_max = self._limits.frame_bytes_max
 
     def pause_reading(self) -> None:
-        """Leave what comes to the network, which slows the other side down."""
+        """Stop reading, so that TCP slows the peer down."""
         if self.is_open and not self._is_paused and not self._transport.is_closing():
             self._is_paused = True
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
-        """Go on reading."""
+        """Resume reading."""
         if self.is_open and self._is_paused:
             self._is_paused = False
             self._silent_pings = 0
@@ -167,33 +167,33 @@ class PeerConnection(asyncio.Protocol):
                 self._transport.resume_reading()
 
     def close(self) -> None:
-        """End it after what was sent has left; what comes in the meantime is dropped."""
+        """Close after flushing the write buffer; frames that arrive meanwhile are dropped."""
         if self.is_open:
             self._transport.close()
             self._abort_in(self._limits.linger_s, Ending.BY_US, "")
             self._end(Ending.BY_US, "")
 
     def drain(self, seconds: float) -> None:
-        """Leave the end to the other side, for a while, so that it can read what we said last.
+        """Ignore further frames, and give the peer some seconds to close before aborting.
 
-        A connection that is closed with unread data in it is reset, which may take the last words
-        from the other side.
+        Closing a connection with unread data resets it, which could keep the peer from reading our
+        last frames.
         """
         if self.is_open:
             self.on_frame = _ignore
             self._abort_in(seconds, Ending.BY_US, "")
 
     def abort(self, ending: Ending = Ending.BY_US, detail: str = "") -> None:
-        """End it at once; what is unsent is lost."""
-        # First, as an exception of who is told must not keep it alive.
+        """Close at once, and discard unsent data."""
+        # Abort first, so that an exception in `on_end` can't leave the connection open.
         self._transport.abort()
         self._end(ending, detail)
 
     def check_silence(self) -> None:
-        """Show that we live; end it if the other side has not done so for too long.
+        """Send a ping, or abort if the peer has been silent for too long.
 
-        Intervals are counted, not time: a process that was stopped for a while reads what lies
-        ready before it finds everybody silent.
+        This counts intervals instead of measuring time, so a process that was paused reads its
+        pending data before it declares every peer silent.
         """
         if not self._is_known or not self.is_open or self._transport.is_closing():
             return
@@ -202,7 +202,7 @@ class PeerConnection(asyncio.Protocol):
             if self._silent_pings > self._limits.silent_pings_max:
                 self.abort(Ending.SILENCE)
                 return
-        if not self._transport.get_write_buffer_size():  # else something is on its way anyhow
+        if not self._transport.get_write_buffer_size():  # otherwise other data serves as the ping
             self._transport.write(_PING)
 
     def _abort_in(self, seconds: float, ending: Ending, detail: str) -> None:
@@ -220,7 +220,7 @@ class PeerConnection(asyncio.Protocol):
 
 
 class PeerConnections:
-    """All connections of this member that are not gone yet."""
+    """The registry of this member's peer connections, each until its transport is closed."""
 
     def __init__(self) -> None:
         self._is_closed = False
@@ -231,28 +231,28 @@ class PeerConnections:
         return len(self._all)
 
     def add(self, connection: PeerConnection) -> None:
-        """Take note of a new one; it ends at once if all have to end."""
+        """Register a connection; it is aborted at once if the registry is closed."""
         self._all[connection] = None
         if self._is_closed:
             connection.abort()
 
     def remove(self, connection: PeerConnection) -> None:
-        """Take note that one is gone."""
+        """Unregister a connection."""
         self._all.pop(connection, None)
         if self._empty and not self._all and not self._empty.done():
             self._empty.set_result(None)
 
     def check_silence(self) -> None:
-        """Ping every one, and end those that are silent."""
+        """Ping every connection, and abort the silent ones."""
         for connection in list(self._all):
             connection.check_silence()
 
     async def close(self, within_s: float) -> None:
-        """End all of them after what was sent has left, and wait until they are gone.
+        """Close all connections after flushing them, and wait until they are gone.
 
         Args:
-            within_s: How long to wait, in seconds. An event loop that never tells of the end of
-                an aborted transport must not keep the member from ending.
+            within_s: How long to wait. An event loop that never reports the end of an aborted
+                transport must not keep the member from stopping.
         """
         self._is_closed = True
         for connection in list(self._all):

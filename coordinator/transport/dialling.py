@@ -1,4 +1,4 @@
-"""Connects to the URL of another member and exchanges greetings."""
+"""Connect to the URL of another member, and exchange hellos."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ if TYPE_CHECKING:
 
 
 class ConnectionsRefused(PeerUnreachable):
-    """Every address of a URL is there, and nobody listens at any."""
+    """Every address of a URL refused the connection: the host is up, but nothing listens."""
 
 
 class HandshakeCut(PeerUnreachable):
-    """The connection was made and ended by the other side before the answer."""
+    """The peer accepted the connection, but closed it before answering the hello."""
 
 
 class Dialler:
     """Makes outgoing connections.
 
     Args:
-        limits: The bounds.
-        connections: Where every connection is noted.
-        credentials: What is shown and accepted at https URLs; None if that is not set up.
+        limits: The transport's limits.
+        connections: The registry of all connections.
+        credentials: The certificates for https URLs; None if none are configured.
     """
 
     def __init__(
@@ -53,15 +53,15 @@ class Dialler:
     async def dial(
         self, url: str, hello: PeerHello, on_frame: Callable[[int, bytes], None] | None = None
     ) -> tuple[PeerConnection, PeerHello]:
-        """Connect to a URL and say hello; return the connection and the answer, unchecked.
+        """Connect to a URL and send a hello; return the connection and the unchecked answer.
 
-        The connection is not established yet: its holder has as long as the handshake takes to do
-        that. It may have ended again already, as `PeerConnection.is_open` tells.
+        The caller must call `establish` before the handshake timeout expires. The connection may
+        already have ended; see `PeerConnection.is_open`.
 
         Args:
-            url: Where to.
-            hello: What to say.
-            on_frame: Given what follows the answer; without it, that ends the connection.
+            url: The peer URL.
+            hello: Our hello.
+            on_frame: Receives the frames after the answer; by default, any frame is a violation.
 
         Raises:
             PeerUnreachable: There was no answer in time.
@@ -78,7 +78,7 @@ class Dialler:
             raise PeerUnreachable(f"{url}: no answer in time") from None
 
     async def _connect(self, url: str) -> PeerConnection:
-        """Connect to whichever address answers of those that the host's name stands for."""
+        """Resolve the URL's host, and connect to the first of its addresses that answers."""
         try:
             address = parse_url(url)
         except ValueError as error:
@@ -109,7 +109,7 @@ class Dialler:
         family: socket.AddressFamily,
         place: tuple[Any, ...],
     ) -> tuple[PeerConnection, Any]:
-        """Connect to one address of a host; give the connection, and who is at the other end."""
+        """Connect to one address of a host; return the connection and its TLS object, if any."""
         transport, connection = await asyncio.get_running_loop().create_connection(
             partial(PeerConnection, self.limits, self._connections),
             str(place[0]),

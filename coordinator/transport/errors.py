@@ -1,16 +1,16 @@
-"""What can go wrong between two members.
+"""Errors in the communication between members.
 
-Imports nothing. The first two leave open whether the other side acted on what it had received:
+Imports nothing. After the first two, it is unknown whether the peer acted on what it received:
 
     TransportError
     ├─ PeerUnreachable    no connection, or it broke and did not come back in time; try again later
-    ├─ PeerRefused        the other side said no, and why; trying again as we are will not help
-    └─ CannotListenForPeers  an address is taken, or not of this machine
+    ├─ PeerRefused        the peer refused, with a reason; retrying unchanged will not help
+    └─ CannotListenForPeers  an address is in use, or does not belong to this machine
 """
 
 
 class TransportError(Exception):
-    """Any failure of talking to another member."""
+    """Any failure to communicate with another member."""
 
 
 class PeerUnreachable(TransportError):
@@ -21,11 +21,10 @@ class PeerRefused(TransportError):
     """The other member answered and refused.
 
     Attributes:
-        reason: Why, in the words of the other member.
+        reason: The reason that the other member gave.
     """
 
     def __init__(self, reason: str) -> None:
-        """Take the other side's words as the message."""
         super().__init__(reason)
         self.reason = reason
 

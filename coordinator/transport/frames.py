@@ -1,4 +1,4 @@
-"""The bytes between two members: a preamble, then frames.
+"""The wire format between members: a preamble, then frames.
 
 Imports nothing of the project and touches no socket. Each side begins with the preamble; then come
 frames, all integers big-endian:
@@ -8,7 +8,7 @@ frames, all integers big-endian:
     checksum  4   CRC-32C of kind and body
     body      length
 
-The checksum is there because TCP's own lets one damaged packet in 65,536 pass.
+The checksum is needed because TCP's own misses one in 65,536 damaged packets.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 FRAMING: Final = 1
-"""Version of what this module describes; what the frames say is `ports.PEER_FORMAT`."""
+"""Version of this framing; `interfaces.PEER_FORMAT` is the version of the frames' content."""
 
 MAGIC: Final = b"\xc1PEER\r\n"
-"""Starts with the one byte that MessagePack never uses, and that neither HTTP nor TLS begins with;
-the end of the line shows at once if something on the way mends line ends."""
+"""Starts with the one byte that MessagePack never uses, and that begins neither HTTP nor TLS. The
+CRLF reveals at once if something on the way converts line endings."""
 
 PREAMBLE: Final = MAGIC + bytes([FRAMING])
 
@@ -38,18 +38,18 @@ _Struct = TypeVar("_Struct", bound=msgspec.Struct)
 
 
 class Kind(IntEnum):
-    """What a frame is; the numbers are part of the wire format."""
+    """The type of a frame; the numbers are part of the wire format."""
 
     HELLO = 0
-    """A `ports.PeerHello`; the first frame of both sides."""
+    """An `interfaces.PeerHello`; the first frame from both sides."""
     PING = 1
-    """Nothing but a sign of life."""
+    """Shows that the sender is alive."""
     MESSAGE = 2
-    """Link: one frame of the node's."""
+    """Link: a message from the sender's node."""
     DESCRIPTION = 3
     """Inquiry: the answer."""
     HEAD = 4
-    """Snapshot: a `SnapshotHead`; begins a stream, or goes on with one."""
+    """Snapshot: a `SnapshotHead`; starts or resumes a stream."""
     READY = 5
     """Snapshot, answer to the head: a `SnapshotReady`."""
     CHUNK = 6
@@ -57,25 +57,25 @@ class Kind(IntEnum):
     WRITTEN = 7
     """Snapshot, answer: number of chunks that the sink has written so far."""
     END = 8
-    """Snapshot: number of chunks; all were sent."""
+    """Snapshot: all chunks were sent; carries their number."""
     ABORT = 9
     """Snapshot: the sender gives up."""
     FINISHED = 10
-    """Snapshot, answer: the sink has taken the snapshot over."""
+    """Snapshot, answer: the sink has accepted the complete snapshot."""
     FAILED = 11
     """Snapshot, answer: why the receiver gave up, as text."""
     FORGOTTEN = 12
-    """Snapshot, answer to the head: the receiver does not know this stream any more."""
+    """Snapshot, answer to the head: the receiver no longer knows this stream."""
 
 
 class SnapshotHead(msgspec.Struct, array_like=True, frozen=True):
-    """What a stream begins with, on every connection it uses.
+    """The first frame of a snapshot stream, repeated on every connection that it uses.
 
     Attributes:
         stream: Random id of the stream.
-        base: Chunks before this one are gone from the sender; only a receiver that has them can
-            go on.
-        head: What the receiver's node is told.
+        base: The sender has discarded the chunks before this one, so only a receiver that has them
+            can resume.
+        head: The argument for the receiver's `PeerHandler.open_snapshot`.
     """
 
     stream: bytes
@@ -84,11 +84,11 @@ class SnapshotHead(msgspec.Struct, array_like=True, frozen=True):
 
 
 class SnapshotReady(msgspec.Struct, array_like=True, frozen=True):
-    """Where a stream goes on.
+    """The position at which a snapshot stream starts or resumes.
 
     Attributes:
         next: Number of chunks received so far, which is the number of the next one.
-        chunks_max: How many may be on their way.
+        chunks_max: The maximum number of chunks in flight.
     """
 
     next: int
@@ -96,17 +96,17 @@ class SnapshotReady(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Violation(Exception):
-    """The other side does not keep to this format; the message says what was found."""
+    """The peer violated this format; the message says how."""
 
 
 def encode(kind: int, body: bytes = b"") -> bytes:
-    """Make one frame."""
+    """Encode a frame."""
     return _HEADER.pack(len(body), kind, _extend(_SEEDS[kind], body)) + body
 
 
 _extend = google_crc32c.extend
 _SEEDS: Final = [google_crc32c.value(bytes([kind])) for kind in range(256)]
-"""Checksum of the kind alone, from which that of the body goes on."""
+"""For each kind, its checksum, which the checksum of the body extends."""
 
 
 def decode(body: bytes, struct_type: type[_Struct], what: str) -> _Struct:
@@ -122,7 +122,7 @@ def decode(body: bytes, struct_type: type[_Struct], what: str) -> _Struct:
 
 
 def stranger(start: bytes) -> str:
-    """Say what began like this instead of with the preamble."""
+    """Describe the protocol of a connection whose first bytes are not our preamble."""
     if start[: len(MAGIC)] == MAGIC:
         return f"framing {start[len(MAGIC)]}; this member speaks {FRAMING}"
     if start[:1] == b"\x16":
@@ -133,10 +133,10 @@ def stranger(start: bytes) -> str:
 
 
 class FrameReader:
-    """Takes a stream of bytes apart.
+    """Splits a byte stream into frames.
 
     Attributes:
-        body_bytes_max: Largest body; may be changed between two frames.
+        body_bytes_max: The size limit of a body; may be changed between two frames.
     """
 
     __slots__ = ("_held", "_pieces", "_saw_preamble", "_wanted", "body_bytes_max")
@@ -149,12 +149,12 @@ class FrameReader:
         self._wanted = HEADER_BYTES
 
     def feed(self, data: bytes) -> Iterator[tuple[int, bytes]]:
-        """Yield (kind, body) of every frame that is complete now.
+        """Add data, and yield (kind, body) of every frame that it completes.
 
-        The pieces of a large frame are kept as they came and joined once.
+        The pieces of a large frame are buffered as they arrive, and joined only once.
 
         Raises:
-            Violation: What came is no frame, is too large or was damaged.
+            Violation: The data is not a frame, or the frame is too large or corrupt.
         """
         if self._pieces:
             self._pieces.append(data)

@@ -1,4 +1,4 @@
-"""Encodes, decodes and checks the greetings of members."""
+"""Encode, decode and check the hellos of members."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from coordinator.transport.frames import decode
 from coordinator.transport.interfaces import PEER_FORMAT, PeerHello, Purpose
 
 REFUSAL_CHARACTERS_MAX: Final = 500
-"""So that a hello with a refusal stays below the limit for hellos."""
+"""Refusals are cut to this length, so that the hello stays within its size limit."""
 
 
 def encode_hello(hello: PeerHello) -> bytes:
-    """Write a hello."""
+    """Encode a hello."""
     return msgspec.msgpack.encode(hello)
 
 
@@ -24,12 +24,12 @@ def decode_hello(body: bytes) -> PeerHello:
 
 
 def anonymous(purpose: Purpose) -> PeerHello:
-    """Say hello as one who is nobody yet."""
+    """Make the hello of a process that has no identity yet."""
     return PeerHello(PEER_FORMAT, 0, 0, 0, 0, purpose)
 
 
 def answer(own: PeerHello, hello: PeerHello, refusal: str) -> PeerHello:
-    """Answer a hello."""
+    """Make the answer to a hello."""
     return msgspec.structs.replace(
         own,
         purpose=hello.purpose,
@@ -39,14 +39,14 @@ def answer(own: PeerHello, hello: PeerHello, refusal: str) -> PeerHello:
 
 
 def format_problem(hello: PeerHello) -> str:
-    """Say what is wrong with the format of somebody, or ""."""
+    """Return why a hello's format is not supported, or ""."""
     if hello.format == PEER_FORMAT:
         return ""
     return f"peer format {hello.format} is not the one spoken here, which is {PEER_FORMAT}"
 
 
 def problem_of_caller(hello: PeerHello, own: PeerHello) -> str:
-    """Say what is wrong with one who dialled us, apart from who it is, or ""."""
+    """Return why an incoming hello is refused, or ""; membership is checked elsewhere."""
     if problem := format_problem(hello):
         return problem
     if hello.purpose not in list(Purpose):
@@ -63,7 +63,7 @@ def problem_of_caller(hello: PeerHello, own: PeerHello) -> str:
 
 
 def problem_of_answer(hello: PeerHello, target: int) -> str:
-    """Say what is wrong with one who answered us, apart from who it is, or ""."""
+    """Return why the answer to our hello is refused, or ""; membership is checked elsewhere."""
     if problem := format_problem(hello):
         return problem
     if target and hello.member != target:

@@ -1,12 +1,12 @@
-"""The incoming links, at most one from each member; notices when a member's process ended.
+"""Receive frames on incoming links, one per member, and detect when a member's process dies.
 
-A member whose link ended may have died, or only its connection may have been cut. To tell these
-apart it is dialled once, at once:
+When a link ends, either the member has died or only the connection was cut. To find out which, we
+dial the member once, immediately:
 
     refused by every address   its process is gone
-    another incarnation        its process is gone, and a new one is there
-    the same incarnation       it lives: only the connection was cut
-    anything else              nobody knows; time will tell
+    another incarnation        its process is gone, and a new one has started
+    the same incarnation       it is alive; only the connection was cut
+    anything else              unknown; left to the election timeout
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ if TYPE_CHECKING:
 
 PROBE_TRIES: Final = 3
 PROBE_PAUSE_SECONDS: Final = 0.005
-"""A connection may be made just before the listener goes; the next try is then refused."""
+"""A dying process may still accept a connection; after this pause, the next attempt is refused."""
 
 
 class IncomingLinks:
     """Delivers the frames of all incoming links.
 
     Args:
-        handler: Gets the frames, and hears of members whose process has ended.
-        dialler: For probes.
-        dialler_of: Gives what dials a member; None for one that is no peer.
-        tell: Calls a method of the handler's in the next turn of the loop.
-        traffic: Where it is counted what comes from each peer.
+        handler: Receives the frames, and is notified when a member's process has died.
+        dialler: Makes the connections for probes.
+        dialler_of: Returns the dialler of a member; None if it is not a peer.
+        tell: Calls a method of the handler in the next turn of the loop.
+        traffic: The counters for each peer.
     """
 
     def __init__(
@@ -59,10 +59,10 @@ class IncomingLinks:
         self._links: dict[int, tuple[PeerConnection, PeerHello]] = {}
         self._probes: dict[int, asyncio.Task[None]] = {}
         self._lost: dict[int, PeerHello] = {}
-        """Members whose link ended and who have not been dialled since."""
+        """Members whose link has ended and that have not been probed since."""
 
     def take(self, connection: PeerConnection, hello: PeerHello) -> None:
-        """Begin to deliver from a new connection, and no more from an older one of that member."""
+        """Deliver frames from a new connection, which replaces the member's previous one."""
         member, received, traffic = hello.member, self._handler.received, self._traffic
         former = self._links.get(member)
         self._links[member] = (connection, hello)
@@ -70,7 +70,7 @@ class IncomingLinks:
         def deliver(kind: int, body: bytes) -> None:
             if kind != Kind.MESSAGE:
                 raise Violation(f"a frame of kind {kind} on a link")
-            counted = traffic.get(member)  # None: it is not known here yet, or not any more
+            counted = traffic.get(member)  # None if the member is not a peer yet, or no longer
             if counted is not None:
                 counted.frames_received += 1
                 counted.bytes_received += len(body)
@@ -84,7 +84,7 @@ class IncomingLinks:
                 self._process_died(member, "a new process of it has come")
 
     def drop(self, member: int) -> None:
-        """End what comes from a member that is no peer any more."""
+        """Close the link of a member that is no longer a peer, and cancel its probe."""
         link = self._links.pop(member, None)
         if link:
             link[0].close()
@@ -94,7 +94,7 @@ class IncomingLinks:
             probe.cancel()
 
     async def close(self) -> None:
-        """Deliver nothing more and probe nobody."""
+        """Close all links, and cancel all probes."""
         probes = list(self._probes.values())
         for member in [*self._links, *self._probes]:
             self.drop(member)
@@ -112,7 +112,7 @@ class IncomingLinks:
             self._probe_next(member)
 
     def _probe_next(self, member: int) -> None:
-        """Dial a member whose link ended, unless that is being done; then it is done again."""
+        """Probe a member whose link ended; if a probe is running, the next one follows it."""
         dialler = self._dialler_of(member)
         if member in self._lost and dialler and member not in self._probes:
             lost = self._lost.pop(member)
@@ -127,12 +127,12 @@ class IncomingLinks:
             self._probe_next(member)
 
     async def _probe(self, dialler: MemberDialler, lost: PeerHello) -> None:
-        """Find out whether the process behind a link that ended is gone."""
+        """Find out whether the process behind an ended link has died."""
         own = dialler.hello(Purpose.INQUIRY)
         incarnations = await asyncio.gather(*(self._incarnation(url, own) for url in dialler.urls))
         held = self._links.get(lost.member)
         if held and held[1].incarnation == lost.incarnation:
-            return  # it has linked again
+            return  # the same process has reconnected
         others = [
             incarnation
             for incarnation in incarnations
@@ -144,7 +144,7 @@ class IncomingLinks:
             self._process_died(lost.member, "another process answers at its addresses")
 
     async def _incarnation(self, url: str, hello: PeerHello) -> int | None:
-        """Ask who is at a URL: None if it is refused, 0 if that stays unknown."""
+        """Return the incarnation at a URL: None if the connection is refused, 0 if unknown."""
         for _ in range(PROBE_TRIES):
             try:
                 connection, answer = await self._dialler.dial(url, hello, lambda *_: None)

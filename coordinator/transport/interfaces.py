@@ -1,9 +1,9 @@
 """The interface between a node and the network, whether that is TCP or in memory.
 
 Every member dials every other one. A link has one direction: frames go out on the connection that
-this member dialled and come in on the one the other dialled. A link keeps its frames in order and
-either delivers all of them up to a point or breaks at that point; nothing is kept while it is down
-and nothing of an old link is sent again on a new one.
+this member dialled, and come in on the one that the other dialled. A link delivers its frames in
+order and without gaps until it breaks. Nothing is buffered while it is down, and frames of an old
+link are never resent on a new one.
 """
 
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -13,22 +13,22 @@ from typing import Final, Protocol
 from msgspec import Struct
 
 PEER_FORMAT: Final = 1
-"""Version of what members say to each other; a hello of another version is refused."""
+"""Version of the peer protocol; a hello with another version is refused."""
 
 
 class Purpose(IntEnum):
-    """What a connection was made for; the numbers are part of the wire format."""
+    """The purpose of a connection; the numbers are part of the wire format."""
 
     LINK = 0
-    """Frames, in one direction, for as long as it holds."""
+    """Carries frames in one direction until it breaks."""
     SNAPSHOT = 1
-    """One snapshot, then it is over."""
+    """Carries one snapshot."""
     INQUIRY = 2
-    """One question: who are you and whom do you know?"""
+    """Asks a member to describe itself and the members that it knows."""
 
 
 class PeerHello(Struct, array_like=True, frozen=True):
-    """Who somebody is: the first frame in both directions of every connection.
+    """The sender's identity: the first frame in both directions of every connection.
 
     Wire format: MessagePack array in the order of the fields; fields are only ever appended.
 
@@ -36,16 +36,16 @@ class PeerHello(Struct, array_like=True, frozen=True):
         format: `PEER_FORMAT` of the sender.
         cluster: Cluster id; 0 while joining.
         member: Member id; 0 while it is not known.
-        directory: Id of the data directory, by which a wiped member is told from the old one.
+        directory: Id of the data directory, which distinguishes a wiped member from the old one.
         incarnation: Differs with every start of the process.
         purpose: A `Purpose`; answers repeat it.
-        target: Member id of the one who is meant; 0 for whoever answers.
-        release: Version of the program, for people.
+        target: Id of the member that the sender wants to reach; 0 for any.
+        release: Version of the program, for display.
         refusal: Only in an answer: why the hello was refused; empty if it was not.
-        urls: Where the sender is reached, for one that lags behind and has never heard of it.
+        urls: The sender's peer URLs, for a receiver that lags and does not know the sender yet.
         reads_format: Newest format of commands that the sender reads.
-        life: The revision at which its cluster was begun from a backup; 0 if it never was, or has
-            not made a change yet.
+        life: The revision at which its cluster was restored from a backup; 0 if it never was, or
+            has not made a change yet.
     """
 
     format: int
@@ -63,66 +63,68 @@ class PeerHello(Struct, array_like=True, frozen=True):
 
 
 class SnapshotSink(Protocol):
-    """Where an incoming snapshot goes. One call at a time; `finish` or `abort` is the last one.
+    """The destination of an incoming snapshot. One call at a time; the last is `finish` or `abort`.
 
     An error raised by `write` or `finish` ends the stream: `abort` follows, and the sender gets the
     error's text as `PeerRefused`.
     """
 
     async def write(self, chunk: bytes) -> None:
-        """Take the next chunk; the sender is slowed down to the pace of this."""
+        """Write the next chunk; the sender is slowed down to this pace."""
 
     async def finish(self) -> None:
-        """Take the snapshot over: it is complete."""
+        """Accept the snapshot, which is now complete."""
 
     async def abort(self) -> None:
-        """Forget what was written; the snapshot will not be completed."""
+        """Discard what was written; the snapshot will not be completed."""
 
 
 class PeerHandler(Protocol):
     """The node, as the transport sees it.
 
-    Calls come on the event loop and must not block. None comes from within a call of the node's to
-    the network: what `PeerNetwork.send` or `set_peers` causes is told in a later turn of the loop.
+    Methods are called on the event loop and must not block. They are never called from within a
+    call of the node to the network: the effects of `PeerNetwork.send` or `set_peers` are reported
+    in a later turn of the loop.
     """
 
     def hello(self) -> PeerHello:
-        """Say who we are now; the transport fills in purpose, target and refusal."""
+        """Return our current hello; the transport fills in purpose, target and refusal."""
 
     def admit(self, hello: PeerHello) -> str:
         """Return why a peer is refused (other cluster, removed, other directory), else "".
 
-        Asked about whoever dials us for a link or a snapshot, and about whoever answers our own
-        hello. Not asked about inquiries: a member that joins knows neither cluster nor itself.
+        Called for every peer that dials us for a link or a snapshot, and for every peer that
+        answers our own hello. Not called for inquiries: a joining member knows neither its
+        cluster's id nor its own.
         """
 
     def received(self, member: int, frame: bytes) -> None:
-        """Take one frame of the incoming link of a member; they come in order."""
+        """Handle a frame from a member's incoming link; frames arrive in order."""
 
     def linked(self, member: int) -> None:
-        """Hear that the outgoing link to a member is up."""
+        """Report that the outgoing link to a member is up."""
 
     def unreachable(self, member: int) -> None:
-        """Hear that something sent to a member was lost: the link broke or was full.
+        """Report that frames for a member were lost, because the link broke or was full.
 
         Called once per incident, however many frames were lost.
         """
 
     def process_died(self, member: int) -> None:
-        """Hear that a member's process is gone.
+        """Report that a member's process has died.
 
-        Its link to us ended, and dialling it again was refused or met another incarnation. Told
-        once per broken link; never when only the connection was cut.
+        Its link to us ended, and a probe was refused or reached another incarnation. Called once
+        per broken link, and never when only the connection was cut.
         """
 
     def refused(self, member: int, reason: str) -> None:
-        """Hear that a member, or we on its answer, found that we do not belong together.
+        """Report that a member refused our hello, or that we refused its answer.
 
-        The link is tried again all the same. Told when the reason changes, not with every try.
+        The link is still retried. Called when the reason changes, not for every attempt.
         """
 
     def open_snapshot(self, member: int, head: bytes) -> SnapshotSink:
-        """Begin to receive a snapshot; an exception refuses it with its text."""
+        """Start to receive a snapshot; an exception refuses it, with its text as the reason."""
 
     def describe(self) -> bytes:
         """Answer an inquiry."""
@@ -135,44 +137,45 @@ class Links(Protocol):
         """Queue a frame on the outgoing link.
 
         Returns:
-            False if it was dropped: the link is down or has too much unsent. True promises order,
-            not arrival: the frame comes after all earlier ones, unless the link breaks before it.
+            False if the frame was dropped, because the link is down or its buffer is full. True
+            promises order, not arrival: the frame follows all earlier ones, unless the link breaks
+            first.
         """
 
     def is_linked(self, member: int) -> bool:
         """Whether the outgoing link is up."""
 
     def waiting_bytes(self, member: int) -> int:
-        """How much of what was sent to a member waits here until the network takes it."""
+        """Return the number of bytes in the write buffer of a member's link."""
 
 
 class PeerNetwork(Links, Protocol):
     """The links to all other members."""
 
     async def start(self, handler: PeerHandler, *, listens: bool = True) -> None:
-        """Listen, and begin to dial the peers. May be called again if it fails.
+        """Listen, and start to dial the peers. May be called again if it fails.
 
         Args:
-            handler: Takes what comes in.
-            listens: Whether others can dial us.
+            handler: Receives frames and notifications.
+            listens: Whether to accept connections.
 
         Raises:
             CannotListenForPeers: An address can't be listened on.
         """
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
-        """Say who the others are: member id → peer URLs. Dials new ones and closes gone ones."""
+        """Set the peers, as member id → peer URLs; dials new ones and disconnects removed ones."""
 
     async def send_snapshot(self, member: int, head: bytes, chunks: AsyncIterator[bytes]) -> None:
-        """Stream a snapshot on a connection of its own; return once the other's sink finished.
+        """Stream a snapshot on its own connection; return once the receiver's sink has finished.
 
-        If the connection breaks it is made anew, and the stream goes on where it was. Cancelling
-        this aborts the other's sink. `chunks` is closed in any case.
+        If the connection breaks, the stream resumes on a new one. Cancelling this call aborts the
+        receiver's sink. `chunks` is always closed.
 
         Args:
-            member: Whom to.
-            head: What `PeerHandler.open_snapshot` is given.
-            chunks: The content, drawn no faster than the other side writes it.
+            member: The receiver.
+            head: The argument for the receiver's `PeerHandler.open_snapshot`.
+            chunks: The content, which is read no faster than the receiver writes it.
 
         Raises:
             PeerUnreachable: No connection, or it broke and did not come back in time.
@@ -180,14 +183,14 @@ class PeerNetwork(Links, Protocol):
         """
 
     async def inquire(self, url: str) -> bytes:
-        """Ask whoever listens at a peer URL for its `PeerHandler.describe`.
+        """Return the `PeerHandler.describe` of the member at a peer URL.
 
-        Works before `start` as well.
+        This also works before `start`.
 
         Raises:
-            PeerUnreachable: Nobody answers there.
-            PeerRefused: Whoever is there does not answer us.
+            PeerUnreachable: Nothing answers at the URL.
+            PeerRefused: The member refused the inquiry.
         """
 
     async def close(self) -> None:
-        """End everything; nothing is called back afterwards."""
+        """Close all links and listeners; the handler is not called afterwards."""

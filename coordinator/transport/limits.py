@@ -5,25 +5,25 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class TransportLimits:
-    """Limits of time and memory that other members may use.
+    """Timeouts and memory limits for connections between members.
 
     Attributes:
-        frame_bytes_max: Largest frame; a longer one ends its connection before it is buffered. The
-            largest request that a member can be set to take fits in, with all that belongs to it.
-        hello_bytes_max: The same before both sides know each other.
-        unsent_bytes_max: What may wait on one outgoing link; above that frames are dropped.
-        handshakes_max: Incoming connections that have not said who they are; more are closed.
-        handshake_s: From the connection to the hello; the same for dialling, all told.
-        ping_interval_s: How often a connection shows that it lives.
-        silent_pings_max: Intervals without a byte after which a connection is given up.
-        backoff_s_min: Pause before dialling again, at first; it doubles with every failure.
+        frame_bytes_max: The largest frame; a longer one ends its connection before it is buffered.
+            It has room for the largest configurable request with its envelope.
+        hello_bytes_max: The largest frame during the handshake.
+        unsent_bytes_max: The write buffer of one outgoing link; above it, frames are dropped.
+        handshakes_max: Incoming connections that may be in the handshake; more are closed.
+        handshake_s: Timeout for the hello on a new connection, and for dialling as a whole.
+        ping_interval_s: The interval between pings.
+        silent_pings_max: Ping intervals without any data after which a connection is aborted.
+        backoff_s_min: The first pause before dialling again; it doubles with every failure.
         backoff_s_max: The longest such pause.
-        linger_s: How long a connection that is being closed may take to send what it holds.
-        chunks_in_flight_max: Chunks of a snapshot that the other side has not written yet.
-        snapshot_bytes_in_flight_max: The same in bytes; one chunk is always allowed.
+        linger_s: How long a closing connection may take to flush its write buffer.
+        chunks_in_flight_max: Snapshot chunks that the receiver has not written yet.
+        snapshot_bytes_in_flight_max: The same limit in bytes; one chunk is always allowed.
         resume_s: How long both ends of a broken snapshot stream wait for each other.
         stop_s: How long sinks may take to end when the network is closed.
-        log_interval_s: Pause between lines about unwanted connections.
+        log_interval_s: The minimum time between log lines about unwanted connections.
     """
 
     frame_bytes_max: int = 128 << 20

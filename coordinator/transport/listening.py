@@ -1,4 +1,4 @@
-"""Opens the sockets on which other members connect."""
+"""Bind the sockets to which other members connect."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ BACKLOG = 128
 
 
 def bind(addresses: Sequence[Address]) -> list[tuple[Address, socket.socket]]:
-    """Take every address; whoever dials one is refused until it is listened on.
+    """Bind every address, without listening yet: until then, connections are refused.
 
     Returns:
-        The sockets, each with the address that it is for.
+        The sockets, each with its configured address.
 
     Raises:
-        CannotListenForPeers: One is taken, or not of this machine.
+        CannotListenForPeers: An address is in use, or does not belong to this machine.
     """
     bound: list[tuple[Address, socket.socket]] = []
     for address in addresses:
@@ -37,21 +37,22 @@ def bind(addresses: Sequence[Address]) -> list[tuple[Address, socket.socket]]:
 
 
 def take(address: Address, beside: Sequence[Address] = ()) -> list[socket.socket]:
-    """Bind an address; ``[::]`` is all of this machine's, those of IPv4 too, as in Go.
+    """Bind an address; as in Go, ``[::]`` means all addresses, including those of IPv4.
 
-    IPv4 has a socket of its own, so that its clients have the addresses they always have.
+    IPv4 gets its own socket, so that its clients don't appear with IPv4-mapped IPv6 addresses.
 
     Args:
         address: Where to listen.
-        beside: What else is listened on; who names addresses of IPv4 for a port wants no others.
+        beside: All configured addresses. If one is IPv4 with the same port, ``[::]`` covers only
+            IPv6.
 
     Raises:
-        OSError: It is taken, or not of this machine.
+        OSError: The address is in use, or does not belong to this machine.
     """
     addresses = socket.getaddrinfo(
         address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )
-    # A name such as localhost may have two addresses; the older kind is enough.
+    # A name such as localhost may resolve to both families; IPv4 is enough.
     family, _, _, _, place = sorted(addresses, key=lambda info: info[0] != socket.AF_INET)[0]
     is_everything = family == socket.AF_INET6 and place[0] == "::"
     try:
@@ -59,7 +60,7 @@ def take(address: Address, beside: Sequence[Address] = ()) -> list[socket.socket
     except OSError as error:
         if not is_everything or error.errno != errno.EAFNOSUPPORT:
             raise
-        return [_bound(socket.AF_INET, ("0.0.0.0", address.port))]  # All there is without IPv6.
+        return [_bound(socket.AF_INET, ("0.0.0.0", address.port))]  # This machine has no IPv6.
     if is_everything and not _has_ipv4(address.port, beside):
         try:
             bound.append(_bound(socket.AF_INET, ("0.0.0.0", bound[0].getsockname()[1])))
@@ -91,7 +92,7 @@ def _bound(family: int, place: Any) -> socket.socket:
 
 
 def cannot_listen(address: Address, error: OSError) -> CannotListenForPeers:
-    """Say why an address can't be listened on, and what to do."""
+    """Make the error that says why an address can't be listened on, and what to do."""
     return CannotListenForPeers(
         f"cannot listen on {address}: {error.strerror or error}. Stop what uses it, or "
         "choose another address with --listen-peer-urls"

@@ -1,4 +1,4 @@
-"""Limits how many log lines strangers can cause."""
+"""Limit how many log lines unwanted connections can cause."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ logger: Final = logging.getLogger("coordinator.transport")
 
 
 def log_failure(task: asyncio.Task[None]) -> None:
-    """Tell of a task that nobody waits for and that ended with an error."""
+    """Log the exception of a task that is never awaited; meant as a done callback."""
     if not task.cancelled() and (error := task.exception()):
         logger.error("%s broke: %r", task.get_coro(), error, exc_info=error)
 
 
 class LogThrottle:
-    """Logs the first event of a kind, and only counts those that follow soon.
+    """Logs at most one warning per interval, and counts the ones that it suppresses.
 
     Args:
-        interval_s: Least time between two lines.
-        log: Where to; the log of this room by default.
+        interval_s: The minimum time between two lines.
+        log: The logger; by default that of the transport.
     """
 
     def __init__(self, interval_s: float, log: logging.Logger = logger) -> None:
@@ -32,11 +32,11 @@ class LogThrottle:
         self._suppressed = 0
 
     def warn(self, text: str, now_s: float) -> None:
-        """Write a warning, unless there was one a moment ago.
+        """Log a warning, unless the previous one was less than the interval ago.
 
         Args:
-            text: What happened.
-            now_s: Seconds on any clock that does not jump.
+            text: The message.
+            now_s: The time on any monotonic clock.
         """
         if self._next_at is not None and now_s < self._next_at:
             self._suppressed += 1

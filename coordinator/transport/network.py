@@ -1,8 +1,8 @@
 """The network between real machines: framed streams over TCP, with or without TLS.
 
-Two connections lie between two members, one dialled by each, and each carries frames in the
-direction in which it was dialled. Snapshots and inquiries have connections of their own, so that
-heartbeats never wait behind them.
+Each pair of members has two connections, one dialled by each; a connection carries frames from the
+member that dialled it. Snapshots and inquiries have their own connections, so that heartbeats never
+wait behind them.
 """
 
 from __future__ import annotations
@@ -42,13 +42,13 @@ _MESSAGE = int(Kind.MESSAGE)
 
 
 class StreamNetwork:
-    """A `ports.PeerNetwork` over TCP.
+    """An `interfaces.PeerNetwork` over TCP.
 
     Args:
-        listen: Addresses for peers to dial; port 0 takes a free one. An https address needs
+        listen: The addresses to listen on; port 0 picks a free one. An https address needs
             `credentials`.
-        limits: The bounds; the defaults suit a cluster within one site and between sites.
-        credentials: What is shown and accepted at https addresses and URLs.
+        limits: The defaults suit a cluster within one site as well as across sites.
+        credentials: The certificates for https addresses and URLs.
     """
 
     def __init__(
@@ -83,9 +83,9 @@ class StreamNetwork:
     # ---------------------------------------------------------------- listening
 
     def bind(self) -> list[Address]:
-        """Take the addresses without answering yet; return them, with their ports.
+        """Bind the addresses without listening yet; return them with their actual ports.
 
-        Those who dial are refused until `start`, which does this itself if it was not done.
+        Connections are refused until `start`, which also binds if this was not called.
 
         Raises:
             CannotListenForPeers: An address can't be listened on.
@@ -98,7 +98,7 @@ class StreamNetwork:
         ]
 
     async def start(self, handler: PeerHandler, *, listens: bool = True) -> None:
-        """Listen, and begin to dial the peers; see `PeerNetwork.start`."""
+        """Listen, and start to dial the peers; see `PeerNetwork.start`."""
         assert self._handler is None, "started once"
         if not listens:
             for _, listener in self._sockets or ():
@@ -121,9 +121,9 @@ class StreamNetwork:
         loop = asyncio.get_running_loop()
         for address, listener in self._sockets:
             try:
-                # Here and not in the loop: uvloop does not tell if it fails.
+                # Listen here, because uvloop would not report a failure.
                 listener.listen(BACKLOG)
-            except OSError as error:  # another process took the address after we did
+            except OSError as error:  # another process bound the address after we did
                 raise cannot_listen(address, error) from error
             if address.scheme == "https":
                 self._servers.append(self._tls_listener(listener))
@@ -168,7 +168,7 @@ class StreamNetwork:
     # ---------------------------------------------------------------- peers
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
-        """Say who the others are: member → peer URLs. Dials new ones and closes gone ones."""
+        """Set the peers and their URLs; see `PeerNetwork.set_peers`."""
         wanted = {member: tuple(urls) for member, urls in peers.items()}
         gone = [member for member in self._peers if member not in wanted]
         self._peers = wanted
@@ -235,7 +235,7 @@ class StreamNetwork:
         return True
 
     def links(self) -> list[LinkState]:
-        """Tell of the links to all peers, for metrics."""
+        """Return the state of the links to all peers, for metrics."""
         return [
             LinkState(member, link is not None, traffic, link.round_trip_s if link else None)
             for member, traffic in sorted(self._traffic.items())
@@ -247,7 +247,7 @@ class StreamNetwork:
         return member in self._links
 
     def waiting_bytes(self, member: int) -> int:
-        """How much of what was sent to a member waits here until the network takes it."""
+        """Return the number of bytes in the write buffer of a member's link."""
         connection = self._links.get(member)
         return 0 if connection is None else connection.waiting_bytes
 
@@ -278,7 +278,7 @@ class StreamNetwork:
                 await close()
 
     def _end_streams(self, member: int | None = None) -> list[asyncio.Task[None]]:
-        """End the snapshots that go out, all or those to one member."""
+        """Cancel the outgoing snapshots to one member, or all; return their tasks."""
         ended = [task for task, to in self._streams.items() if member in (None, to)]
         for task in ended:
             del self._streams[task]
@@ -286,7 +286,7 @@ class StreamNetwork:
         return ended
 
     async def inquire(self, url: str) -> bytes:
-        """Ask whoever listens at a peer URL who it is; see `PeerNetwork.inquire`."""
+        """Ask the member at a peer URL to describe itself; see `PeerNetwork.inquire`."""
         if self._is_closed:
             raise PeerUnreachable("this member is stopping")
         hello = anonymous(Purpose.INQUIRY)
@@ -306,7 +306,7 @@ class StreamNetwork:
             connection.on_end = description.cancel
             if not connection.is_open and not description.done():
                 raise PeerUnreachable(f"{url}: {connection.detail}")
-            await asyncio.wait([description])  # ends in any case: the connection has a deadline
+            await asyncio.wait([description])  # bounded by the connection's handshake timeout
             if description.cancelled():
                 raise PeerUnreachable(f"{url}: {connection.detail}")
             return description.result()
@@ -314,13 +314,13 @@ class StreamNetwork:
             connection.on_end = lambda: None
             connection.abort()
 
-    # ---------------------------------------------------------------- the end
+    # ---------------------------------------------------------------- closing
 
     async def close(self) -> None:
-        """End everything; nothing is called back afterwards.
+        """Close all links and listeners; the handler is not called afterwards.
 
-        The listeners go first, so that peers which dial us again learn that we are gone. What was
-        sent has a moment to leave.
+        The listeners close first, so that peers that probe us learn that we are gone. Buffered
+        frames get a moment to be sent.
         """
         if self._is_closed:
             return

@@ -1,4 +1,4 @@
-"""The link to one other member: dials it until it answers, and again when the link breaks."""
+"""The outgoing link to one member: dial until it answers, and again whenever the link breaks."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 
 
 class MemberDialler:
-    """Dials one member at any of its URLs, for whatever purpose, and checks who answers.
+    """Dials one member at any of its URLs, for any purpose, and checks its answer.
 
     Attributes:
-        member: Whom.
-        urls: Where it listens; each try begins with the next one.
+        member: The member's id.
+        urls: Its peer URLs, which are tried in rotation.
     """
 
     def __init__(
@@ -41,18 +41,18 @@ class MemberDialler:
         self._tries = 0
 
     def hello(self, purpose: Purpose) -> PeerHello:
-        """Say what we say to it."""
+        """Make our hello to this member."""
         own = self.handler.hello()
         return msgspec.structs.replace(own, purpose=purpose, target=self.member, refusal="")
 
     async def call(
         self, purpose: Purpose, on_frame: Callable[[int, bytes], None] | None = None
     ) -> PeerConnection:
-        """Connect to the next URL; return the connection, established.
+        """Connect to the next URL, and return the established connection.
 
         Raises:
-            PeerUnreachable: Nobody answers there.
-            PeerRefused: We do not belong together, for whichever side's reason.
+            PeerUnreachable: Nothing answers at the URL.
+            PeerRefused: The member refused our hello, or we refused its answer.
         """
         if not self.urls:
             raise PeerUnreachable(f"no address of member {self.member:x} is known")
@@ -71,11 +71,11 @@ class MemberDialler:
     async def call_any(
         self, purpose: Purpose, on_frame: Callable[[int, bytes], None] | None = None
     ) -> PeerConnection:
-        """Connect to the first URL that answers, each tried once.
+        """Try each URL once, and return the first established connection.
 
         Raises:
-            PeerUnreachable: Nobody answers anywhere.
-            PeerRefused: We do not belong together, for whichever side's reason.
+            PeerUnreachable: No URL answers.
+            PeerRefused: The member refused our hello, or we refused its answer.
         """
         error = PeerUnreachable(f"no address of member {self.member:x} is known")
         for _ in self.urls:
@@ -87,7 +87,7 @@ class MemberDialler:
 
 
 class Backoff:
-    """Pauses between tries: twice as long each time, and never in step with others."""
+    """Exponential backoff with jitter."""
 
     def __init__(self, limits: TransportLimits, random: random.Random) -> None:
         self._limits = limits
@@ -95,11 +95,11 @@ class Backoff:
         self._next_s = limits.backoff_s_min
 
     def reset(self) -> None:
-        """Begin with the shortest pause again."""
+        """Start again with the shortest pause."""
         self._next_s = self._limits.backoff_s_min
 
     def next_s(self) -> float:
-        """Return the next pause: between half of what it would be and all of it."""
+        """Return the next pause: a random time between half and all of its nominal length."""
         pause_s = self._next_s * (0.5 + self._random.random() / 2)
         self._next_s = min(self._next_s * 2, self._limits.backoff_s_max)
         return pause_s
@@ -110,9 +110,9 @@ class OutgoingLink:
 
     Args:
         dialler: Dials the member.
-        links: The connections of all links that are up, by member; this one is kept in it.
-        random: Jitter.
-        tell: Calls a method of the handler's in the next turn of the loop.
+        links: The connections of all links that are up, by member; this link maintains its entry.
+        random: The source of jitter.
+        tell: Calls a method of the handler in the next turn of the loop.
     """
 
     def __init__(
@@ -136,18 +136,18 @@ class OutgoingLink:
         self._task.add_done_callback(log_failure)
 
     def nudge(self) -> None:
-        """Dial now if the link is down: the member shows that it is there."""
+        """Skip the current backoff if the link is down, as the member may now be reachable."""
         if self._connection is None:
             self._nudged.set()
 
     def overflow(self) -> None:
-        """Take note that a frame was dropped because too much is unsent."""
+        """Report, once per incident, that frames are dropped because the write buffer is full."""
         if not self._has_overflowed:
             self._has_overflowed = True
             self._tell(self._handler.unreachable, self.dialler.member)
 
     def stop(self) -> asyncio.Task[None]:
-        """End the link after what was sent has left; return what has to be waited for."""
+        """Close the link after flushing it; return the task to wait for."""
         self._is_stopped = True
         if self._links.get(self.dialler.member) is self._connection:
             self._links.pop(self.dialler.member, None)
@@ -177,7 +177,7 @@ class OutgoingLink:
                     await self._nudged.wait()
 
     async def _use(self, connection: PeerConnection) -> None:
-        """Offer a connection for sending until it ends."""
+        """Register a connection for sending, and wait until it ends."""
         member = self.dialler.member
         ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 

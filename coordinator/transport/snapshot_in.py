@@ -1,8 +1,8 @@
-"""Receiving snapshots: at most one of each member, into a sink of the node's.
+"""Receive snapshots, at most one from each member, into sinks that the node provides.
 
-The sink is filled by a task of its own, so that it may be slow: the sender is told what was written
-and sends only so much ahead. If the connection breaks, the sink stays as it is for a while; the
-sender comes back with the same stream and goes on with the chunk after the last that arrived.
+A separate task writes to the sink, so the sink may be slow: written chunks are acknowledged, and
+the sender keeps only a limited number in flight. If the connection breaks, the sink stays open for
+a while, and the sender can resume the stream after the last chunk that arrived.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ class IncomingSnapshots:
     """Receives the snapshots of all other members.
 
     Args:
-        handler: Gives the sinks.
-        limits: The bounds.
+        handler: Opens the sinks.
+        limits: The transport's limits.
     """
 
     def __init__(self, handler: PeerHandler, limits: TransportLimits) -> None:
@@ -41,17 +41,17 @@ class IncomingSnapshots:
         self._is_closed = False
 
     def take(self, connection: PeerConnection, hello: PeerHello) -> None:
-        """Expect a stream, new or known, on a connection."""
+        """Take over a connection on which a snapshot stream will start or resume."""
         connection.on_frame = lambda kind, body: self._begin(connection, hello.member, kind, body)
 
     def drop(self, member: int) -> None:
-        """Give up what comes from a member that is no peer any more."""
+        """Abort the snapshot from a member that is no longer a peer."""
         stream = self._streams.get(member)
         if stream:
             stream.give_up("the sender is no peer any more")
 
     async def close(self) -> None:
-        """Give everything up and wait until the sinks have heard it."""
+        """Abort all snapshots, and wait until their sinks are closed."""
         self._is_closed = True
         streams = list(self._streams.values())
         for stream in streams:
@@ -85,7 +85,7 @@ class IncomingSnapshots:
             stream.attach(connection)
 
     def _forget_later(self, stream: IncomingSnapshot) -> None:
-        """Keep the outcome for a sender that comes back for it, but not for ever."""
+        """Keep a finished stream's outcome for a while, in case its sender reconnects."""
         stream.on_forget = lambda: self._forget(stream)
         if not self._is_closed:
             stream.expect_sender()
@@ -99,14 +99,14 @@ class IncomingSnapshot:
     """One snapshot that is being received.
 
     Args:
-        member: Who sends it.
-        head: What it began with.
-        handler: Gives the sink.
-        limits: The bounds.
-        after: A former stream, whose sink has to end before that of this one begins.
+        member: The sender.
+        head: The stream's first frame.
+        handler: Opens the sink.
+        limits: The transport's limits.
+        after: The previous stream, whose sink must be closed before this one's is opened.
 
     Attributes:
-        task: Fills the sink; done when the outcome is known.
+        task: Writes to the sink; done when the outcome is known.
     """
 
     def __init__(
@@ -137,7 +137,7 @@ class IncomingSnapshot:
         self.task: asyncio.Task[None] = asyncio.get_running_loop().create_task(running)
 
     def attach(self, connection: PeerConnection) -> None:
-        """Go on with a connection; one from before is over."""
+        """Continue the stream on a connection, and abort the previous one."""
         if not self.task.done():
             self.stop_expecting_sender()
         if self._connection:
@@ -160,12 +160,12 @@ class IncomingSnapshot:
             self._timer = None
 
     def give_up(self, reason: str) -> None:
-        """End the stream before it is complete: the sink is aborted, the sender told why."""
+        """Abort the incomplete stream and its sink; the sender gets the reason."""
         self._why_given_up = self._why_given_up or reason
         self._changed.set()
 
     def expect_sender(self) -> None:
-        """Give the sender time to come back, with the rest or for the outcome."""
+        """Start the timeout for the sender to reconnect, to resume or to get the outcome."""
         self.stop_expecting_sender()
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(self._limits.resume_s, self._sender_stayed_away)
@@ -174,7 +174,7 @@ class IncomingSnapshot:
         self._timer = None
         if self.task.done():
             self.on_forget()  # The outcome has been kept for long enough.
-        elif self._total is None:  # else it is all here and needs no sender
+        elif self._total is None:  # otherwise all chunks are here, and no sender is needed
             self.give_up("the sender did not come back")
 
     def _interrupted(self, connection: PeerConnection) -> None:
@@ -184,7 +184,7 @@ class IncomingSnapshot:
             self.expect_sender()
 
     def _take(self, kind: int, body: bytes) -> None:
-        """Take what the sender says."""
+        """Handle a frame from the sender."""
         assert self._connection
         if kind == Kind.ABORT:
             self._is_aborted = True
@@ -232,7 +232,7 @@ class IncomingSnapshot:
         self._tell_outcome()
 
     async def _fill(self, sink: SnapshotSink) -> bool:
-        """Write what comes; return False if the stream was given up."""
+        """Write chunks as they arrive; return False if the stream was aborted."""
         while not self._why_given_up:
             if self._queue:
                 chunk = self._queue.popleft()
@@ -255,7 +255,7 @@ class IncomingSnapshot:
         if self._connection and self._outcome:
             self._connection.resume_reading()
             self._connection.send(*self._outcome)
-            if self._is_aborted:  # nothing else comes, and the sender waits for the end
+            if self._is_aborted:  # no more frames come, and the sender waits for the close
                 self._connection.close()
             else:
                 self._connection.drain(self._limits.handshake_s)

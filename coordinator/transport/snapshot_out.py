@@ -1,7 +1,7 @@
-"""Sending one snapshot, on connections of its own: one after the other, if they break.
+"""Send one snapshot on its own connection, and resume on a new one if that breaks.
 
-A chunk is kept until the other side has written it, so that a new connection can go on where the
-old one broke; what is kept is bounded, and the source is asked for no more than that.
+Each chunk is buffered until the receiver has written it, so that it can be resent. The buffer is
+bounded, and the source is read only while the buffer has room.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ class OutgoingSnapshot:
 
     Args:
         dialler: Dials the member.
-        head: What the other node is told first.
+        head: The argument for the receiver's `PeerHandler.open_snapshot`.
         chunks: The content.
-        random: Jitter, and the id of the stream.
+        random: The source of jitter and of the stream's id.
     """
 
     def __init__(
@@ -49,8 +49,8 @@ class OutgoingSnapshot:
         self._stream = random.getrandbits(128).to_bytes(16, "big")
         self._backoff = Backoff(dialler.limits, random)
         self._changed = asyncio.Event()
-        # Chunk number `_base` is the first of `_kept`; those below `_next` went out on the
-        # connection of the moment. Invariant: base <= next <= base + len(kept).
+        # `_kept` starts with chunk number `_base`; chunks below `_next` need not be sent on the
+        # current connection. Invariant: base <= next <= base + len(kept).
         self._kept: deque[bytes] = deque()
         self._kept_bytes = 0
         self._base = 0
@@ -63,7 +63,7 @@ class OutgoingSnapshot:
         self._give_up_at_s = 0.0
 
     async def run(self) -> None:
-        """Send everything and wait until the other side has taken it over.
+        """Send the whole snapshot, and wait until the receiver has accepted it.
 
         Raises:
             PeerUnreachable: No connection, or it broke and did not come back in time.
@@ -131,7 +131,7 @@ class OutgoingSnapshot:
                 await self._draw()
 
     async def _draw(self) -> None:
-        """Take the next chunk from the source."""
+        """Read the next chunk from the source into the buffer."""
         try:
             chunk = await anext(self._chunks)
         except StopAsyncIteration:
@@ -152,7 +152,7 @@ class OutgoingSnapshot:
         connection.send(kind, body)
 
     def _take(self, kind: int, body: bytes) -> None:
-        """Take an answer of the other side."""
+        """Handle a frame from the receiver."""
         if kind == Kind.WRITTEN:
             self._forget(int.from_bytes(body, "big"))
         elif kind == Kind.READY:
@@ -170,7 +170,7 @@ class OutgoingSnapshot:
         self._changed.set()
 
     def _forget(self, written: int) -> None:
-        """Let go of the chunks that the other side has written."""
+        """Drop the buffered chunks that the receiver has written."""
         if not self._base <= written <= self._next:
             raise Violation("more chunks written than sent")
         while self._base < written:

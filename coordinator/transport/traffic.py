@@ -1,4 +1,4 @@
-"""Counts the bytes and frames between members, for metrics."""
+"""Count the bytes and frames between members, for metrics."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ if TYPE_CHECKING:
 
 _TCP_INFO: Final = getattr(socket, "TCP_INFO", 11) if sys.platform == "linux" else None
 _RTT: Final = struct.Struct("=68xI")
-"""Where Linux keeps a connection's smoothed round trip in its ``tcp_info``, in microseconds."""
+"""Position of the smoothed round trip time, in microseconds, in Linux's ``tcp_info``."""
 
 
 @dataclass(slots=True)
 class Traffic:
-    """What went between this member and one other, links of the past included.
+    """Counters of the traffic with one other member, summed over all its links so far.
 
-    Frames of links alone: snapshots travel on connections of their own.
+    Snapshots have their own connections and are not counted.
 
     Attributes:
-        frames_sent: Frames given to the system.
+        frames_sent: Frames handed to the transport.
         bytes_sent: Bytes of their bodies.
-        frames_received: Frames that came in whole.
+        frames_received: Complete frames received.
         bytes_received: Bytes of their bodies.
-        dropped: Frames that were not sent: the link was down or had too much unsent.
+        dropped: Frames that were not sent, because the link was down or its buffer was full.
     """
 
     frames_sent: int = 0
@@ -41,14 +41,14 @@ class Traffic:
 
 @dataclass(frozen=True, slots=True)
 class LinkState:
-    """One link, as metrics tell of it.
+    """The state of one link, for metrics.
 
     Attributes:
         member: The other member.
         is_up: Whether frames can be sent to it.
-        traffic: What went over it so far.
-        round_trip_s: Time until the other machine acknowledges what is sent, smoothed by the
-            system; None while the link is down, and where the system does not tell.
+        traffic: The counters for this member.
+        round_trip_s: The smoothed TCP round trip time; None while the link is down, or if the
+            operating system does not report it.
     """
 
     member: int
@@ -58,7 +58,7 @@ class LinkState:
 
 
 def round_trip_s(connected: socket.socket | None) -> float | None:
-    """Give the smoothed round trip of a TCP connection, in seconds, as far as it is known."""
+    """Return the smoothed round trip time of a TCP connection in seconds; None if unknown."""
     if connected is None or _TCP_INFO is None:
         return None
     try:
@@ -75,7 +75,7 @@ def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -
     Args:
         metrics: The registry.
         own: Id of this member.
-        links: Tells of its links.
+        links: Returns the state of its links.
     """
     metrics.group = "Other members"
     local = ("Local", f"{own:x}")
