@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from coordinator.etcd.calls import Call
     from coordinator.node.node import Node
 
-OPEN: Final = frozenset(
+UNAUTHENTICATED_METHODS: Final = frozenset(
     (
         "/etcdserverpb.Auth/Authenticate",
         "/etcdserverpb.Cluster/MemberList",

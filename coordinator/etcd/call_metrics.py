@@ -70,16 +70,16 @@ class CallMetrics:
             yield ((*self.labels, ("grpc_code", code.go_name)), count)
 
 
-def started(tallies: Iterable[CallMetrics]) -> list[Sample]:
+def started(methods: Iterable[CallMetrics]) -> list[Sample]:
     """Return the samples of ``grpc_server_started_total``."""
-    return [(tally.labels, tally.begun) for tally in tallies]
+    return [(method.labels, method.begun) for method in methods]
 
 
-def handled(tallies: Iterable[CallMetrics]) -> list[Sample]:
+def handled(methods: Iterable[CallMetrics]) -> list[Sample]:
     """Return the samples of ``grpc_server_handled_total``."""
-    return [sample for tally in tallies for sample in tally.handled()]
+    return [sample for method in methods for sample in method.handled()]
 
 
-def times(tallies: Iterable[CallMetrics]) -> list[tuple[Labels, Histogram]]:
+def times(methods: Iterable[CallMetrics]) -> list[tuple[Labels, Histogram]]:
     """Return the histograms of call durations, except for methods that were never called."""
-    return [(tally.labels, tally.times) for tally in tallies if tally.begun]
+    return [(method.labels, method.times) for method in methods if method.begun]

@@ -13,9 +13,8 @@ if TYPE_CHECKING:
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.node.node import Node
 
-AGAIN_SECONDS: Final = 2.0
-"""How long a caller is cached. Short, because a simple token stays alive only while it is
-checked."""
+CACHE_SECONDS: Final = 2.0
+"""How long a caller is cached. Short, because a simple token stays valid only while it is used."""
 
 
 class CallerLookup(NamedTuple):
@@ -83,7 +82,7 @@ class CallerCache:
         caller = self.identify(credential)
         self._slot.take(caller)
         self._credential, self._revision = credential, revision
-        self._until_s = now_s + AGAIN_SECONDS
+        self._until_s = now_s + CACHE_SECONDS
         self._caller = caller
         return caller
 

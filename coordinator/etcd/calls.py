@@ -30,8 +30,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("coordinator.etcd")
 MAY_BE_LARGE = frozenset(("/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn"))
-"""Methods whose requests may be large changes, and which are answered as soon as the log has
-them."""
+"""Methods whose requests may be large changes, answered as soon as the log has them."""
 
 ITEMS_PER_TURN = 1000
 """Keys or leases of a long response that are encoded in one turn of the event loop."""
@@ -60,13 +59,13 @@ class Call(Responder):
     Attributes:
         served: The method that is called.
         token_error: Why the caller's token was refused, if the call continues regardless.
-        question: The request of a unary call that arrived while there was no leader; else None.
+        pending_request: The request of a unary call that arrived without a leader; else None.
     """
 
-    __slots__ = ("caller", "is_closed", "question", "served", "token_error")
+    __slots__ = ("caller", "is_closed", "pending_request", "served", "token_error")
 
     served: Served
-    question: Message | None
+    pending_request: Message | None
     token_error: StatusError | None
 
     @property
@@ -98,15 +97,15 @@ class Call(Responder):
             parts.append(self.served.encode(revision, portion))
         self.reply_in_parts(parts)
 
-    def asks_again(self, leader_wait: LeaderWait, error: BaseException) -> bool:
+    def retry_with_leader(self, leader_wait: LeaderWait, error: BaseException) -> bool:
         """Retry a call that failed for lack of a leader, as etcd does; False for other calls."""
-        message, self.question = self.question, None
+        message, self.pending_request = self.pending_request, None
         if message is None or not isinstance(error, NoLeader):
             return False
-        self.spawn(0, self._ask_again(leader_wait, message))
+        self.spawn(0, self._retry(leader_wait, message))
         return True
 
-    async def _ask_again(self, leader_wait: LeaderWait, message: Message) -> None:
+    async def _retry(self, leader_wait: LeaderWait, message: Message) -> None:
         await leader_wait.until_found()
         assert self.served.unary is not None
         self.served.unary(self, message)
@@ -132,10 +131,11 @@ Unary = Callable[[Call, Message], None]
 """Serves a unary call, given its request."""
 Encode = Callable[[int, Any], bytes]
 """Encodes the response to a unary call, given a revision and the operation's result."""
-Converse = Callable[[Call], CallHandler]
+OpenHandler = Callable[[Call], CallHandler]
+"""Makes the handler of a streaming call."""
 
 
-def _no_answer(revision: int, result: Any) -> bytes:
+def _no_encoder(revision: int, result: Any) -> bytes:
     raise NotImplementedError("the service encodes its answers itself")
 
 
@@ -149,8 +149,8 @@ class Served:
 
     method: Method
     unary: Unary | None = None
-    encode: Encode = _no_answer
-    converse: Converse | None = None
+    encode: Encode = _no_encoder
+    open_handler: OpenHandler | None = None
     metrics: CallMetrics = field(init=False)
 
     def __post_init__(self) -> None:

@@ -85,7 +85,7 @@ _TEXTS: dict[Code, tuple[str, ...]] = {
 _CODE_OF_TEXT = {text: code for code, group in _TEXTS.items() for text in group}
 
 # Subclasses come first, as the first matching class decides.
-_OF_CLASS: tuple[tuple[type[CoordinatorError], Code, str], ...] = (
+_STATUS_OF_CLASS: tuple[tuple[type[CoordinatorError], Code, str], ...] = (
     (errors.Compacted, Code.OUT_OF_RANGE, ""),
     (errors.FutureRevision, Code.OUT_OF_RANGE, ""),
     (errors.RequestTooLarge, Code.INVALID_ARGUMENT, texts.TOO_LARGE),
@@ -107,8 +107,8 @@ _OF_CLASS: tuple[tuple[type[CoordinatorError], Code, str], ...] = (
     (errors.OutcomeUnknown, Code.UNAVAILABLE, texts.TIMED_OUT),
 )
 
-_REFUSALS = frozenset((auth.USER_EMPTY, auth.INVALID_TOKEN, auth.PERMISSION_DENIED))
-_ADMIN_CALLS = frozenset(
+_AUTH_REFUSALS = frozenset((auth.USER_EMPTY, auth.INVALID_TOKEN, auth.PERMISSION_DENIED))
+_ADMIN_METHODS = frozenset(
     f"/etcdserverpb.Maintenance/{name}"
     for name in ("Alarm", "Defragment", "Downgrade", "Hash", "HashKV", "Snapshot")
 )
@@ -132,8 +132,8 @@ def etcd_error(message: str) -> StatusError:
 def status_of(error: BaseException, path: str = "") -> StatusError:
     """Translate an exception to the gRPC status of a call to the method at `path`."""
     status = _status_of(error)
-    if status.message in _REFUSALS:
-        if path in _ADMIN_CALLS:
+    if status.message in _AUTH_REFUSALS:
+        if path in _ADMIN_METHODS:
             text = status.message.replace("etcdserver:", "auth:", 1)
             return StatusError(Code.UNKNOWN, text)
         if path.startswith(("/v3lockpb.", "/v3electionpb.")):
@@ -152,7 +152,7 @@ def _status_of(error: BaseException) -> StatusError:
     code_of_text = _CODE_OF_TEXT.get(error.message)
     if code_of_text is not None:
         return StatusError(code_of_text, error.message)
-    for kind, code, text in _OF_CLASS:
+    for kind, code, text in _STATUS_OF_CLASS:
         if isinstance(error, kind):
             return StatusError(code, text or error.message)
     return StatusError(Code.UNKNOWN, error.message)

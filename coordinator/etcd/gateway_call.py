@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.api.auth.caller import Caller
 from coordinator.api.auth.http_credentials import count_connection, origin_of, tls_of
 from coordinator.api.limits.large_changes import SMALL_BYTES
-from coordinator.etcd.authorization import OPEN, REFUSED_IN_STREAM
+from coordinator.etcd.authorization import REFUSED_IN_STREAM, UNAUTHENTICATED_METHODS
 from coordinator.etcd.caller_cache import CallerLookup
 from coordinator.etcd.calls import MAY_BE_LARGE, Call, require_leader, status_for, until_read
 from coordinator.etcd.errors import DEADLINE_EXCEEDED, StatusError, etcd_error, status_of
@@ -79,7 +79,7 @@ class GatewayCall(Call):
         self.node = serving.node
         self.limits = serving.limits
         self.token_error = None
-        self.question = None
+        self.pending_request = None
         self.is_closed = False
         self.handler: CallHandler | None = None
         self.payloads: deque[bytes] = deque()
@@ -111,7 +111,7 @@ class GatewayCall(Call):
             self.caller = await lookup.identify_linearizable(token)
             count_connection(scope, self.caller)
         except CoordinatorError as error:
-            if path not in OPEN and path not in REFUSED_IN_STREAM:
+            if path not in UNAUTHENTICATED_METHODS and path not in REFUSED_IN_STREAM:
                 raise
             self.caller = Caller(origin=origin)
             self.token_error = status_of(error) if path in REFUSED_IN_STREAM else None
@@ -122,13 +122,13 @@ class GatewayCall(Call):
     def open_stream(self) -> None:
         """Count the call among the open HTTP streams, and make its handler if it is streaming."""
         self._serving.admit_stream(self, self.caller)
-        if self.served.converse is not None:
-            self.handler = self.served.converse(self)
+        if self.served.open_handler is not None:
+            self.handler = self.served.open_handler(self)
 
     def ask(self, message: Message) -> None:
         """Pass the request of a unary call to the service; without a leader, it may wait."""
         assert self.served.unary is not None
-        self.question = message if self._serving.leader_wait.is_needed else None
+        self.pending_request = message if self._serving.leader_wait.is_needed else None
         self.served.unary(self, message)
 
     def hold_large(self, size: int) -> None:
@@ -258,7 +258,7 @@ class GatewayCall(Call):
 
     def fail(self, id: int, error: BaseException) -> None:
         """End the call with the status of an error."""
-        if not self.is_over and not self.asks_again(self._serving.leader_wait, error):
+        if not self.is_over and not self.retry_with_leader(self._serving.leader_wait, error):
             self.error = status_for(error, self.served.method.path)
             self.finish()
 

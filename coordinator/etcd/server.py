@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from coordinator.api.operations.maintenance import Backups
     from coordinator.api.serving import MakeHttp2, Serving
     from coordinator.etcd.call_metrics import ClientBytes
-    from coordinator.etcd.calls import Call, CallHandler, Converse
+    from coordinator.etcd.calls import Call, CallHandler, OpenHandler
     from coordinator.node.node import Node
 
 SERVICES = (
@@ -59,8 +59,8 @@ def services(serving: Serving, backups: Backups) -> dict[str, Served]:
     shared = Shared(serving, Headers(node), operations, backups, service_records)
     return {
         served.method.path: served
-        if served.converse is None
-        else replace(served, converse=partial(_begin, node, served.converse))
+        if served.open_handler is None
+        else replace(served, open_handler=partial(_open_unless_refused, node, served.open_handler))
         for service in SERVICES
         for served in service(shared).methods()
     }
@@ -81,7 +81,7 @@ def _unchecked(dispatcher: Dispatcher, service_records: ServiceRecords | None) -
     return Dispatcher(dispatcher.node, [operations], dispatcher.limits, dispatcher.accounts)
 
 
-def _begin(node: Node, converse: Converse, call: Call) -> CallHandler:
+def _open_unless_refused(node: Node, open_handler: OpenHandler, call: Call) -> CallHandler:
     """Open the handler of a streaming call, unless this member refuses all requests.
 
     Raises:
@@ -89,7 +89,7 @@ def _begin(node: Node, converse: Converse, call: Call) -> CallHandler:
     """
     if node.refusal is not None:
         raise node.refusal
-    return converse(call)
+    return open_handler(call)
 
 
 def http2(serving: Serving, served: dict[str, Served], client_bytes: ClientBytes) -> MakeHttp2:
@@ -97,7 +97,7 @@ def http2(serving: Serving, served: dict[str, Served], client_bytes: ClientBytes
 
     Its arguments are those of `LazyEtcdServer.http2`.
     """
-    face = GrpcRouter(served)
-    serving.node.on_refusal.append(face.answer_nobody)
-    serving.node.group.leader_watch.on_lost.append(face.leaderless)
-    return partial(Http2Connection, serving, face, client_bytes)
+    router = GrpcRouter(served)
+    serving.node.on_refusal.append(router.end_streams)
+    serving.node.group.leader_watch.on_lost.append(router.end_streams_needing_leader)
+    return partial(Http2Connection, serving, router, client_bytes)

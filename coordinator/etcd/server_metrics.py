@@ -65,11 +65,11 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     gauge("os_fd_used", "The same as `process_open_fds`.", open_files)
     gauge("os_fd_limit", "The same as `process_max_fds`.", open_files_max)
-    _register_facts(metrics, f"{node.member_id:x}")
+    _register_constants(metrics, f"{node.member_id:x}")
     _register_round_trips(metrics, group.links)
 
 
-def _register_facts(metrics: Metrics, member: str) -> None:
+def _register_constants(metrics: Metrics, member: str) -> None:
     """Register the constant metrics, which have the value 1 and their information in a label."""
     for name, help, label, value in (
         ("etcd_server_id", "The id of this member.", "server_id", member),

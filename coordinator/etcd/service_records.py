@@ -61,7 +61,7 @@ class ServiceRecords:
 
     # ------------------------------------------------------------- zones and watches
 
-    def _shown_in(self, key: bytes, range_end: bytes) -> list[Zone]:
+    def _zones_in(self, key: bytes, range_end: bytes) -> list[Zone]:
         """Return the zones that overlap a key range."""
         if not range_end:
             return [zone for zone in self._zones if key.startswith(zone.prefix)]
@@ -70,7 +70,7 @@ class ServiceRecords:
             zone for zone in self._zones if key < zone.end and (end is None or end > zone.prefix)
         ]
 
-    def _zone_around(self, key: bytes, range_end: bytes) -> Zone | None:
+    def _zone_containing(self, key: bytes, range_end: bytes) -> Zone | None:
         """Return the zone that contains a whole key range; None if there is none."""
         if range_end == FROM_KEY:
             return None
@@ -81,8 +81,8 @@ class ServiceRecords:
 
     def watched(self, op: Watch) -> Watch:
         """Return the watch for the hub, which includes the records if its range has any."""
-        is_about_some = self._shown_in(op.key, op.range_end)
-        return structs.replace(op, space=DERIVED) if is_about_some else op
+        zones = self._zones_in(op.key, op.range_end)
+        return structs.replace(op, space=DERIVED) if zones else op
 
     def _changes(self, events: Events) -> list[Event]:
         """Derive the events for DNS records from the events of one revision."""
@@ -113,7 +113,7 @@ class ServiceRecords:
         inner: Callable[[Connection, int, Any], Any] = read.serve
 
         def serve(connection: Connection, id: int, op: Range) -> None:
-            if self._shown_in(op.key, op.range_end):
+            if self._zones_in(op.key, op.range_end):
                 connection.spawn(id, self._read(connection, id, op))
             else:
                 inner(connection, id, op)
@@ -122,7 +122,7 @@ class ServiceRecords:
         return served
 
     def _check_change(self, op: Put | Delete) -> None:
-        zone = self._zone_around(op.key, op.range_end if isinstance(op, Delete) else b"")
+        zone = self._zone_containing(op.key, op.range_end if isinstance(op, Delete) else b"")
         if zone is not None:
             raise _refusal(zone, "can't be written: register instances instead")
 
@@ -134,7 +134,7 @@ class ServiceRecords:
                 pending += (*op.compare, *op.success, *op.failure)
             elif isinstance(op, Put | Delete):
                 self._check_change(op)
-            elif zones := self._shown_in(op.key, op.range_end):
+            elif zones := self._zones_in(op.key, op.range_end):
                 raise _refusal(zones[0], "can't be read in a transaction: read them by themselves")
 
     async def _read(self, connection: Connection, id: int, op: Range) -> None:
@@ -147,16 +147,16 @@ class ServiceRecords:
         try:
             await fresh(node, serializable=op.serializable)
         except NoLeader:
-            if self._zone_around(op.key, op.range_end) is None:
+            if self._zone_containing(op.key, op.range_end) is None:
                 raise
         authorize(node, connection.caller, op)
         revision = op.revision or node.keyspace.revision
         keys_only = op.keys_only and op.sort_target != SortTarget.VALUE
         result = await read_range(node, structs.replace(op, revision=revision, keys_only=keys_only))
         records: list[KeyValue] = []
-        for zone in self._shown_in(op.key, op.range_end):
+        for zone in self._zones_in(op.key, op.range_end):
             records += await self._records(zone, op, revision)
-        answer = _joined(op, result, records)
+        answer = _merged(op, result, records)
         authorize(node, connection.caller, op)  # Permissions may have changed meanwhile.
         await connection.answer_long(id, answer.revision, answer)
 
@@ -180,13 +180,13 @@ class ServiceRecords:
         ]
 
 
-def _joined(op: Range, stored: RangeResult, records: list[KeyValue]) -> RangeResult:
+def _merged(op: Range, stored: RangeResult, records: list[KeyValue]) -> RangeResult:
     """Merge records with the stored keys, and apply the range's filters, order and limit."""
     count = stored.count + len(records)
     if op.count_only:
         return RangeResult(stored.revision, [], False, count)
-    own = {record.key for record in records}
-    kvs = [*records, *(record for record in stored.kvs if record.key not in own)]
+    derived_keys = {record.key for record in records}
+    kvs = [*records, *(record for record in stored.kvs if record.key not in derived_keys)]
     kvs, more = finish(op, sorted(kvs, key=lambda record: record.key))
     return RangeResult(stored.revision, kvs, more or stored.more, count)
 

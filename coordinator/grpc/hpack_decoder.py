@@ -49,7 +49,7 @@ class HeaderField(NamedTuple):
     kind: int
 
 
-def judged(name: bytes, value: bytes) -> HeaderField:
+def classify(name: bytes, value: bytes) -> HeaderField:
     """Classify a header; `BAD` if requests may not have it."""
     if name[:1] == b":":
         kind = PSEUDO
@@ -66,7 +66,7 @@ def judged(name: bytes, value: bytes) -> HeaderField:
     return HeaderField(name, value, kind)
 
 
-_STATIC = (judged(b"x", b""), *(judged(*entry) for entry in HeaderTable.STATIC_TABLE))
+_STATIC = (classify(b"x", b""), *(classify(*entry) for entry in HeaderTable.STATIC_TABLE))
 """The static table; its indexes begin with 1."""
 
 
@@ -137,7 +137,7 @@ class HpackDecoder:
         else:
             name, at = _text(block, at)
         value, at = _text(block, at)
-        return judged(name, value), at
+        return classify(name, value), at
 
     def _insert(self, header: HeaderField) -> None:
         self.changes += 1
@@ -157,15 +157,15 @@ class HpackDecoder:
 
     def _evict(self) -> None:
         while self._bytes > self._bytes_max:
-            gone = self._entries.pop()
-            self._bytes -= len(gone.name) + len(gone.value) + ENTRY_OVERHEAD_BYTES
+            evicted = self._entries.pop()
+            self._bytes -= len(evicted.name) + len(evicted.value) + ENTRY_OVERHEAD_BYTES
 
 
 def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
-    most = (1 << bits) - 1
-    number = block[at] & most
+    prefix_max = (1 << bits) - 1
+    number = block[at] & prefix_max
     at += 1
-    if number < most:
+    if number < prefix_max:
         return number, at
     shift = 0
     while True:

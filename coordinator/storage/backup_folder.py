@@ -19,7 +19,7 @@ PART: Final = ".part"
 """The suffix of a backup while it is being written."""
 ABANDONED_SECONDS: Final = 86_400
 """A partial file that was not modified for this long was left behind by a crash."""
-REMOVED_AT_ONCE: Final = 2
+REMOVED_PER_BACKUP_MAX: Final = 2
 """How many old backups each new one may remove; with a wrong clock, all of them would seem
 expired."""
 
@@ -95,12 +95,12 @@ def surplus(
     """
     older = backups[:-1]
     too_many = max(0, len(backups) - retention.count) if retention.count else 0
-    gone = [
+    expired = [
         backup
         for position, backup in enumerate(older)
         if position < too_many or (retention.age_ms and backup.saved_ms < now_ms - retention.age_ms)
     ]
-    return gone[:REMOVED_AT_ONCE]
+    return expired[:REMOVED_PER_BACKUP_MAX]
 
 
 def remove_abandoned(folder: Path, cluster_id: int, now: float) -> None:

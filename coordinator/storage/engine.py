@@ -104,32 +104,32 @@ def wal_bytes(path: Path) -> int:
         return 0
 
 
-def translate_sqlite(error: BaseException, doing: str) -> StorageError:
+def translate_sqlite(error: BaseException, action: str) -> StorageError:
     """Return the storage error for an error of SQLite.
 
     Args:
         error: What the driver raised, bare or wrapped by SQLAlchemy.
-        doing: The failed action, as in "writing the state database".
+        action: The failed action, as in "writing the state database".
     """
     error = getattr(error, "orig", None) or error
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if code == sqlite3.SQLITE_FULL:
-        return DiskFull(f"no space left while {doing}: {error}")
+        return DiskFull(f"no space left while {action}: {error}")
     # Our statements are valid, so SQLITE_ERROR means that a table or a column is missing.
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR):
-        return StateDamaged(f"{doing} failed: {error}; {REMEDY}")
+        return StateDamaged(f"{action} failed: {error}; {REMEDY}")
     if str(error).startswith("Could not decode to UTF-8"):
         # This error comes from Python and has no code. It quotes the row, which may be a secret.
-        return StateDamaged(f"{doing} failed: a text is not UTF-8; {REMEDY}")
+        return StateDamaged(f"{action} failed: a text is not UTF-8; {REMEDY}")
     if code == sqlite3.SQLITE_IOERR:
-        return StorageFailed(f"{doing} failed: {error}; the disk may be full, or it fails")
-    return StorageFailed(f"{doing} failed: {error}")
+        return StorageFailed(f"{action} failed: {error}; the disk may be full, or it fails")
+    return StorageFailed(f"{action} failed: {error}")
 
 
 @contextmanager
-def sqlite_errors(doing: str) -> Iterator[None]:
+def sqlite_errors(action: str) -> Iterator[None]:
     """Raise a database error of the block as the storage error that `translate_sqlite` makes."""
     try:
         yield
     except (sqlite3.Error, exc.SQLAlchemyError) as error:
-        raise translate_sqlite(error, doing) from error
+        raise translate_sqlite(error, action) from error

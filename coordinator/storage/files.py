@@ -72,7 +72,7 @@ class DiskFiles:
     """The real disk."""
 
     def make_directory(self, path: str) -> None:
-        """See `Files.make_directory`; also takes the rights of others away if they have any."""
+        """See `Files.make_directory`; also removes any permissions of group and others."""
         try:
             os.mkdir(path, DIRECTORY_MODE)
         except FileExistsError:
@@ -114,7 +114,7 @@ class DiskFiles:
     if sys.platform == "darwin":
 
         def sync_data(self, fd: int) -> None:
-            """See `Files.sync_data`; fsync alone does not reach the platter on this system."""
+            """See `Files.sync_data`; on macOS, fsync alone does not flush the disk's cache."""
             import fcntl
 
             fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
@@ -155,25 +155,25 @@ def is_no_space(error: OSError) -> bool:
     return error.errno in _NO_SPACE_ERRNOS
 
 
-def translate(error: OSError, doing: str) -> StorageError:
+def translate(error: OSError, action: str) -> StorageError:
     """Return the storage error for an operating system error.
 
     Args:
         error: The operating system's error.
-        doing: The failed action, as in "writing segment 7".
+        action: The failed action, as in "writing segment 7".
     """
     if is_no_space(error):
-        return DiskFull(f"no space left while {doing}: {error}")
-    return StorageFailed(f"{doing} failed: {error}")
+        return DiskFull(f"no space left while {action}: {error}")
+    return StorageFailed(f"{action} failed: {error}")
 
 
 @contextlib.contextmanager
-def os_errors(doing: str) -> Iterator[None]:
+def os_errors(action: str) -> Iterator[None]:
     """Raise an OSError of the block as the storage error that `translate` makes of it."""
     try:
         yield
     except OSError as error:
-        raise translate(error, doing) from error
+        raise translate(error, action) from error
 
 
 def write_all(files: Files, fd: int, data: bytes, offset: int) -> None:
@@ -233,13 +233,13 @@ def write_file(files: Files, directory: str, name: str, data: bytes) -> None:
         OSError: The disk failed; the old content is still there.
     """
     final = f"{directory}/{name}"
-    beside = f"{final}.tmp"
-    discard(files, beside)
-    fd = files.create(beside)
+    temporary = f"{final}.tmp"
+    discard(files, temporary)
+    fd = files.create(temporary)
     try:
         write_all(files, fd, data, 0)
         files.sync(fd)
     finally:
         files.close(fd)
-    files.rename(beside, final)
+    files.rename(temporary, final)
     files.sync_directory(directory)

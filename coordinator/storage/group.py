@@ -99,7 +99,7 @@ class GroupCommit:
         try:
             return self.log.extend(batch)
         except _FAILURES as error:
-            self._note_failure(error)
+            self._handle_failure(error)
             return False
 
     def add(self, batch: WaitingBatch) -> None:
@@ -130,7 +130,7 @@ class GroupCommit:
             try:
                 self._append(group)
             except _FAILURES as error:
-                self._note_failure(error)
+                self._handle_failure(error)
                 if self.error is None:
                     return None
             else:
@@ -139,7 +139,7 @@ class GroupCommit:
                 return BatchOutcome([batch.callback for batch in group], None) if group else None
         return self._abandon(self.error)
 
-    def _note_failure(self, error: Exception) -> None:
+    def _handle_failure(self, error: Exception) -> None:
         """Wait for space if the disk is full; after any other error, stop writing for good."""
         if isinstance(error, DiskFull):
             self.state = LogState.NO_SPACE

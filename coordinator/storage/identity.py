@@ -54,7 +54,7 @@ _BACKUP: Final = "backup.tmp"
 _TLS: Final = "tls"
 REPLICA: Final = "replica"
 """The name of the identity file in the directory of a replica on a shared log."""
-_OURS: Final = (_LOCK, _LOG, _STATE, "lost+found")
+_OWN_NAMES: Final = (_LOCK, _LOG, _STATE, "lost+found")
 
 
 class MemberIdentity(msgspec.Struct, frozen=True, kw_only=True):
@@ -230,7 +230,7 @@ def refuse_foreign(folder: Path) -> None:
         return
     except NotADirectoryError:
         raise DirectoryForeign(f"{folder} is not a directory") from None
-    if names and not any(name in _OURS for name in names):
+    if names and not any(name in _OWN_NAMES for name in names):
         raise DirectoryForeign(
             f"{folder} is not empty and holds no data of this program (but {sorted(names)[0]!r}); "
             "choose an empty directory"

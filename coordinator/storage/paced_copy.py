@@ -20,14 +20,14 @@ STEPS_MAX: Final = 20_000
 """Upper bound of the instructions between two checks: well under a millisecond with small rows."""
 
 
-def steps_between_looks(size_bytes: int, rows: int) -> int:
+def steps_between_checks(size_bytes: int, rows: int) -> int:
     """Return how many SQLite instructions copy about a quarter of `UNSYNCED_BYTES_MAX`."""
     rows_of_quarter = UNSYNCED_BYTES_MAX // 4 * rows // max(1, size_bytes)
     return min(STEPS_MAX, max(STEPS_MIN, STEPS_PER_ROW * rows_of_quarter))
 
 
 class PacedCopy:
-    """Context manager for a file that SQLite copies into; `keep_in_step` is the progress handler.
+    """Context manager for a file that SQLite copies into; `sync_if_grown` is the progress handler.
 
     Args:
         path: The file, which must exist.
@@ -51,7 +51,7 @@ class PacedCopy:
         fd, self._fd = self._fd, -1
         self._files.close(fd)
 
-    def keep_in_step(self) -> int:
+    def sync_if_grown(self) -> int:
         """Sync the copy if it has grown enough; called by the copying thread.
 
         Returns:

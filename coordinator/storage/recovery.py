@@ -17,7 +17,7 @@ from coordinator.storage import record, segment
 from coordinator.storage.errors import LogDamaged, SchemaTooNew
 from coordinator.storage.files import Files, read_file
 from coordinator.storage.record import CutMark, StoredBatch
-from coordinator.storage.tail import Tail, is_lone_byte, judge_tail, used_length
+from coordinator.storage.tail import Tail, classify_tail, is_lone_byte, used_length
 from coordinator.wire.raft import Entry, HardState, SnapshotMetadata
 
 
@@ -186,7 +186,7 @@ class _Scan:
                 raise SchemaTooNew(path, f"log format {format}", f"log format {segment.FORMAT}")
             raise LogDamaged(path, 0, "the header of the segment is not intact")
         if self.log.spans:
-            self._join(path, header)
+            self._check_succession(path, header)
         else:
             self.log.log_id = header.log_id
             self.log.end = header.previous_end
@@ -197,23 +197,23 @@ class _Scan:
         salt = record.salt_of(self.log.log_id, sequence)
         image = image[: header.size]
         self._read_records(path, image, salt)
-        self._look_at_padding(path, image)
+        self._check_padding(path, image)
         used = max(self.log.offset, used_length(image))
         if is_last:
-            self._judge_tail(path, image, salt, used)
+            self._check_tail(path, image, salt, used)
         elif used > self.log.offset and is_lone_byte(image, self.log.offset, used):
-            self._note_stray(path, used - 1)
+            self._report_stray(path, used - 1)
 
-    def _look_at_padding(self, path: str, image: bytes) -> None:
+    def _check_padding(self, path: str, image: bytes) -> None:
         """Report nonzero bytes in the rest of the header's sector, which is never written."""
         padding = image[segment.HEADER_BYTES : segment.RECORDS_START]
         if any(padding):
-            self._note_stray(path, segment.HEADER_BYTES + len(padding.rstrip(b"\0")) - 1)
+            self._report_stray(path, segment.HEADER_BYTES + len(padding.rstrip(b"\0")) - 1)
 
-    def _note_stray(self, path: str, offset: int) -> None:
+    def _report_stray(self, path: str, offset: int) -> None:
         self.log.contents.strays.append(f"{path} at offset {offset}")
 
-    def _join(self, path: str, header: segment.SegmentHeader) -> None:
+    def _check_succession(self, path: str, header: segment.SegmentHeader) -> None:
         """Check that a segment follows the previous one, and that we read all records of that."""
         before = self.log.spans[-1]
         if header.log_id != self.log.log_id:
@@ -253,9 +253,9 @@ class _Scan:
             problem = self.replay.apply(batch)
             if problem is not None:
                 raise LogDamaged(path, offset, problem)
-            note_batch(self.log.spans, batch)
+            track_batch(self.log.spans, batch)
 
-    def _judge_tail(self, path: str, image: bytes, salt: int, used: int) -> None:
+    def _check_tail(self, path: str, image: bytes, salt: int, used: int) -> None:
         """Decide whether the end of the last segment is clean, torn or damaged."""
         offset = self.log.offset
         self.log.contents.torn_bytes = used - offset
@@ -268,11 +268,11 @@ class _Scan:
         header = record.read_header(image, offset, salt)
         if header is not None and header.epoch < self.log.epoch:
             return
-        tail = judge_tail(image, offset, used, header)
+        tail = classify_tail(image, offset, used, header)
         if tail is Tail.ALTERED:
             raise LogDamaged(path, offset, "the last record was complete and has been altered")
         if tail is Tail.STRAY:
-            self._note_stray(path, used - 1)
+            self._report_stray(path, used - 1)
 
     def finish(self) -> RecoveredLog:
         first = self.log.spans[0]
@@ -282,7 +282,7 @@ class _Scan:
         return self.log
 
 
-def note_batch(spans: list[SegmentSpan], batch: StoredBatch) -> None:
+def track_batch(spans: list[SegmentSpan], batch: StoredBatch) -> None:
     """Update the `last_index` of the segments for a batch in the last of them."""
     if batch.install is not None:
         limit_spans(spans, batch.install.index)

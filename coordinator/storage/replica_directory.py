@@ -55,13 +55,13 @@ class ReplicaDirectory(DataDirectory):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             directory = cls(folder, lock_directory(folder), files)
             try:
-                directory._find_identity()
+                directory._load_identity()
             except BaseException:
                 directory.close()
                 raise
         return directory
 
-    def _find_identity(self) -> None:
+    def _load_identity(self) -> None:
         """Read the identity; if there is none, discard the state, which is useless without it."""
         path = self.path / REPLICA
         if os.path.exists(path):

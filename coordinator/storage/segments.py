@@ -47,7 +47,7 @@ class SegmentedLog:
         self._epoch = state.epoch + 1
         self._end = state.end
         self._offset = state.offset
-        self._soiled_end = 0
+        self._partial_write_end = 0
         self._hard_state = state.contents.hard_state
         self._terms = _terms_of(state.contents)
         self._salt = record.salt_of(state.log_id, state.spans[-1].sequence)
@@ -103,7 +103,7 @@ class SegmentedLog:
             self._begin_segment(size)
         self._write(pieces, size)
         for span in spans:
-            self._follow(span)
+            self._track(span)
         if mark is not None:
             self._drop(mark)
 
@@ -119,7 +119,7 @@ class SegmentedLog:
             StorageFailed: The disk failed. The log must not be used again.
         """
         entries, terms = batch.entries, self._terms
-        if not entries or batch.install is not None or not terms.are_next(entries):
+        if not entries or batch.install is not None or not terms.is_continued_by(entries):
             return False
         piece = record.encode_batch(batch)
         size = record.record_bytes(len(piece))
@@ -135,20 +135,20 @@ class SegmentedLog:
         """Write and sync one record of `size` bytes, which must fit into the current segment."""
         span, start = self._spans[-1], self._offset
         data = record.build_record(pieces, self._salt, self._epoch, self._end)
-        if self._soiled_end:
+        if self._partial_write_end:
             # Overwrite the remains of a longer record that a full disk cut short.
-            data += bytes(max(0, self._soiled_end - start - size))
+            data += bytes(max(0, self._partial_write_end - start - size))
         try:
             write_all(self._files, self._fd, data, start)
         except OSError as error:
-            self._soiled_end = max(self._soiled_end, start + len(data))
+            self._partial_write_end = max(self._partial_write_end, start + len(data))
             raise translate(error, f"writing to {span.path}") from error
         self._sync(self._fd, span.path)
         self._offset = start + size
-        self._soiled_end = 0
+        self._partial_write_end = 0
         self._end = span.base + start + size
 
-    def _follow(self, span: BatchSpan) -> None:
+    def _track(self, span: BatchSpan) -> None:
         if span.reset_index >= 0:
             limit_spans(self._spans, span.reset_index)
         if span.runs:
@@ -227,7 +227,7 @@ class SegmentedLog:
         if name == _SPARE:
             self._spare_fd = None
         self._fd = fd
-        self._soiled_end = 0
+        self._partial_write_end = 0
         self._offset = segment.RECORDS_START
         self._salt = record.salt_of(self._log_id, span.sequence)
         self._spans.append(span)

@@ -94,7 +94,7 @@ class SnapshotInstaller:
         Raises:
             StateDamaged: It cannot be read back.
         """
-        return await StateStore.open_beside(self._path)
+        return await StateStore.open_readonly(self._path)
 
     async def abort(self) -> None:
         """Remove the snapshot, finished or not."""
@@ -161,17 +161,17 @@ def finish_install(state_path: str | os.PathLike[str], index: int | None) -> boo
         StorageFailed: The disk failed.
     """
     path = Path(state_path)
-    beside = Path(f"{path}{INSTALL_SUFFIX}")
-    if not beside.exists():
+    received = Path(f"{path}{INSTALL_SUFFIX}")
+    if not received.exists():
         return False
     with os_errors(f"installing {path}"):
-        if index is None or _applied_index(beside) != index:
-            _remove_install(beside)
+        if index is None or _applied_index(received) != index:
+            _remove_install(received)
             return False
         # The old database's write-ahead file must not be replayed onto the new one.
         for suffix in ("-wal", "-shm"):
             discard(DiskFiles(), f"{path}{suffix}")
-        os.replace(beside, path)
+        os.replace(received, path)
         DiskFiles().sync_directory(str(path.parent))
     return True
 

@@ -40,7 +40,7 @@ from coordinator.storage.errors import (
 )
 from coordinator.storage.files import translate
 from coordinator.storage.migrate import upgrade
-from coordinator.storage.paced_copy import PacedCopy, steps_between_looks
+from coordinator.storage.paced_copy import PacedCopy, steps_between_checks
 from coordinator.storage.queries import LOAD_ROWS, execute, roll_back, stream_rows
 from coordinator.storage.upkeep import make_shrinkable
 
@@ -74,7 +74,7 @@ DUMP_BYTES: Final = 256 << 10
 REVISIONS_BYTES: Final = 8 << 20
 """Approximate limit for the values that one `fetch_revisions` reads."""
 
-ROWS_AT_ONCE: Final = 50
+ROWS_PER_INSERT: Final = 50
 """Versions per multi-row INSERT, which takes a quarter less time than inserting them one by one."""
 
 READERS_MAX: Final = 4
@@ -85,11 +85,11 @@ _SIZES: Final = (
     "FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
 )
 
-_PAIRS_PER_QUERY: Final = 400
+_IDS_PER_QUERY: Final = 400
 _SELECT_VERSIONS: Final = schema.select_statement(schema.versions)
 _INSERT_VERSION: Final = schema.insert_statement(schema.versions, "INSERT OR REPLACE")
 _INSERT_VERSIONS: Final = schema.insert_statement(
-    schema.versions, "INSERT OR REPLACE", rows=ROWS_AT_ONCE
+    schema.versions, "INSERT OR REPLACE", rows=ROWS_PER_INSERT
 )
 _DELETE_VERSION: Final = schema.delete_statement(schema.versions)
 encode_meta: Final = msgspec.msgpack.Encoder().encode
@@ -185,7 +185,7 @@ class StateStore:
         return await cls._open(Path(path), open_engine(Path(path)))
 
     @classmethod
-    async def open_beside(cls, path: str | os.PathLike[str]) -> StateStore:
+    async def open_readonly(cls, path: str | os.PathLike[str]) -> StateStore:
         """Open a complete database that is not being written, read-only; creates no files.
 
         Raises:
@@ -259,8 +259,8 @@ class StateStore:
     async def fetch_values(self, ids: Sequence[VersionId]) -> list[bytes | None]:
         """Return the values of versions in the order of `ids`; None for deleted versions."""
         values: dict[VersionId, bytes] = {}
-        for start in range(0, len(ids), _PAIRS_PER_QUERY):
-            part = ids[start : start + _PAIRS_PER_QUERY]
+        for start in range(0, len(ids), _IDS_PER_QUERY):
+            part = ids[start : start + _IDS_PER_QUERY]
             marks = ", ".join(["(?, ?)"] * len(part))
             # CROSS JOIN keeps SQLite from scanning the versions for each pair.
             rows = await self._fetch(
@@ -385,8 +385,8 @@ class StateStore:
                 await execute(self._writer, "BEGIN IMMEDIATE")
                 try:
                     previous, self._digests = self._digests, None
-                    digests = await tables.follow(self._writer, previous, records, index)
-                    fact = {tables.FACT: encode_meta(digests)}
+                    digests = await tables.updated_digests(self._writer, previous, records, index)
+                    fact = {tables.DIGESTS_FACT: encode_meta(digests)}
                     statements += tables.statements(str(schema.meta.name), fact)
                     # Use the driver directly: SQLAlchemy would copy every row on the event loop.
                     for statement, rows in statements:
@@ -439,8 +439,8 @@ class StateStore:
             ((size, _),) = await execute(connection, _SIZES)
             ((rows,),) = await execute(connection, "SELECT count(*) FROM versions")
             with PacedCopy(target) as copy:
-                steps = steps_between_looks(size, rows)
-                await driver.set_progress_handler(copy.keep_in_step, steps)
+                steps = steps_between_checks(size, rows)
+                await driver.set_progress_handler(copy.sync_if_grown, steps)
                 await execute(connection, f"PRAGMA {SMALL_CACHE}")
                 try:
                     await execute(connection, "VACUUM INTO ?", (os.fspath(target),))
@@ -521,7 +521,7 @@ def select_meta(path: Path) -> dict[str, Any]:
 
 def _decode_facts(rows: Iterable[tuple[str, bytes]]) -> dict[str, Any]:
     try:
-        return {name: decode_meta(value) for name, value in rows if name != tables.FACT}
+        return {name: decode_meta(value) for name, value in rows if name != tables.DIGESTS_FACT}
     except (msgspec.DecodeError, UnicodeDecodeError, TypeError) as error:
         raise FactsDamaged(
             f"the state database is damaged: its single facts: {error}; {REMEDY}"
@@ -533,11 +533,11 @@ def _statements(
 ) -> Iterable[tuple[str, Iterable[Any]]]:
     """Yield the SQL statements of a batch, each with the rows to run it for."""
     versions = batch.versions
-    if whole := len(versions) // ROWS_AT_ONCE * ROWS_AT_ONCE:
+    if whole := len(versions) // ROWS_PER_INSERT * ROWS_PER_INSERT:
         # Each execution of a statement releases the GIL and has to acquire it again.
-        starts = range(0, whole, ROWS_AT_ONCE)
+        starts = range(0, whole, ROWS_PER_INSERT)
         # A generator, so that the database thread joins the rows and not the event loop.
-        together = (chain.from_iterable(versions[at : at + ROWS_AT_ONCE]) for at in starts)
+        together = (chain.from_iterable(versions[at : at + ROWS_PER_INSERT]) for at in starts)
         yield _INSERT_VERSIONS, map(tuple, together)
     if len(versions) > whole:
         yield _INSERT_VERSION, versions[whole:]

@@ -32,17 +32,17 @@ if TYPE_CHECKING:
     Records = Mapping[Any, bytes | None]
     """Key → new value of a record, or None to delete it."""
 
-FACT: Final = "records"
+DIGESTS_FACT: Final = "records"
 """The name of the metadata value that holds the digests."""
 
-COUNT_BYTES: Final = 1 << 20
+DIGEST_READ_BYTES: Final = 1 << 20
 """Approximate bytes of rows that are read at once to compute a table's digest."""
 
 _KEYS_PER_QUERY: Final = 400
 _MASK: Final = (1 << 64) - 1
 _META: Final = str(schema.meta.name)
 _INDEX: Final = "applied_index"
-_FACTS: Final = f"SELECT name, value FROM meta WHERE name IN ('{_INDEX}', '{FACT}')"
+_FACTS: Final = f"SELECT name, value FROM meta WHERE name IN ('{_INDEX}', '{DIGESTS_FACT}')"
 _TABLES: Final = {**schema.RECORD_TABLES, _META: schema.meta}
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -77,7 +77,7 @@ def select_by_keys(table: Table, keys: Sequence[Any]) -> Iterable[tuple[str, tup
         yield f"SELECT {key}, {data} FROM {table.name} WHERE {key} IN ({marks})", part
 
 
-async def follow(
+async def updated_digests(
     connection: AsyncConnection, stored: Digests | None, tables: Mapping[str, Records], index: int
 ) -> Digests:
     """Compute the digests as they will be after some records are written.
@@ -92,9 +92,9 @@ async def follow(
     if stored is not None:
         before = stored.tables
     else:
-        before = {name: await _count(connection, name) for name in schema.RECORD_TABLES}
+        before = {name: await _table_digest(connection, name) for name in schema.RECORD_TABLES}
     if _META not in before:
-        before = {**before, _META: await _count(connection, _META)}
+        before = {**before, _META: await _table_digest(connection, _META)}
     if not tables:
         return Digests(index, before)
     driver = await connection.driver()
@@ -119,23 +119,23 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
     """
     driver = await connection.driver()
     facts = dict(await driver.execute_fetchall(_FACTS))
-    if FACT not in facts:
+    if DIGESTS_FACT not in facts:
         return
-    stored = _decode(facts[FACT])
-    is_current = _belongs(stored, facts)
+    stored = _decode(facts[DIGESTS_FACT])
+    is_current = _is_current(stored, facts)
     if _META in stored.tables:
-        is_whole = await _count(connection, _META) == stored.tables[_META]
-        if is_whole != is_current or (_INDEX not in facts and stored.index):
+        is_intact = await _table_digest(connection, _META) == stored.tables[_META]
+        if is_intact != is_current or (_INDEX not in facts and stored.index):
             raise FactsDamaged(f"{path} is damaged: its single facts were altered; {REMEDY}")
     if not is_current:
         return
     damaged = []
     for name in schema.RECORD_TABLES:
         try:
-            is_whole = await _count(connection, name) == stored.tables.get(name, 0)
+            is_intact = await _table_digest(connection, name) == stored.tables.get(name, 0)
         except StateDamaged:
-            is_whole = False
-        if not is_whole:
+            is_intact = False
+        if not is_intact:
             damaged.append(name)
     if damaged:
         names = ", ".join(damaged)
@@ -145,11 +145,11 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
 def set_facts(connection: sqlite3.Connection, facts: Mapping[str, bytes]) -> None:
     """Set metadata in a database that is not open elsewhere, within the caller's transaction."""
     stored = dict(connection.execute(schema.select_statement(schema.meta)).fetchall())
-    if FACT in stored:
-        digests = _decode(stored[FACT])
+    if DIGESTS_FACT in stored:
+        digests = _decode(stored[DIGESTS_FACT])
         replaced = [(name, stored[name]) for name in facts if name in stored]
         changed = _changed(digests.tables, {_META: facts}, {_META: replaced})
-        facts = {**facts, FACT: _encode(Digests(digests.index, changed))}
+        facts = {**facts, DIGESTS_FACT: _encode(Digests(digests.index, changed))}
     for statement, rows in statements(_META, facts):
         connection.executemany(statement, rows)
 
@@ -158,13 +158,13 @@ async def _stored(connection: AsyncConnection) -> Digests | None:
     """Return the stored digests; None if they are missing or stale."""
     driver = await connection.driver()
     facts = dict(await driver.execute_fetchall(_FACTS))
-    if FACT not in facts:
+    if DIGESTS_FACT not in facts:
         return None
-    digests = _decode(facts[FACT])
-    return digests if _belongs(digests, facts) else None
+    digests = _decode(facts[DIGESTS_FACT])
+    return digests if _is_current(digests, facts) else None
 
 
-def _belongs(digests: Digests, facts: Mapping[str, bytes]) -> bool:
+def _is_current(digests: Digests, facts: Mapping[str, bytes]) -> bool:
     return _encode(digests.index) == facts.get(_INDEX, _encode(0))
 
 
@@ -177,11 +177,11 @@ def _decode(fact: bytes) -> Digests:
         ) from None
 
 
-async def _count(connection: AsyncConnection, name: str) -> int:
+async def _table_digest(connection: AsyncConnection, name: str) -> int:
     """Compute the digest of a table from all its rows."""
     total = 0
     query = schema.select_statement(_TABLES[name])
-    async for rows in stream_rows(connection, query, batch_bytes=COUNT_BYTES):
+    async for rows in stream_rows(connection, query, batch_bytes=DIGEST_READ_BYTES):
         total += await asyncio.to_thread(_sum, name, rows)
     return total & _MASK
 
@@ -198,6 +198,6 @@ def _changed(
 
 def _sum(name: str, rows: Iterable[tuple[Any, Any]]) -> int:
     if name == _META:
-        rows = [row for row in rows if row[0] not in (FACT, _INDEX)]
+        rows = [row for row in rows if row[0] not in (DIGESTS_FACT, _INDEX)]
     digests = [blake2b(_encode((key, data)), digest_size=8).digest() for key, data in rows]
     return sum([int.from_bytes(digest) for digest in digests])

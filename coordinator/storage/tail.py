@@ -28,7 +28,7 @@ class Tail(Enum):
     """A damaged record that may have been acknowledged."""
 
 
-def judge_tail(image: bytes, offset: int, used: int, header: RecordHeader | None) -> Tail:
+def classify_tail(image: bytes, offset: int, used: int, header: RecordHeader | None) -> Tail:
     """Classify the bytes after the last intact record of a segment.
 
     Args:

@@ -90,7 +90,7 @@ class TermRuns:
         self.last_index = span.last_index
         self.last_term = span.runs[-1][1]
 
-    def are_next(self, entries: list[Entry]) -> bool:
+    def is_continued_by(self, entries: list[Entry]) -> bool:
         """Whether entries directly follow the last one, in its term; only `last_index` changes."""
         first, last, index = entries[0], entries[-1], self.last_index
         return (

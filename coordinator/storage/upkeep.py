@@ -21,7 +21,7 @@ from coordinator.storage.files import DiskFiles, create_private_file, discard, s
 if TYPE_CHECKING:
     from coordinator.storage.state import StateStore
 
-LOOK_SECONDS: Final = 5.0
+CHECK_SECONDS: Final = 5.0
 """The interval between checks for unused space."""
 UNUSED_BYTES: Final = 16 << 20
 """This much space may stay unused, for later writes."""
@@ -29,7 +29,7 @@ UNUSED_PART: Final = 8
 """Or the file's size divided by this, if that is more."""
 STEP_BYTES: Final = 1 << 20
 """Bytes released in one step, during which writes are blocked."""
-REST: Final = 1.0
+PAUSE_FACTOR: Final = 1.0
 """The pause after a step, as a multiple of the step's duration."""
 
 _COPY_SUFFIX: Final = ".copy"
@@ -57,15 +57,15 @@ class Upkeep:
 
     async def _run(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(CHECK_SECONDS)
             try:
-                await self.look()
+                await self.check()
             except (DiskFull, StorageClosed):
                 continue
             except StorageError as error:
                 _log.warning("no space was given back: %s", error)
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Release unused space if there is too much, or else truncate a large write-ahead file."""
         size, unused = await self._store.measure()
         allowed = max(UNUSED_BYTES, size // UNUSED_PART)
@@ -87,7 +87,7 @@ async def give_back(store: "StateStore", allowed: int = 0) -> int:
     while unused > allowed:
         started = loop.time()
         await store.shrink(min(STEP_BYTES, unused - allowed))
-        await asyncio.sleep((loop.time() - started) * REST)
+        await asyncio.sleep((loop.time() - started) * PAUSE_FACTOR)
         left = (await store.measure())[1]
         if left >= unused:
             break  # Space is freed faster than we release it; try again later.

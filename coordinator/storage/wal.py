@@ -47,9 +47,9 @@ QUICK_SYNC_SECONDS: Final = 0.0005
 """The disk counts as fast, and `write_now` is allowed, while most recent syncs took less than
 this."""
 
-_LAST_SYNCS: Final = 8
+_RECENT_SYNCS: Final = 8
 """How many recent syncs are considered; a single slow one says nothing about the next."""
-_LAST_SYNCS_MASK: Final = (1 << _LAST_SYNCS) - 1
+_RECENT_SYNCS_MASK: Final = (1 << _RECENT_SYNCS) - 1
 
 Notify = Callable[[Callable[[], None]], object]
 """Runs a function in the caller's own thread, as `loop.call_soon_threadsafe` does."""
@@ -76,20 +76,20 @@ class LogWriter:
         self._notify = notify
         self._on_state = on_state
         self._space_retry_seconds = space_retry_seconds
-        self._told_state = LogState.OPEN
+        self._reported_state = LogState.OPEN
         self._outstanding = 0
         self._slow_syncs = 0
         """A bit for each of the last syncs, set if it was slow."""
-        self._turning = threading.Lock()
+        self._write_lock = threading.Lock()
         self._queue: SimpleQueue[WaitingBatch | Callable[[], None] | None] = SimpleQueue()
-        self._wake_keeper = threading.Event()
+        self._wake_housekeeper = threading.Event()
         self._is_retry_due = False
         self._is_closing = False
         self._writer = threading.Thread(target=self._write, name="log-writer", daemon=True)
-        self._keeper = threading.Thread(target=self._keep, name="log-keeper", daemon=True)
-        self._wake_keeper.set()
+        self._housekeeper = threading.Thread(target=self._housekeep, name="log-keeper", daemon=True)
+        self._wake_housekeeper.set()
         self._writer.start()
-        self._keeper.start()
+        self._housekeeper.start()
 
     @property
     def state(self) -> LogState:
@@ -142,17 +142,17 @@ class LogWriter:
         """
         if self._is_closing:
             raise StorageClosed("the log has been closed")
-        if self._outstanding or self._slow_syncs.bit_count() >= _LAST_SYNCS // 2:
+        if self._outstanding or self._slow_syncs.bit_count() >= _RECENT_SYNCS // 2:
             return False
-        if not self._turning.acquire(blocking=False):
+        if not self._write_lock.acquire(blocking=False):
             return False
         try:
             started = perf_counter()
             is_durable = self._group.write_now(batch)
             if is_durable:
-                self._note_sync(perf_counter() - started)
+                self._record_sync(perf_counter() - started)
         finally:
-            self._turning.release()
+            self._write_lock.release()
         return is_durable
 
     def cut(self, index: int) -> None:
@@ -167,7 +167,7 @@ class LogWriter:
     def retry_space(self) -> None:
         """Check now, instead of after the retry interval, whether the disk has space again."""
         self._is_retry_due = True
-        self._wake_keeper.set()
+        self._wake_housekeeper.set()
 
     def close(self) -> None:
         """Write what was submitted, stop the threads and close the files.
@@ -178,8 +178,8 @@ class LogWriter:
         if self._is_closing:
             return
         self._is_closing = True
-        self._wake_keeper.set()
-        self._keeper.join()
+        self._wake_housekeeper.set()
+        self._housekeeper.join()
         self._queue.put(None)
         self._writer.join()
         self._group.log.close()
@@ -192,7 +192,7 @@ class LogWriter:
             items = [queue.get()]
             # This is the only consumer, so `qsize` items can be taken without waiting.
             items += [queue.get_nowait() for _ in range(queue.qsize())]
-            with self._turning:
+            with self._write_lock:
                 for item in items:
                     if isinstance(item, WaitingBatch):
                         group.add(item)
@@ -201,38 +201,38 @@ class LogWriter:
                     else:
                         item()
                 self._turn()
-        self._tell(group.close())
+        self._report(group.close())
 
     def _turn(self) -> None:
         group = self._group
         while True:
-            self._tell(self._timed_turn())
-            if group.state is not self._told_state:
-                self._tell_state()
-                self._wake_keeper.set()
+            self._report(self._timed_turn())
+            if group.state is not self._reported_state:
+                self._report_state()
+                self._wake_housekeeper.set()
             if not group.has_more:
                 break
         log = group.log
         if log.has_dropped or (self.state is LogState.OPEN and not log.has_spare):
-            self._wake_keeper.set()
+            self._wake_housekeeper.set()
 
     def _timed_turn(self) -> BatchOutcome | None:
         started = perf_counter()
         outcome = self._group.turn()
         if outcome is not None and outcome.error is None:
-            self._note_sync(perf_counter() - started)
+            self._record_sync(perf_counter() - started)
         return outcome
 
-    def _note_sync(self, took: float) -> None:
+    def _record_sync(self, seconds: float) -> None:
         """Record how many seconds a write and its sync took."""
-        is_slow = took >= QUICK_SYNC_SECONDS
-        self._slow_syncs = (self._slow_syncs << 1 | is_slow) & _LAST_SYNCS_MASK
+        is_slow = seconds >= QUICK_SYNC_SECONDS
+        self._slow_syncs = (self._slow_syncs << 1 | is_slow) & _RECENT_SYNCS_MASK
         if self._on_sync is not None:
-            self._on_sync(took)
+            self._on_sync(seconds)
 
-    def _tell(self, outcome: BatchOutcome | None) -> None:
+    def _report(self, outcome: BatchOutcome | None) -> None:
         if outcome is not None:
-            self._call(partial(self._deliver, outcome))
+            self._run_in_caller(partial(self._deliver, outcome))
 
     def _deliver(self, outcome: BatchOutcome) -> None:
         """Run callbacks, in the caller's thread."""
@@ -241,12 +241,12 @@ class LogWriter:
         for callback in callbacks:
             callback(error)
 
-    def _tell_state(self) -> None:
-        self._told_state = self._group.state
+    def _report_state(self) -> None:
+        self._reported_state = self._group.state
         if self._on_state is not None:
-            self._call(partial(self._on_state, self._told_state))
+            self._run_in_caller(partial(self._on_state, self._reported_state))
 
-    def _call(self, function: Callable[[], None]) -> None:
+    def _run_in_caller(self, function: Callable[[], None]) -> None:
         """Have the caller's thread run a function."""
         try:
             self._notify(function)
@@ -254,17 +254,17 @@ class LogWriter:
             # The caller's loop is closed. No result can be reported, so nothing may be written.
             self._group.fail(StorageClosed(f"the owner of the log is gone: {error}"))
 
-    def _keep(self) -> None:
+    def _housekeep(self) -> None:
         """The thread that prepares segments and removes dropped ones."""
         group = self._group
         timeout_seconds: float | None = None
         while True:
-            self._wake_keeper.wait(timeout_seconds)
-            self._wake_keeper.clear()
+            self._wake_housekeeper.wait(timeout_seconds)
+            self._wake_housekeeper.clear()
             if self._is_closing or self.state is LogState.FAILED:
                 break
-            is_news = self.state is LogState.NO_SPACE and timeout_seconds is None
-            if is_news and not self._is_retry_due:
+            is_newly_full = self.state is LogState.NO_SPACE and timeout_seconds is None
+            if is_newly_full and not self._is_retry_due:
                 # The writer has just hit the full disk, so an immediate retry is pointless.
                 timeout_seconds = self._space_retry_seconds
                 continue

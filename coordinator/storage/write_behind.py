@@ -34,7 +34,7 @@ from coordinator.storage.state import (
 
 PENDING_BYTES: Final = 64 << 20
 FLUSH_BYTES: Final = 1 << 20
-LET_GO: Final = 5000
+ROWS_FREED_PER_TURN: Final = 5000
 """Written rows that are freed in one turn of the event loop."""
 
 _id_of = itemgetter(0, 1)
@@ -73,8 +73,8 @@ class WriteBehind:
         self._flush_bytes = flush_bytes
         self._flush_interval_seconds = flush_interval_seconds
         self._space_retry_seconds = space_retry_seconds
-        self._pending = _Gathered()
-        self._writing = _Gathered()
+        self._pending = _MergedBatches()
+        self._writing = _MergedBatches()
         self._added = 0
         self._written = 0
         self._has_work = asyncio.Event()
@@ -135,19 +135,19 @@ class WriteBehind:
             StorageError: The database failed.
             StorageClosed: The queue was closed first.
         """
-        ticket = self._added
+        added = self._added
         self._is_urgent.set()
         async with self._has_written:
             await self._has_written.wait_for(
                 lambda: (
-                    self._written >= ticket
+                    self._written >= added
                     or self.error is not None
                     or (self._disk_full is not None and not waits_for_space)
                 )
             )
-        if self._written < ticket and self.error is not None:
+        if self._written < added and self.error is not None:
             raise self.error
-        if self._written < ticket and self._disk_full is not None:
+        if self._written < added and self._disk_full is not None:
             raise self._disk_full
 
     async def close(self) -> None:
@@ -162,7 +162,7 @@ class WriteBehind:
 
     async def discard(self) -> None:
         """Drop the changes whose write has not started, and stop: the database is obsolete."""
-        self._pending = _Gathered()
+        self._pending = _MergedBatches()
         await self.close()
 
     async def fetch_values(self, ids: Sequence[VersionId]) -> list[bytes | None]:
@@ -180,8 +180,8 @@ class WriteBehind:
     async def fetch_records(self, name: str, keys: Sequence[RecordKey]) -> dict[Any, bytes]:
         """Return the records of a table with these keys, including unwritten changes."""
         waiting: dict[RecordKey, bytes | None] = {}
-        for gathered in (self._writing, self._pending):
-            waiting.update(gathered.batch.tables.get(name, {}))
+        for merged_batches in (self._writing, self._pending):
+            waiting.update(merged_batches.batch.tables.get(name, {}))
         pending = {key: waiting[key] for key in keys if key in waiting}
         records = await self._store.fetch_records(name, [key for key in keys if key not in pending])
         records.update((key, data) for key, data in pending.items() if data is not None)
@@ -196,9 +196,9 @@ class WriteBehind:
         # Collect these before reading the database: a row that is written in between is then seen
         # twice rather than not at all.
         waiting = self._in_range(first, last)
-        border = waiting[0][0] if waiting else last
-        rows = await self._store.fetch_revisions(first, border, limit)
-        older = [row for row in rows if row[0] < border]
+        first_waiting = waiting[0][0] if waiting else last
+        rows = await self._store.fetch_revisions(first, first_waiting, limit)
+        older = [row for row in rows if row[0] < first_waiting]
         if not waiting:
             return rows
         if older:
@@ -213,8 +213,8 @@ class WriteBehind:
     def _in_range(self, first: int, last: int) -> list[VersionRow]:
         return [
             row
-            for gathered in (self._writing, self._pending)
-            for row in gathered.rows.values()
+            for merged_batches in (self._writing, self._pending)
+            for row in merged_batches.rows.values()
             if first <= row[0] <= last
         ]
 
@@ -225,8 +225,8 @@ class WriteBehind:
             await self._wait(self._is_urgent, self._flush_interval_seconds)
             self._has_work.clear()
             self._is_urgent.clear()
-            ticket = self._added
-            self._writing, self._pending = self._pending, _Gathered()
+            added = self._added
+            self._writing, self._pending = self._pending, _MergedBatches()
             try:
                 is_written = await self._write()
             except StorageError as error:
@@ -238,7 +238,7 @@ class WriteBehind:
             if not is_written:
                 break
             async with self._has_written:
-                self._written = ticket
+                self._written = added
                 self._has_written.notify_all()
 
     async def _write(self) -> bool:
@@ -250,17 +250,17 @@ class WriteBehind:
                 break
             except DiskFull as error:
                 if self._disk_full is None:
-                    await self._note_disk_full(error)
+                    await self._report_disk_full(error)
                 if self._is_closing:
                     return False
                 self._is_urgent.clear()
                 await self._wait(self._is_urgent, self._space_retry_seconds)
         if self._disk_full is not None:
-            await self._note_disk_full(None)
-        self._writing = _Gathered()
-        while len(batch.versions) > LET_GO:
+            await self._report_disk_full(None)
+        self._writing = _MergedBatches()
+        while len(batch.versions) > ROWS_FREED_PER_TURN:
             # Freeing very many rows at once would block the event loop.
-            del batch.versions[-LET_GO:]
+            del batch.versions[-ROWS_FREED_PER_TURN:]
             await asyncio.sleep(0)
         return True
 
@@ -268,7 +268,7 @@ class WriteBehind:
         """Check now, instead of after the retry interval, whether the disk has space again."""
         self._is_urgent.set()
 
-    async def _note_disk_full(self, error: DiskFull | None) -> None:
+    async def _report_disk_full(self, error: DiskFull | None) -> None:
         """Report that the disk is full or, with None, that it has space again."""
         async with self._has_written:
             self._disk_full = error
@@ -291,7 +291,7 @@ class WriteBehind:
             self._has_written.notify_all()
 
 
-class _Gathered:
+class _MergedBatches:
     """Batches that are being merged into one transaction."""
 
     __slots__ = ("_indexed", "_portions", "batch", "first_revision")

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from coordinator.transport.connection import Ending, PeerConnection, PeerConnections
-from coordinator.transport.frames import Kind, Violation
+from coordinator.transport.frames import Kind, ProtocolViolation
 from coordinator.transport.greeting import answer, decode_hello, encode_hello, problem_of_caller
 from coordinator.transport.interfaces import PeerHandler, PeerHello, Purpose
 
@@ -26,7 +26,7 @@ class Acceptor:
         handler: Provides our hello, and decides which peers are admitted.
         limits: The transport's limits.
         connections: The registry of all connections.
-        notices: Logs warnings about unwanted connections.
+        warnings: Logs warnings about unwanted connections.
         takers: For each purpose, the function that takes over an admitted connection.
     """
 
@@ -35,15 +35,15 @@ class Acceptor:
         handler: PeerHandler,
         limits: TransportLimits,
         connections: PeerConnections,
-        notices: LogThrottle,
+        warnings: LogThrottle,
         takers: Mapping[int, Take],
     ) -> None:
         self._handler = handler
         self._limits = limits
         self._connections = connections
-        self._notices = notices
+        self._warnings = warnings
         self._takers = takers
-        self._strangers: dict[PeerConnection, None] = {}
+        self._handshaking: dict[PeerConnection, None] = {}
         self.is_closed = False
 
     def protocol(self) -> PeerConnection:
@@ -53,21 +53,21 @@ class Acceptor:
         return connection
 
     def _begin(self, connection: PeerConnection) -> None:
-        if self.is_closed or len(self._strangers) >= self._limits.handshakes_max:
+        if self.is_closed or len(self._handshaking) >= self._limits.handshakes_max:
             connection.abort(detail="too many connections that say nothing")
             return
-        self._strangers[connection] = None
+        self._handshaking[connection] = None
         connection.on_frame = lambda kind, body: self._greet(connection, kind, body)
         connection.on_end = lambda: self._lost(connection)
 
     def _lost(self, connection: PeerConnection) -> None:
-        self._strangers.pop(connection, None)
+        self._handshaking.pop(connection, None)
         if connection.ending in (Ending.VIOLATION, Ending.SILENCE):
             self.warn(f"a connection from {connection.other} was closed: {connection.detail}")
 
     def _greet(self, connection: PeerConnection, kind: int, body: bytes) -> None:
         if kind != Kind.HELLO:
-            raise Violation("a frame before the hello")
+            raise ProtocolViolation("a frame before the hello")
         hello = decode_hello(body)
         own = self._handler.hello()
         refusal = problem_of_caller(hello, own)
@@ -75,7 +75,7 @@ class Acceptor:
         if not refusal and not is_inquiry:
             refusal = self._handler.admit(hello)
         connection.send(Kind.HELLO, encode_hello(answer(own, hello, refusal)))
-        connection.on_end = lambda: self._strangers.pop(connection, None)
+        connection.on_end = lambda: self._handshaking.pop(connection, None)
         if refusal:
             self.warn(f"refused member {hello.member:x} at {connection.other}: {refusal}")
             connection.drain(self._limits.handshake_s)
@@ -83,10 +83,10 @@ class Acceptor:
             connection.send(Kind.DESCRIPTION, self._handler.describe())
             connection.drain(self._limits.handshake_s)
         else:
-            self._strangers.pop(connection, None)
+            self._handshaking.pop(connection, None)
             connection.establish()
             self._takers[hello.purpose](connection, hello)
 
     def warn(self, text: str) -> None:
         """Log a warning about an unwanted connection, subject to throttling."""
-        self._notices.warn(text, asyncio.get_running_loop().time())
+        self._warnings.warn(text, asyncio.get_running_loop().time())

@@ -12,7 +12,7 @@ import socket
 from enum import Enum
 from typing import TYPE_CHECKING, Any, cast
 
-from coordinator.transport.frames import PREAMBLE, FrameReader, Kind, Violation, encode
+from coordinator.transport.frames import PREAMBLE, FrameReader, Kind, ProtocolViolation, encode
 from coordinator.transport.traffic import round_trip_s
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class PeerConnection(asyncio.Protocol):
         other: The peer's address, for the log.
     """
 
-    def __init__(self, limits: TransportLimits, register: PeerConnections) -> None:
+    def __init__(self, limits: TransportLimits, registry: PeerConnections) -> None:
         self.on_open: Callable[[PeerConnection], None] = lambda connection: None
         self.on_frame: Callable[[int, bytes], None] = _ignore
         self.on_end: Callable[[], object] = lambda: None
@@ -57,11 +57,11 @@ class PeerConnection(asyncio.Protocol):
         self.detail = ""
         self.other = "?"
         self._limits = limits
-        self._register = register
+        self._registry = registry
         self._transport: asyncio.Transport = None  # type: ignore[assignment]  # until it is made
         self._reader = FrameReader(limits.hello_bytes_max)
         self._deadline: asyncio.TimerHandle | None = None
-        self._is_known = False
+        self._is_established = False
         self._is_paused = False
         self._silent_pings = 0
 
@@ -78,7 +78,7 @@ class PeerConnection(asyncio.Protocol):
             transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._abort_in(self._limits.handshake_s, Ending.SILENCE, "no hello in time")
         transport.write(PREAMBLE)
-        self._register.add(self)
+        self._registry.add(self)
         self.on_open(self)
 
     def data_received(self, data: bytes) -> None:
@@ -90,7 +90,7 @@ class PeerConnection(asyncio.Protocol):
                     return
                 if kind != Kind.PING:
                     self.on_frame(kind, body)
-        except Violation as violation:
+        except ProtocolViolation as violation:
             self.abort(Ending.VIOLATION, str(violation))
 
     def eof_received(self) -> None:
@@ -102,7 +102,7 @@ class PeerConnection(asyncio.Protocol):
         if self._deadline:
             self._deadline.cancel()
         # Unregister first, so that it happens whatever `on_end` does.
-        self._register.remove(self)
+        self._registry.remove(self)
         if isinstance(error, ConnectionError):
             self._end(Ending.BY_PEER, str(error))
         elif error is not None:
@@ -145,7 +145,7 @@ class PeerConnection(asyncio.Protocol):
         assert self._deadline
         self._deadline.cancel()
         self._deadline = None
-        self._is_known = True
+        self._is_established = True
         self.allow_large_frames()
 
     def allow_large_frames(self) -> None:
@@ -195,7 +195,7 @@ class PeerConnection(asyncio.Protocol):
         This counts intervals instead of measuring time, so a process that was paused reads its
         pending data before it declares every peer silent.
         """
-        if not self._is_known or not self.is_open or self._transport.is_closing():
+        if not self._is_established or not self.is_open or self._transport.is_closing():
             return
         if not self._is_paused:
             self._silent_pings += 1

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator.config import parse_url
 from coordinator.transport.connection import Ending, PeerConnection, PeerConnections
 from coordinator.transport.errors import PeerUnreachable
-from coordinator.transport.frames import Kind, Violation
+from coordinator.transport.frames import Kind, ProtocolViolation
 from coordinator.transport.greeting import decode_hello, encode_hello
 from coordinator_sdk.reaching import addresses_of, first_of
 
@@ -88,16 +88,16 @@ class Dialler:
             raise PeerUnreachable(f"{url}: no certificates are set up for peers")
         try:
             attempts = [
-                partial(self._open, address, credentials, *place)
-                for place in await addresses_of(address.host, address.port)
+                partial(self._open, address, credentials, *socket_address)
+                for socket_address in await addresses_of(address.host, address.port)
             ]
-            connection, shown = await first_of(attempts, lambda late: late[0].abort())
+            connection, tls = await first_of(attempts, lambda late: late[0].abort())
         except ConnectionRefusedError:
             raise ConnectionsRefused(f"{url}: nobody listens there") from None
         except OSError as error:
             kind = HandshakeCut if isinstance(error, ConnectionResetError) else PeerUnreachable
             raise kind(f"{url}: {error}") from None
-        if credentials and (problem := credentials.problem_of(shown)):
+        if credentials and (problem := credentials.problem_of(tls)):
             connection.abort()
             raise PeerUnreachable(f"{url}: {problem}")
         return connection
@@ -107,13 +107,13 @@ class Dialler:
         address: Address,
         credentials: TlsCredentials | None,
         family: socket.AddressFamily,
-        place: tuple[Any, ...],
+        socket_address: tuple[Any, ...],
     ) -> tuple[PeerConnection, Any]:
         """Connect to one address of a host; return the connection and its TLS object, if any."""
         transport, connection = await asyncio.get_running_loop().create_connection(
             partial(PeerConnection, self.limits, self._connections),
-            str(place[0]),
-            place[1],
+            str(socket_address[0]),
+            socket_address[1],
             family=family,
             ssl=credentials.client if credentials else None,
             server_hostname=address.host if credentials else None,
@@ -128,7 +128,7 @@ class Dialler:
 
         def take(kind: int, body: bytes) -> None:
             if kind != Kind.HELLO:
-                raise Violation("a frame before the hello")
+                raise ProtocolViolation("a frame before the hello")
             answer = decode_hello(body)
             connection.on_frame = on_frame
             connection.allow_large_frames()
@@ -149,4 +149,4 @@ class Dialler:
 
 
 def _unexpected(kind: int, body: bytes) -> None:
-    raise Violation("a frame that nobody asked for")
+    raise ProtocolViolation("a frame that nobody asked for")

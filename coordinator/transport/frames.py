@@ -95,7 +95,7 @@ class SnapshotReady(msgspec.Struct, array_like=True, frozen=True):
     chunks_max: int
 
 
-class Violation(Exception):
+class ProtocolViolation(Exception):
     """The peer violated this format; the message says how."""
 
 
@@ -113,15 +113,15 @@ def decode(body: bytes, struct_type: type[_Struct], what: str) -> _Struct:
     """Decode the MessagePack struct in the body of a frame.
 
     Raises:
-        Violation: The body is not that struct; the message calls it `what`.
+        ProtocolViolation: The body is not that struct; the message calls it `what`.
     """
     try:
         return msgspec.msgpack.decode(body, type=struct_type)
     except msgspec.MsgspecError as error:
-        raise Violation(f"an unreadable {what}: {error}") from None
+        raise ProtocolViolation(f"an unreadable {what}: {error}") from None
 
 
-def stranger(start: bytes) -> str:
+def describe_foreign(start: bytes) -> str:
     """Describe the protocol of a connection whose first bytes are not our preamble."""
     if start[: len(MAGIC)] == MAGIC:
         return f"framing {start[len(MAGIC)]}; this member speaks {FRAMING}"
@@ -139,14 +139,14 @@ class FrameReader:
         body_bytes_max: The size limit of a body; may be changed between two frames.
     """
 
-    __slots__ = ("_held", "_pieces", "_saw_preamble", "_wanted", "body_bytes_max")
+    __slots__ = ("_buffered_bytes", "_pieces", "_saw_preamble", "_wanted_bytes", "body_bytes_max")
 
     def __init__(self, body_bytes_max: int) -> None:
         self.body_bytes_max = body_bytes_max
         self._saw_preamble = False
         self._pieces: list[bytes] = []
-        self._held = 0
-        self._wanted = HEADER_BYTES
+        self._buffered_bytes = 0
+        self._wanted_bytes = HEADER_BYTES
 
     def feed(self, data: bytes) -> Iterator[tuple[int, bytes]]:
         """Add data, and yield (kind, body) of every frame that it completes.
@@ -154,12 +154,12 @@ class FrameReader:
         The pieces of a large frame are buffered as they arrive, and joined only once.
 
         Raises:
-            Violation: The data is not a frame, or the frame is too large or corrupt.
+            ProtocolViolation: The data is not a frame, or the frame is too large or corrupt.
         """
         if self._pieces:
             self._pieces.append(data)
-            self._held += len(data)
-            if self._held < self._wanted:
+            self._buffered_bytes += len(data)
+            if self._buffered_bytes < self._wanted_bytes:
                 if not self._saw_preamble:
                     _check_preamble(b"".join(self._pieces))
                 return
@@ -169,7 +169,7 @@ class FrameReader:
         if not self._saw_preamble:
             _check_preamble(data)
             if size < len(PREAMBLE):
-                self._keep(data, len(PREAMBLE))
+                self._buffer(data, len(PREAMBLE))
                 return
             self._saw_preamble = True
             position = len(PREAMBLE)
@@ -177,25 +177,25 @@ class FrameReader:
         while size - position >= HEADER_BYTES:
             length, kind, checksum = _HEADER.unpack_from(data, position)
             if length > self.body_bytes_max:
-                raise Violation(f"a frame of {length} bytes, at most {self.body_bytes_max}")
+                raise ProtocolViolation(f"a frame of {length} bytes, at most {self.body_bytes_max}")
             end = position + HEADER_BYTES + length
             if end > size:
                 wanted = end - position
                 break
             body = data[position + HEADER_BYTES : end]
             if _extend(_SEEDS[kind], body) != checksum:
-                raise Violation("a frame was damaged on its way")
+                raise ProtocolViolation("a frame was damaged on its way")
             position = end
             yield kind, body
         if position < size:
-            self._keep(data[position:] if position else data, wanted)
+            self._buffer(data[position:] if position else data, wanted)
 
-    def _keep(self, piece: bytes, wanted: int) -> None:
+    def _buffer(self, piece: bytes, wanted: int) -> None:
         self._pieces.append(piece)
-        self._held = len(piece)
-        self._wanted = wanted
+        self._buffered_bytes = len(piece)
+        self._wanted_bytes = wanted
 
 
 def _check_preamble(start: bytes) -> None:
     if not PREAMBLE.startswith(start[: len(PREAMBLE)]):
-        raise Violation(stranger(start))
+        raise ProtocolViolation(describe_foreign(start))

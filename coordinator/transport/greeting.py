@@ -19,7 +19,7 @@ def encode_hello(hello: PeerHello) -> bytes:
 
 
 def decode_hello(body: bytes) -> PeerHello:
-    """Decode a hello; raises `Violation` if it is none."""
+    """Decode a hello; raises `ProtocolViolation` if it is none."""
     return decode(body, PeerHello, "hello")
 
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.transport.connection import Ending, PeerConnection
 from coordinator.transport.dialling import ConnectionsRefused, Dialler, HandshakeCut
 from coordinator.transport.errors import PeerUnreachable
-from coordinator.transport.frames import Kind, Violation
+from coordinator.transport.frames import Kind, ProtocolViolation
 from coordinator.transport.interfaces import PeerHandler, PeerHello, Purpose
 from coordinator.transport.log_throttle import log_failure, logger
 
@@ -39,7 +39,7 @@ class IncomingLinks:
         handler: Receives the frames, and is notified when a member's process has died.
         dialler: Makes the connections for probes.
         dialler_of: Returns the dialler of a member; None if it is not a peer.
-        tell: Calls a method of the handler in the next turn of the loop.
+        notify: Calls a method of the handler in the next turn of the loop.
         traffic: The counters for each peer.
     """
 
@@ -48,11 +48,11 @@ class IncomingLinks:
         handler: PeerHandler,
         dialler: Dialler,
         dialler_of: Callable[[int], MemberDialler | None],
-        tell: Callable[..., None],
+        notify: Callable[..., None],
         traffic: Mapping[int, Traffic],
     ) -> None:
         self._handler = handler
-        self._tell = tell
+        self._notify = notify
         self._dialler = dialler
         self._dialler_of = dialler_of
         self._traffic = traffic
@@ -69,7 +69,7 @@ class IncomingLinks:
 
         def deliver(kind: int, body: bytes) -> None:
             if kind != Kind.MESSAGE:
-                raise Violation(f"a frame of kind {kind} on a link")
+                raise ProtocolViolation(f"a frame of kind {kind} on a link")
             counted = traffic.get(member)  # None if the member is not a peer yet, or no longer
             if counted is not None:
                 counted.frames_received += 1
@@ -102,8 +102,8 @@ class IncomingLinks:
 
     def _ended(self, connection: PeerConnection, hello: PeerHello) -> None:
         member = hello.member
-        held = self._links.get(member)
-        if held is None or held[0] is not connection:
+        link = self._links.get(member)
+        if link is None or link[0] is not connection:
             return  # replaced or dropped
         del self._links[member]
         logger.info("the link from member %x ended: %s", member, connection.detail)
@@ -130,8 +130,8 @@ class IncomingLinks:
         """Find out whether the process behind an ended link has died."""
         own = dialler.hello(Purpose.INQUIRY)
         incarnations = await asyncio.gather(*(self._incarnation(url, own) for url in dialler.urls))
-        held = self._links.get(lost.member)
-        if held and held[1].incarnation == lost.incarnation:
+        link = self._links.get(lost.member)
+        if link and link[1].incarnation == lost.incarnation:
             return  # the same process has reconnected
         others = [
             incarnation
@@ -161,4 +161,4 @@ class IncomingLinks:
 
     def _process_died(self, member: int, why: str) -> None:
         logger.info("the process of member %x is gone: %s", member, why)
-        self._tell(self._handler.process_died, member)
+        self._notify(self._handler.process_died, member)

@@ -36,14 +36,14 @@ def bind(addresses: Sequence[Address]) -> list[tuple[Address, socket.socket]]:
     return bound
 
 
-def take(address: Address, beside: Sequence[Address] = ()) -> list[socket.socket]:
+def take(address: Address, configured: Sequence[Address] = ()) -> list[socket.socket]:
     """Bind an address; as in Go, ``[::]`` means all addresses, including those of IPv4.
 
     IPv4 gets its own socket, so that its clients don't appear with IPv4-mapped IPv6 addresses.
 
     Args:
         address: Where to listen.
-        beside: All configured addresses. If one is IPv4 with the same port, ``[::]`` covers only
+        configured: All listen addresses. If one is IPv4 with the same port, ``[::]`` covers only
             IPv6.
 
     Raises:
@@ -53,15 +53,17 @@ def take(address: Address, beside: Sequence[Address] = ()) -> list[socket.socket
         address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )
     # A name such as localhost may resolve to both families; IPv4 is enough.
-    family, _, _, _, place = sorted(addresses, key=lambda info: info[0] != socket.AF_INET)[0]
-    is_everything = family == socket.AF_INET6 and place[0] == "::"
+    family, _, _, _, socket_address = sorted(addresses, key=lambda info: info[0] != socket.AF_INET)[
+        0
+    ]
+    is_everything = family == socket.AF_INET6 and socket_address[0] == "::"
     try:
-        bound = [_bound(family, place)]
+        bound = [_bound(family, socket_address)]
     except OSError as error:
         if not is_everything or error.errno != errno.EAFNOSUPPORT:
             raise
         return [_bound(socket.AF_INET, ("0.0.0.0", address.port))]  # This machine has no IPv6.
-    if is_everything and not _has_ipv4(address.port, beside):
+    if is_everything and not _has_ipv4(address.port, configured):
         try:
             bound.append(_bound(socket.AF_INET, ("0.0.0.0", bound[0].getsockname()[1])))
         except OSError as error:
@@ -77,14 +79,14 @@ def _has_ipv4(port: int, addresses: Sequence[Address]) -> bool:
     )
 
 
-def _bound(family: int, place: Any) -> socket.socket:
+def _bound(family: int, socket_address: Any) -> socket.socket:
     listener = socket.socket(family, socket.SOCK_STREAM)
     try:
         listener.setblocking(False)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        listener.bind(place)
+        listener.bind(socket_address)
     except OSError:
         listener.close()
         raise

@@ -64,7 +64,7 @@ class StreamNetwork:
         self._random = random.SystemRandom()
         self._connections = PeerConnections()
         self._dialler = Dialler(self._limits, self._connections, credentials)
-        self._notices = LogThrottle(self._limits.log_interval_s)
+        self._warnings = LogThrottle(self._limits.log_interval_s)
         self._sockets: list[tuple[Address, socket.socket]] | None = None
         self._servers: list[asyncio.Server | TlsListener] = []
         self._handler: PeerHandler | None = None
@@ -77,7 +77,7 @@ class StreamNetwork:
         self._outgoing: dict[int, OutgoingLink] = {}
         self._streams: dict[asyncio.Task[None], int] = {}
         self._stopping: dict[asyncio.Task[None], None] = {}
-        self._pulse: asyncio.TimerHandle | None = None
+        self._ping_timer: asyncio.TimerHandle | None = None
         self._is_closed = False
 
     # ---------------------------------------------------------------- listening
@@ -108,14 +108,14 @@ class StreamNetwork:
         assert self._sockets is not None
         self._handler = handler
         self._incoming = IncomingLinks(
-            handler, self._dialler, self._dialler_of, self._tell, self._traffic
+            handler, self._dialler, self._dialler_of, self._notify, self._traffic
         )
         self._snapshots = IncomingSnapshots(handler, self._limits)
         self._acceptor = Acceptor(
             handler,
             self._limits,
             self._connections,
-            self._notices,
+            self._warnings,
             {Purpose.LINK: self._take_link, Purpose.SNAPSHOT: self._snapshots.take},
         )
         loop = asyncio.get_running_loop()
@@ -132,7 +132,7 @@ class StreamNetwork:
                     self._acceptor.protocol, sock=listener, backlog=BACKLOG
                 )
                 self._servers.append(server)
-        self._beat()
+        self._ping()
         peers, self._peers = self._peers, {}
         self.set_peers(peers)
 
@@ -158,12 +158,12 @@ class StreamNetwork:
         if link:
             link.nudge()
 
-    def _beat(self) -> None:
+    def _ping(self) -> None:
         self._connections.check_silence()
         if self.credentials:
             self.credentials.refresh()
         loop = asyncio.get_running_loop()
-        self._pulse = loop.call_later(self._limits.ping_interval_s, self._beat)
+        self._ping_timer = loop.call_later(self._limits.ping_interval_s, self._ping)
 
     # ---------------------------------------------------------------- peers
 
@@ -181,7 +181,7 @@ class StreamNetwork:
             if link is None:
                 self._traffic.setdefault(member, Traffic())
                 dialler = MemberDialler(member, urls, self._dialler, self._handler)
-                link = OutgoingLink(dialler, self._links, self._random, self._tell)
+                link = OutgoingLink(dialler, self._links, self._random, self._notify)
                 self._outgoing[member] = link
             elif link.dialler.urls != urls:
                 link.dialler.urls = urls
@@ -202,7 +202,7 @@ class StreamNetwork:
         link = self._outgoing.get(member)
         return link.dialler if link else None
 
-    def _tell(self, method: Callable[..., None], *arguments: Any) -> None:
+    def _notify(self, method: Callable[..., None], *arguments: Any) -> None:
         """Call the handler in the next turn, unless the network is closed by then."""
         asyncio.get_running_loop().call_soon(self._call, method, arguments)
 
@@ -325,8 +325,8 @@ class StreamNetwork:
         if self._is_closed:
             return
         self._is_closed = True
-        if self._pulse:
-            self._pulse.cancel()
+        if self._ping_timer:
+            self._ping_timer.cancel()
         if self._acceptor:
             self._acceptor.is_closed = True
         for server in self._servers:

@@ -45,7 +45,7 @@ class MemberDialler:
         own = self.handler.hello()
         return msgspec.structs.replace(own, purpose=purpose, target=self.member, refusal="")
 
-    async def call(
+    async def connect(
         self, purpose: Purpose, on_frame: Callable[[int, bytes], None] | None = None
     ) -> PeerConnection:
         """Connect to the next URL, and return the established connection.
@@ -68,7 +68,7 @@ class MemberDialler:
         connection.establish()
         return connection
 
-    async def call_any(
+    async def connect_any(
         self, purpose: Purpose, on_frame: Callable[[int, bytes], None] | None = None
     ) -> PeerConnection:
         """Try each URL once, and return the first established connection.
@@ -80,7 +80,7 @@ class MemberDialler:
         error = PeerUnreachable(f"no address of member {self.member:x} is known")
         for _ in self.urls:
             try:
-                return await self.call(purpose, on_frame)
+                return await self.connect(purpose, on_frame)
             except PeerUnreachable as unreachable:
                 error = unreachable
         raise error
@@ -112,7 +112,7 @@ class OutgoingLink:
         dialler: Dials the member.
         links: The connections of all links that are up, by member; this link maintains its entry.
         random: The source of jitter.
-        tell: Calls a method of the handler in the next turn of the loop.
+        notify: Calls a method of the handler in the next turn of the loop.
     """
 
     def __init__(
@@ -120,11 +120,11 @@ class OutgoingLink:
         dialler: MemberDialler,
         links: dict[int, PeerConnection],
         random: random.Random,
-        tell: Callable[..., None],
+        notify: Callable[..., None],
     ) -> None:
         self.dialler = dialler
         self._handler = dialler.handler
-        self._tell = tell
+        self._notify = notify
         self._links = links
         self._backoff = Backoff(dialler.limits, random)
         self._connection: PeerConnection | None = None
@@ -132,7 +132,7 @@ class OutgoingLink:
         self._has_overflowed = False
         self._refusal = ""
         self._is_stopped = False
-        self._task = asyncio.get_running_loop().create_task(self._keep_up())
+        self._task = asyncio.get_running_loop().create_task(self._maintain())
         self._task.add_done_callback(log_failure)
 
     def nudge(self) -> None:
@@ -144,7 +144,7 @@ class OutgoingLink:
         """Report, once per incident, that frames are dropped because the write buffer is full."""
         if not self._has_overflowed:
             self._has_overflowed = True
-            self._tell(self._handler.unreachable, self.dialler.member)
+            self._notify(self._handler.unreachable, self.dialler.member)
 
     def stop(self) -> asyncio.Task[None]:
         """Close the link after flushing it; return the task to wait for."""
@@ -156,14 +156,14 @@ class OutgoingLink:
         self._task.cancel()
         return self._task
 
-    async def _keep_up(self) -> None:
+    async def _maintain(self) -> None:
         loop = asyncio.get_running_loop()
         while not self._is_stopped:
             self._nudged.clear()
             try:
-                connection = await self.dialler.call(Purpose.LINK)
+                connection = await self.dialler.connect(Purpose.LINK)
             except PeerRefused as refused:
-                self._tell_refusal(refused.reason)
+                self._report_refusal(refused.reason)
             except PeerUnreachable as unreachable:
                 logger.debug("member %x is not reached: %s", self.dialler.member, unreachable)
             else:
@@ -189,7 +189,7 @@ class OutgoingLink:
                 ended.set_result(None)
             if not self._is_stopped:
                 logger.info("the link to member %x ended: %s", member, connection.detail)
-                self._tell(self._handler.unreachable, member)
+                self._notify(self._handler.unreachable, member)
 
         connection.on_end = end
         connection.on_drained = self._drained
@@ -197,13 +197,13 @@ class OutgoingLink:
         self._connection = connection
         self._links[member] = connection
         logger.info("linked to member %x at %s", member, connection.other)
-        self._tell(self._handler.linked, member)
+        self._notify(self._handler.linked, member)
         await ended
 
     def _drained(self) -> None:
         self._has_overflowed = False
 
-    def _tell_refusal(self, reason: str) -> None:
+    def _report_refusal(self, reason: str) -> None:
         if reason != self._refusal:
             self._refusal = reason
-            self._tell(self._handler.refused, self.dialler.member, reason)
+            self._notify(self._handler.refused, self.dialler.member, reason)

@@ -13,7 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from coordinator.transport.frames import Kind, SnapshotHead, SnapshotReady, Violation, decode
+from coordinator.transport.frames import (
+    Kind,
+    ProtocolViolation,
+    SnapshotHead,
+    SnapshotReady,
+    decode,
+)
 from coordinator.transport.log_throttle import logger
 
 if TYPE_CHECKING:
@@ -68,7 +74,7 @@ class IncomingSnapshots:
 
     def _begin(self, connection: PeerConnection, member: int, kind: int, body: bytes) -> None:
         if kind != Kind.HEAD:
-            raise Violation(f"a frame of kind {kind} instead of a snapshot's head")
+            raise ProtocolViolation(f"a frame of kind {kind} instead of a snapshot's head")
         head = decode(body, SnapshotHead, "snapshot head")
         former = self._streams.get(member)
         if former and former.head.stream == head.stream:
@@ -130,7 +136,7 @@ class IncomingSnapshot:
         self._received = 0
         self._written = 0
         self._total: int | None = None
-        self._why_given_up = ""
+        self._abort_reason = ""
         self._is_aborted = False
         self._outcome: tuple[Kind, bytes] | None = None
         running = self._run(after.task if after else None)
@@ -144,10 +150,10 @@ class IncomingSnapshot:
             self._connection.on_end = lambda: None
             self._connection.abort()
         self._connection = connection
-        connection.on_frame = self._take
+        connection.on_frame = self._handle_frame
         connection.on_end = lambda: self._interrupted(connection)
         if self._outcome:
-            self._tell_outcome()
+            self._send_outcome()
             return
         ready = SnapshotReady(self._received, self._limits.chunks_in_flight_max)
         connection.send(Kind.READY, msgspec.msgpack.encode(ready))
@@ -161,16 +167,16 @@ class IncomingSnapshot:
 
     def give_up(self, reason: str) -> None:
         """Abort the incomplete stream and its sink; the sender gets the reason."""
-        self._why_given_up = self._why_given_up or reason
+        self._abort_reason = self._abort_reason or reason
         self._changed.set()
 
     def expect_sender(self) -> None:
         """Start the timeout for the sender to reconnect, to resume or to get the outcome."""
         self.stop_expecting_sender()
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(self._limits.resume_s, self._sender_stayed_away)
+        self._timer = loop.call_later(self._limits.resume_s, self._sender_timed_out)
 
-    def _sender_stayed_away(self) -> None:
+    def _sender_timed_out(self) -> None:
         self._timer = None
         if self.task.done():
             self.on_forget()  # The outcome has been kept for long enough.
@@ -183,17 +189,17 @@ class IncomingSnapshot:
             logger.info("snapshot from member %x interrupted: %s", self.member, connection.detail)
             self.expect_sender()
 
-    def _take(self, kind: int, body: bytes) -> None:
+    def _handle_frame(self, kind: int, body: bytes) -> None:
         """Handle a frame from the sender."""
         assert self._connection
         if kind == Kind.ABORT:
             self._is_aborted = True
             self.give_up("the sender gave up")
         elif self._total is not None or self._outcome:
-            raise Violation("a frame after the end of a snapshot")
+            raise ProtocolViolation("a frame after the end of a snapshot")
         elif kind == Kind.CHUNK:
             if len(self._queue) >= self._limits.chunks_in_flight_max:
-                raise Violation("more of a snapshot than was asked for")
+                raise ProtocolViolation("more of a snapshot than was asked for")
             self._queue.append(body)
             self._queued_bytes += len(body)
             self._received += 1
@@ -201,10 +207,10 @@ class IncomingSnapshot:
                 self._connection.pause_reading()
         elif kind == Kind.END:
             if int.from_bytes(body, "big") != self._received:
-                raise Violation("a snapshot ends with another number of chunks than came")
+                raise ProtocolViolation("a snapshot ends with another number of chunks than came")
             self._total = self._received
         else:
-            raise Violation(f"a frame of kind {kind} in a snapshot")
+            raise ProtocolViolation(f"a frame of kind {kind} in a snapshot")
         self._changed.set()
 
     async def _run(self, former: asyncio.Task[None] | None) -> None:
@@ -213,7 +219,7 @@ class IncomingSnapshot:
         sink: SnapshotSink | None = None
         failure = ""
         try:
-            if not self._why_given_up:
+            if not self._abort_reason:
                 sink = self._handler.open_snapshot(self.member, self.head.head)
             if sink and await self._fill(sink):
                 self._outcome = (Kind.FINISHED, b"")
@@ -222,18 +228,18 @@ class IncomingSnapshot:
             logger.warning("snapshot from member %x failed: %s", self.member, failure)
         if not self._outcome:
             self._queue.clear()
-            reason = failure or self._why_given_up
+            reason = failure or self._abort_reason
             self._outcome = (Kind.FAILED, reason[:REASON_CHARACTERS_MAX].encode())
             if sink:
                 try:
                     await sink.abort()
                 except Exception as error:
                     logger.warning("snapshot from member %x: abort: %r", self.member, error)
-        self._tell_outcome()
+        self._send_outcome()
 
     async def _fill(self, sink: SnapshotSink) -> bool:
         """Write chunks as they arrive; return False if the stream was aborted."""
-        while not self._why_given_up:
+        while not self._abort_reason:
             if self._queue:
                 chunk = self._queue.popleft()
                 self._queued_bytes -= len(chunk)
@@ -251,7 +257,7 @@ class IncomingSnapshot:
                 await self._changed.wait()
         return False
 
-    def _tell_outcome(self) -> None:
+    def _send_outcome(self) -> None:
         if self._connection and self._outcome:
             self._connection.resume_reading()
             self._connection.send(*self._outcome)

@@ -13,7 +13,13 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from coordinator.transport.errors import PeerRefused, PeerUnreachable
-from coordinator.transport.frames import Kind, SnapshotHead, SnapshotReady, Violation, decode
+from coordinator.transport.frames import (
+    Kind,
+    ProtocolViolation,
+    SnapshotHead,
+    SnapshotReady,
+    decode,
+)
 from coordinator.transport.interfaces import Purpose
 from coordinator.transport.log_throttle import logger
 from coordinator.transport.outgoing import Backoff, MemberDialler
@@ -49,10 +55,10 @@ class OutgoingSnapshot:
         self._stream = random.getrandbits(128).to_bytes(16, "big")
         self._backoff = Backoff(dialler.limits, random)
         self._changed = asyncio.Event()
-        # `_kept` starts with chunk number `_base`; chunks below `_next` need not be sent on the
+        # `_buffer` starts with chunk number `_base`; chunks below `_next` need not be sent on the
         # current connection. Invariant: base <= next <= base + len(kept).
-        self._kept: deque[bytes] = deque()
-        self._kept_bytes = 0
+        self._buffer: deque[bytes] = deque()
+        self._buffered_bytes = 0
         self._base = 0
         self._next = 0
         self._window = 0
@@ -69,7 +75,7 @@ class OutgoingSnapshot:
             PeerUnreachable: No connection, or it broke and did not come back in time.
             PeerRefused: The other side refused the snapshot, or its sink failed.
         """
-        connection = await self._dialler.call_any(Purpose.SNAPSHOT, self._take)
+        connection = await self._dialler.connect_any(Purpose.SNAPSHOT, self._handle_frame)
         while True:
             try:
                 await self._pump(connection)
@@ -82,14 +88,14 @@ class OutgoingSnapshot:
             connection.close()
             if self._outcome is not None:
                 break
-            connection = await self._call_again(connection.detail)
+            connection = await self._reconnect(connection.detail)
         kind, reason = self._outcome
         if kind == Kind.FAILED:
             raise PeerRefused(reason)
         if kind == Kind.FORGOTTEN:
             raise PeerUnreachable("the other side has given the broken stream up")
 
-    async def _call_again(self, detail: str) -> PeerConnection:
+    async def _reconnect(self, detail: str) -> PeerConnection:
         logger.info("snapshot to member %x interrupted: %s", self._dialler.member, detail)
         loop = asyncio.get_running_loop()
         if self._made_progress:
@@ -100,7 +106,7 @@ class OutgoingSnapshot:
             await asyncio.sleep(self._backoff.next_s())
         while True:
             try:
-                return await self._dialler.call_any(Purpose.SNAPSHOT, self._take)
+                return await self._dialler.connect_any(Purpose.SNAPSHOT, self._handle_frame)
             except PeerUnreachable as error:
                 pause_s = self._backoff.next_s()
                 if loop.time() + pause_s > self._give_up_at_s:
@@ -117,28 +123,28 @@ class OutgoingSnapshot:
         while connection.is_open and self._outcome is None:
             if not self._is_ready or self._next - self._base >= self._window:
                 await self._wait()
-            elif self._next < self._base + len(self._kept):
-                self._send(connection, Kind.CHUNK, self._kept[self._next - self._base])
+            elif self._next < self._base + len(self._buffer):
+                self._send(connection, Kind.CHUNK, self._buffer[self._next - self._base])
                 self._next += 1
             elif self._is_exhausted:
                 if not has_ended:
                     has_ended = True
                     self._send(connection, Kind.END, self._next.to_bytes(8, "big"))
                 await self._wait()
-            elif self._kept_bytes >= self._limits.snapshot_bytes_in_flight_max:
+            elif self._buffered_bytes >= self._limits.snapshot_bytes_in_flight_max:
                 await self._wait()
             else:
-                await self._draw()
+                await self._read_source()
 
-    async def _draw(self) -> None:
+    async def _read_source(self) -> None:
         """Read the next chunk from the source into the buffer."""
         try:
             chunk = await anext(self._chunks)
         except StopAsyncIteration:
             self._is_exhausted = True
         else:
-            self._kept.append(chunk)
-            self._kept_bytes += len(chunk)
+            self._buffer.append(chunk)
+            self._buffered_bytes += len(chunk)
 
     async def _wait(self) -> None:
         self._changed.clear()
@@ -151,14 +157,17 @@ class OutgoingSnapshot:
             )
         connection.send(kind, body)
 
-    def _take(self, kind: int, body: bytes) -> None:
+    def _handle_frame(self, kind: int, body: bytes) -> None:
         """Handle a frame from the receiver."""
         if kind == Kind.WRITTEN:
-            self._forget(int.from_bytes(body, "big"))
+            self._acknowledge(int.from_bytes(body, "big"))
         elif kind == Kind.READY:
             ready = decode(body, SnapshotReady, "answer")
-            if not self._base <= ready.next <= self._base + len(self._kept) or ready.chunks_max < 1:
-                raise Violation("the stream cannot go on where the other side wants it to")
+            if (
+                not self._base <= ready.next <= self._base + len(self._buffer)
+                or ready.chunks_max < 1
+            ):
+                raise ProtocolViolation("the stream cannot go on where the other side wants it to")
             self._next = ready.next
             self._window = min(ready.chunks_max, self._limits.chunks_in_flight_max)
             self._is_ready = True
@@ -166,14 +175,14 @@ class OutgoingSnapshot:
         elif kind in (Kind.FINISHED, Kind.FAILED, Kind.FORGOTTEN):
             self._outcome = (kind, body.decode(errors="replace"))
         else:
-            raise Violation(f"a frame of kind {kind} as an answer")
+            raise ProtocolViolation(f"a frame of kind {kind} as an answer")
         self._changed.set()
 
-    def _forget(self, written: int) -> None:
+    def _acknowledge(self, written: int) -> None:
         """Drop the buffered chunks that the receiver has written."""
         if not self._base <= written <= self._next:
-            raise Violation("more chunks written than sent")
+            raise ProtocolViolation("more chunks written than sent")
         while self._base < written:
             self._base += 1
-            self._kept_bytes -= len(self._kept.popleft())
+            self._buffered_bytes -= len(self._buffer.popleft())
         self._made_progress = True

@@ -24,7 +24,7 @@ def test_a_large_answer_is_not_copied_for_each_frame() -> None:
         has_room=True,
         write=sent.append,
         write_headers=lambda flags, stream, block: sent.append(block),
-        answered=lambda count: None,
+        credit_useful_frames=lambda count: None,
         block=lambda stream: None,
     )
     stream = GrpcStream(connection, 1, NO_METHOD)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from coordinator.etcd.http2.headers import HeadReader
 from coordinator.grpc.frames import ConnectionBroken, H2Error, StreamBroken
-from coordinator.grpc.hpack_decoder import BAD, KEPT, PLAIN, PSEUDO, HpackDecoder, judged
+from coordinator.grpc.hpack_decoder import BAD, KEPT, PLAIN, PSEUDO, HpackDecoder, classify
 
 _NAMES = st.sampled_from([b":path", b"te", b"token", b"x-custom", b"grpc-timeout", b"user-agent"])
 _HEADERS = st.lists(st.tuples(_NAMES, st.binary(max_size=200)), max_size=12)
@@ -86,7 +86,7 @@ def test_the_table_forgets_the_oldest() -> None:
 )
 def test_headers_are_judged(name: bytes, value: bytes, kind: int) -> None:
     """A header is pseudo, kept, plain, or may not be in a request."""
-    assert judged(name, value).kind == kind
+    assert classify(name, value).kind == kind
 
 
 def test_the_same_block_may_mean_something_else_later() -> None:

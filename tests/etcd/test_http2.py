@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from coordinator.api.http.protocol import HTTP2_PREFACE
 from coordinator.etcd.http2.connection import CONTINUATIONS_MAX
-from coordinator.etcd.http2.outgoing import PATIENCE, RESETS
+from coordinator.etcd.http2.outgoing import FRAME_BUDGET, RESET_BUDGET
 from coordinator.grpc import frames
 from coordinator.grpc.classes import METHODS
 from coordinator.grpc.frames import H2Error
@@ -388,7 +388,7 @@ async def test_floods_of_frames_without_use_are_stopped(
 ) -> None:
     """Who sends frames that ask for nothing, and nothing else, is told to calm down."""
     await works(grpc)
-    for _ in range(PATIENCE + 100):
+    for _ in range(FRAME_BUDGET + 100):
         flood(grpc)
     assert await ended(grpc) is H2Error.ENHANCE_YOUR_CALM
 
@@ -396,21 +396,21 @@ async def test_floods_of_frames_without_use_are_stopped(
 async def test_empty_data_is_a_flood_too(grpc: Grpc) -> None:
     """DATA frames without data are counted."""
     stream = grpc.open(WATCH)
-    for _ in range(PATIENCE + 100):
+    for _ in range(FRAME_BUDGET + 100):
         grpc.send(frames.DATA, 0, stream)
     assert await ended(grpc) is H2Error.ENHANCE_YOUR_CALM
 
 
 async def test_rapid_resets_are_stopped(grpc: Grpc) -> None:
     """Who opens calls and resets them at once, again and again, is told to calm down."""
-    for _ in range(RESETS + 1):
+    for _ in range(RESET_BUDGET + 1):
         grpc.talk(WATCH).reset()
     assert await ended(grpc) is H2Error.ENHANCE_YOUR_CALM
 
 
 async def test_answered_calls_give_patience(grpc: Grpc) -> None:
     """Who measures the line with every answer, as Go's client does, is no flood."""
-    for _ in range(PATIENCE // 2 + 100):
+    for _ in range(FRAME_BUDGET // 2 + 100):
         grpc.send(frames.PING, 0, 0, b"12345678")
         grpc.send(frames.WINDOW_UPDATE, 0, 0, b"\0\0\0\1")
         assert (await grpc.call(RANGE, key=b"k", serializable=True)).header.revision

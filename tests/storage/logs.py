@@ -74,7 +74,7 @@ class DiskLogBench(LogBench):
         assert isinstance(self.log, LogWriter)
         self.log.submit(LogBatch(), done.append)
         self.run_until(lambda: bool(done))
-        with self.log._turning:
+        with self.log._write_lock:
             """The writer tells before it rests, and until then `write_now` leaves all to it."""
 
     def run_until(self, is_met: Callable[[], bool]) -> None:

@@ -274,7 +274,7 @@ class MemoryLog:
         """Drive an open log; use `open_memory_log` instead."""
         self._group = GroupCommit(log)
         self._on_state = on_state
-        self._told_state = LogState.OPEN
+        self._reported_state = LogState.OPEN
         self._is_closed = False
 
     @property
@@ -340,8 +340,8 @@ class MemoryLog:
         group = self._group
         while True:
             self._tell(group.turn())
-            if group.state is not self._told_state:
-                self._told_state = group.state
+            if group.state is not self._reported_state:
+                self._reported_state = group.state
                 if self._on_state is not None:
                     self._on_state(group.state)
             if not group.has_more:

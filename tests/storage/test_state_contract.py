@@ -9,7 +9,7 @@ from coordinator.storage import schema
 from coordinator.storage.errors import ArchiveDamaged, DiskFull, StateDamaged, StorageClosed
 from coordinator.storage.queries import execute
 from coordinator.storage.snapshot import SnapshotInstaller, finish_install
-from coordinator.storage.state import ROWS_AT_ONCE, StateBatch, StateStore, VersionRow
+from coordinator.storage.state import ROWS_PER_INSERT, StateBatch, StateStore, VersionRow
 from coordinator.storage.stream import read_snapshot
 from tests.storage.memory_state import MemoryDatabase, MemoryInstaller, MemoryStateStore
 
@@ -129,7 +129,9 @@ async def test_versions_come_in_order(bench: Bench):
 async def test_many_versions_are_written_whole(bench: Bench):
     """However many versions a batch has, each is there once with its own value."""
     written: list[VersionRow] = []
-    for index, count in enumerate((ROWS_AT_ONCE - 1, ROWS_AT_ONCE, 2 * ROWS_AT_ONCE + 1), 1):
+    for index, count in enumerate(
+        (ROWS_PER_INSERT - 1, ROWS_PER_INSERT, 2 * ROWS_PER_INSERT + 1), 1
+    ):
         rows = [row(len(written) + number, key=b"%d" % number) for number in range(2, count + 2)]
         await bench.store.write(batch(index, *rows))
         written += rows

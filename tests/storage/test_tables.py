@@ -34,7 +34,7 @@ def full(index: int) -> StateBatch:
 
 
 async def verify(path: Path) -> None:
-    store = await StateStore.open_beside(path)
+    store = await StateStore.open_readonly(path)
     try:
         await store.verify()
     finally:
@@ -89,7 +89,7 @@ async def test_no_altered_fact_is_believed(tmp_path: Path):
         altered[place] ^= 1 << place % 8
         path.write_bytes(altered)
         try:
-            store = await StateStore.open_beside(path)
+            store = await StateStore.open_readonly(path)
             try:
                 await store.verify()
                 assert facts.items() <= (await store.load_meta()).items()

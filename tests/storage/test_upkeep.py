@@ -40,12 +40,12 @@ async def test_what_compaction_took_comes_back(tmp_path: Path, monkeypatch: pyte
     await store.empty_wal()
     assert size(path) > ROWS * VALUE_BYTES
     await drop(store)
-    looking = asyncio.ensure_future(Upkeep(store).look())
+    looking = asyncio.ensure_future(Upkeep(store).check())
     for n in range(10):
         await store.write(batch(1000 + n, row(1000 + n)))
         assert await store.fetch_values([(1000 + n, 0)]) != [None]
     await looking
-    await Upkeep(store).look()
+    await Upkeep(store).check()
     assert size(path) < 500_000
     assert len(await all_versions(store)) == 3 + 10
     await check_integrity(store)
@@ -74,9 +74,9 @@ async def test_the_write_ahead_file_shrinks_after_a_pinned_reader(
     await fill(store)
     async with store.snapshot():
         await fill(store, 1000)
-        await Upkeep(store).look()
+        await Upkeep(store).check()
         assert store.wal_bytes() > 1_000_000
-    await Upkeep(store).look()
+    await Upkeep(store).check()
     assert store.wal_bytes() == 0
     await store.close()
 

@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError, StorageFailed
 from coordinator.storage.state import StateBatch, StateStore, VersionRow
-from coordinator.storage.write_behind import LET_GO, WriteBehind
+from coordinator.storage.write_behind import ROWS_FREED_PER_TURN, WriteBehind
 from tests.storage.memory_state import MemoryStateStore
 from tests.storage.test_state_contract import all_versions, batch, row
 
@@ -77,11 +77,11 @@ async def test_flush_makes_everything_durable(tmp_path: Path):
 async def test_very_many_rows_leave_memory_in_portions(gated):
     """Whatever is ready has its turn while the rows of a large batch are freed."""
     store, queue, _ = gated
-    queue.add(batch(1, *[row(revision) for revision in range(2, 4 * LET_GO)]))
+    queue.add(batch(1, *[row(revision) for revision in range(2, 4 * ROWS_FREED_PER_TURN)]))
     written = await store.started.get()
     sizes = [len(written.versions)]
     store.gate.put_nowait(None)
-    while len(written.versions) > LET_GO:
+    while len(written.versions) > ROWS_FREED_PER_TURN:
         await asyncio.sleep(0)
         if len(written.versions) < sizes[-1]:
             sizes.append(len(written.versions))

@@ -6,7 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.transport.frames import HEADER_BYTES, PREAMBLE, FrameReader, Violation, encode
+from coordinator.transport.frames import (
+    HEADER_BYTES,
+    PREAMBLE,
+    FrameReader,
+    ProtocolViolation,
+    encode,
+)
 from coordinator.transport.log_throttle import LogThrottle
 
 frames = st.lists(st.tuples(st.integers(0, 255), st.binary(max_size=300)), max_size=10)
@@ -41,7 +47,7 @@ def test_damage_is_found(body: bytes, data: st.DataObject) -> None:
     frame = bytearray(encode(2, body))
     place = data.draw(st.integers(4 * 8, len(frame) * 8 - 1))
     frame[place // 8] ^= 1 << place % 8
-    with pytest.raises(Violation, match="damaged"):
+    with pytest.raises(ProtocolViolation, match="damaged"):
         list(FrameReader(100).feed(PREAMBLE + frame))
 
 
@@ -52,7 +58,7 @@ def test_the_limit_holds_before_the_body_came() -> None:
     assert next(got) == (0, b"four")
     reader.body_bytes_max = 5
     assert list(got) == []
-    with pytest.raises(Violation, match="a frame of 6 bytes, at most 5"):
+    with pytest.raises(ProtocolViolation, match="a frame of 6 bytes, at most 5"):
         list(reader.feed(b"fives" + encode(2, b"sixsix")[:HEADER_BYTES]))
 
 
@@ -61,7 +67,7 @@ def test_a_wrong_preamble_is_found_at_once() -> None:
     for count in range(len(PREAMBLE)):
         reader = FrameReader(10)
         assert list(reader.feed(PREAMBLE[:count])) == [] or count == 0
-        with pytest.raises(Violation):
+        with pytest.raises(ProtocolViolation):
             list(reader.feed(bytes([PREAMBLE[count] ^ 1])))
 
 

@@ -14,7 +14,7 @@ ENCODINGS: Final = (IDENTITY, GZIP)
 """The supported values of ``grpc-encoding``."""
 
 
-def unpack(payload: bytes, bytes_max: int) -> bytes:
+def decompress(payload: bytes, bytes_max: int) -> bytes:
     """Decompress a gzip message.
 
     Args:
@@ -24,15 +24,15 @@ def unpack(payload: bytes, bytes_max: int) -> bytes:
     Raises:
         StatusError: The message is corrupt or too large.
     """
-    unpacker = zlib.decompressobj(16 + zlib.MAX_WBITS)
+    decompressor = zlib.decompressobj(16 + zlib.MAX_WBITS)
     try:
-        message = unpacker.decompress(payload, bytes_max + 1)
+        message = decompressor.decompress(payload, bytes_max + 1)
     except zlib.error as error:
         raise _damaged(str(error)) from None
     if len(message) > bytes_max:
         text = f"grpc: received message after decompression larger than max {bytes_max}"
         raise StatusError(Code.RESOURCE_EXHAUSTED, text)
-    if not unpacker.eof:
+    if not decompressor.eof:
         raise _damaged("unexpected EOF")
     return message
 

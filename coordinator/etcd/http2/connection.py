@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from coordinator.api.http.protocol import CLOSE_GRACE_SECONDS, HTTP2_PREFACE, close_gracefully
 from coordinator.etcd.caller_cache import CallerCache, CallerLookup
-from coordinator.etcd.http2.headers import Head, HeadReader, check_trailers
+from coordinator.etcd.http2.headers import HeadReader, RequestHead, check_trailers
 from coordinator.etcd.http2.outgoing import (
-    PATIENCE,
-    RESETS,
+    FRAME_BUDGET,
+    RESET_BUDGET,
     WRITE_HIGH_BYTES,
     Http2Stream,
     Outgoing,
@@ -37,7 +37,7 @@ CONTINUATIONS_MAX: Final = 16
 _PING = b"coordctr"
 
 
-MakeStream = Callable[["Http2Connection", int, Head], Http2Stream]
+MakeStream = Callable[["Http2Connection", int, RequestHead], Http2Stream]
 
 
 class Http2Connection(Outgoing):
@@ -57,7 +57,7 @@ class Http2Connection(Outgoing):
         serving: Serving,
         make_stream: MakeStream,
         client_bytes: ClientBytes,
-        everyone: set[Any],
+        connections: set[Any],
         client: tuple[str, int],
         slot: ConnectionSlot,
     ) -> None:
@@ -67,18 +67,18 @@ class Http2Connection(Outgoing):
         self._make_stream = make_stream
         self.large_change_budget = serving.large_change_budget
         self.leader_wait = serving.leader_wait
-        self._everyone = everyone
+        self._connections = connections
         self._host = client[0]
         self._slot = slot
         self.address = f"{client[0]}:{client[1]}"
         self._loop = asyncio.get_running_loop()
         self._reader = HeadReader(self.limits.header_bytes)
-        self._rest = b""
+        self._unparsed = b""
         self._last_stream = 0
         self._block: tuple[int, int, list[bytes]] | None = None
         self._block_bytes = 0
         self._receive_window = frames.DEFAULT_WINDOW
-        self._has_preface = self._is_unfinished = self._is_held = False
+        self._has_preface = self._has_partial_request = self._is_read_paused = False
         self._has_settings = False
         self._silence_s = 0.0
         self._stalled_s = 0.0
@@ -91,11 +91,11 @@ class Http2Connection(Outgoing):
         """Take over a connection that has a slot, and send our settings."""
         self.transport = cast("asyncio.Transport", transport)
         self.transport.set_write_buffer_limits(high=WRITE_HIGH_BYTES)
-        self._everyone.add(self)
+        self._connections.add(self)
         tls = transport.get_extra_info("ssl_object")
         lookup = CallerLookup(self.node, self._serving.authenticator, self.address, tls)
         self.caller_cache = CallerCache(lookup, self._slot)
-        self._timer = self._loop.call_later(self.limits.header_s, self._no_settings)
+        self._timer = self._loop.call_later(self.limits.header_s, self._check_settings_arrived)
         self._receive_window = CONNECTION_WINDOW
         self.transport.write(
             frames.settings_frame(
@@ -110,7 +110,7 @@ class Http2Connection(Outgoing):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Free the slot, and end all streams and timers."""
-        self._everyone.discard(self)
+        self._connections.discard(self)
         self._slot.leave()
         self._end()
 
@@ -123,22 +123,22 @@ class Http2Connection(Outgoing):
         streams, self._streams = self._streams, {}
         for stream in streams.values():
             stream.release()
-        self._rest, self._block = b"", None
+        self._unparsed, self._block = b"", None
         self.count_held()
         self._blocked.clear()
         self._deferred.clear()
 
     def shutdown(self) -> None:
         """Refuse new calls, end the streams, and close after the last answer."""
-        if self._is_closed or self._is_leaving:
+        if self._is_closed or self._is_shutting_down:
             return
-        self._is_leaving = True
+        self._is_shutting_down = True
         self.write(frames.goaway(self._last_stream, H2Error.NO_ERROR, "the member is stopping"))
         for stream in list(self._streams.values()):
             stream.stop()
-        self._leave()
+        self._close_if_idle()
 
-    def _break(self, error: ConnectionBroken) -> None:
+    def _close_with_error(self, error: ConnectionBroken) -> None:
         """Send GOAWAY with the reason for a connection error, and close."""
         if self._is_closed:
             return
@@ -154,7 +154,7 @@ class Http2Connection(Outgoing):
 
     # ------------------------------------------------------------- liveness
 
-    def _no_settings(self) -> None:
+    def _check_settings_arrived(self) -> None:
         self._timer = None
         if not self._has_settings:
             self.transport.abort()
@@ -165,12 +165,12 @@ class Http2Connection(Outgoing):
         """Ping, and close the connection if the client is silent or does not read."""
         limits = self.limits
         self._timer = self._loop.call_later(limits.ping_s, self._tick)
-        self._patience = max(self._patience, PATIENCE)
-        self._resets = max(self._resets, RESETS)
+        self._frame_budget = max(self._frame_budget, FRAME_BUDGET)
+        self._reset_budget = max(self._reset_budget, RESET_BUDGET)
         waiting = self.transport.get_write_buffer_size() + self.queued_bytes
         self._stalled_s = self._stalled_s + limits.ping_s if self._is_stuck(waiting) else 0.0
         self._stalled_at = waiting
-        self._silence_s += 0.0 if self._is_held else limits.ping_s
+        self._silence_s += 0.0 if self._is_read_paused else limits.ping_s
         if max(self._silence_s, self._stalled_s) > limits.silence_s:
             self.transport.abort()
             return
@@ -179,14 +179,14 @@ class Http2Connection(Outgoing):
     def _is_stuck(self, waiting: int) -> bool:
         return self.is_full and waiting > WRITE_HIGH_BYTES and waiting >= self._stalled_at
 
-    def _waste(self) -> None:
+    def _charge_useless_frame(self) -> None:
         """Charge a frame that does no useful work to the connection's budget.
 
         Raises:
             ConnectionBroken: The budget is used up.
         """
-        self._patience -= 1
-        if self._patience < 0:
+        self._frame_budget -= 1
+        if self._frame_budget < 0:
             raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many frames without use")
 
     # ------------------------------------------------------------- reading
@@ -197,23 +197,23 @@ class Http2Connection(Outgoing):
             return
         self._silence_s = 0.0
         self._client_bytes.received += len(data)
-        if self._rest:
-            data = self._rest + data
+        if self._unparsed:
+            data = self._unparsed + data
         if not self._has_preface:
             length = len(HTTP2_PREFACE)
             if not data.startswith(HTTP2_PREFACE[: len(data)]):
                 self.transport.abort()
                 return
             if len(data) < length:
-                self._rest = data
+                self._unparsed = data
                 return
             self._has_preface = True
             data = data[length:]
         self._is_reading = True
         try:
-            self._rest = data[self._take_frames(data) :]
+            self._unparsed = data[self._handle_frames(data) :]
         except ConnectionBroken as error:
-            self._break(error)
+            self._close_with_error(error)
         finally:
             self._is_reading = False
         if not self._is_closed:
@@ -223,29 +223,29 @@ class Http2Connection(Outgoing):
 
     def count_held(self) -> None:
         """Report the bytes buffered for partial frames, header blocks and messages."""
-        held = self.held_bytes + len(self._rest) + (self._block_bytes if self._block else 0)
-        if held or self._is_unfinished:
-            self._is_unfinished = held > 0
+        held = self.held_bytes + len(self._unparsed) + (self._block_bytes if self._block else 0)
+        if held or self._has_partial_request:
+            self._has_partial_request = held > 0
             self._serving.partial_requests.hold(self, self._host, held)
 
     def hold_back(self) -> None:
         """Pause reading because the large changes of all clients use too much memory."""
         if not self._is_closed:
-            self._is_held = True
+            self._is_read_paused = True
             self.transport.pause_reading()
 
     def go_on(self) -> None:
         """Resume reading."""
-        if self._is_held and not self.transport.is_closing():
+        if self._is_read_paused and not self.transport.is_closing():
             self.transport.resume_reading()
-        self._is_held = False
+        self._is_read_paused = False
 
     def give_up(self, error: Exhausted) -> None:
         """Close the connection because partial requests use too much memory."""
         text = f"{error.message} ({error.details['limit']})"
-        self._break(ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, text))
+        self._close_with_error(ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, text))
 
-    def _take_frames(self, data: bytes) -> int:
+    def _handle_frames(self, data: bytes) -> int:
         """Handle every complete frame; return the number of bytes consumed."""
         at, end = 0, len(data)
         while end - at >= 9:
@@ -265,13 +265,13 @@ class Http2Connection(Outgoing):
             elif kind == frames.HEADERS:
                 self._headers(flags, stream, data[body:stop])
             else:
-                self._other(kind, flags, stream, data[body:stop])
+                self._control_frame(kind, flags, stream, data[body:stop])
             at = stop
             if self._is_closed:
                 return end
         return at
 
-    def _other(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+    def _control_frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
         if not self._has_settings and kind != frames.SETTINGS:
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "the first frame is not SETTINGS")
         if kind == frames.WINDOW_UPDATE:
@@ -289,18 +289,18 @@ class Http2Connection(Outgoing):
                 raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PRIORITY without a stream")
             if len(payload) != 5:
                 raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PRIORITY of a wrong size")
-            self._waste()
+            self._charge_useless_frame()
         elif kind == frames.PUSH_PROMISE:
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "clients do not push")
         elif kind == frames.GOAWAY:
             if stream or len(payload) < 8:
                 raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "GOAWAY is malformed")
             # GOAWAY restricts only its receiver: the client's next call may still arrive.
-            self._waste()
-            self._has_parted = True
-            self._loop.call_later(CLOSE_GRACE_SECONDS, self._leave)
+            self._charge_useless_frame()
+            self._has_client_goaway = True
+            self._loop.call_later(CLOSE_GRACE_SECONDS, self._close_if_idle)
         else:
-            self._waste()  # Unknown frame types must be ignored.
+            self._charge_useless_frame()  # Unknown frame types must be ignored.
 
     # ------------------------------------------------------------- requests
 
@@ -341,29 +341,29 @@ class Http2Connection(Outgoing):
             head = self._reader.read(block)
         except StreamBroken as error:
             self.write(frames.reset(stream, error.code))
-            self._waste()
+            self._charge_useless_frame()
             return
-        if self._is_leaving:
+        if self._is_shutting_down:
             return
-        if len(self._streams) + self._departed >= self.limits.streams_per_connection:
+        if len(self._streams) + self._orphaned_calls >= self.limits.streams_per_connection:
             self.write(frames.reset(stream, H2Error.REFUSED_STREAM))
-            self._waste()
+            self._charge_useless_frame()
             return
         # Clients send window updates for every call, some as soon as they start it.
-        self.answered(2)
+        self.credit_useful_frames(2)
         new_stream = self._make_stream(self, stream, head)
         if new_stream.is_closed:
             return
         self._streams[stream] = new_stream
         self._accounts.count(self.address)
         if is_last:
-            new_stream.take(b"", True)
+            new_stream.receive_data(b"", True)
 
     def _trailers(self, stream: int, block: bytes, is_last: bool) -> None:
         headers = self._reader.decode(block)
         open_stream = self._streams.get(stream)
         if open_stream is None:
-            self._waste()  # The client may not know yet that the call has ended.
+            self._charge_useless_frame()  # The client may not know yet that the call has ended.
             return
         try:
             check_trailers(headers)
@@ -372,7 +372,7 @@ class Http2Connection(Outgoing):
         except StreamBroken as error:
             self.reset_stream(open_stream, error.code)
             return
-        open_stream.take(b"", True)
+        open_stream.receive_data(b"", True)
 
     def _data(self, flags: int, stream: int, payload: bytes) -> None:
         self._receive_window -= len(payload)
@@ -382,16 +382,16 @@ class Http2Connection(Outgoing):
         if open_stream is None:
             if stream == 0 or stream > self._last_stream or stream % 2 == 0:
                 raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "data of no stream")
-            self._waste()
+            self._charge_useless_frame()
             return
         if flags & frames.PADDED:
             whole = len(payload)
             payload = frames.without_padding(flags, payload)
-            open_stream.take_padding(whole - len(payload))
+            open_stream.charge_padding(whole - len(payload))
         is_last = bool(flags & frames.END_STREAM)
         if not payload and not is_last:
-            self._waste()
-        open_stream.take(payload, is_last)
+            self._charge_useless_frame()
+        open_stream.receive_data(payload, is_last)
 
     def _replenish(self) -> None:
         """Send a window update once the client has used half of its window."""
@@ -406,15 +406,15 @@ class Http2Connection(Outgoing):
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "RST_STREAM of no stream")
         open_stream = self._streams.pop(stream, None)
         if open_stream is None:
-            self._waste()
+            self._charge_useless_frame()
             return
-        self._resets -= 1
-        if self._resets < 0:
+        self._reset_budget -= 1
+        if self._reset_budget < 0:
             raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many calls are reset")
-        if open_stream.is_served:
-            self._departed += 1
+        if open_stream.is_in_flight:
+            self._orphaned_calls += 1
         open_stream.release()
-        self._leave()
+        self._close_if_idle()
 
     # ------------------------------------------------------------- settings, pings, windows
 
@@ -427,7 +427,7 @@ class Http2Connection(Outgoing):
             return
         settings = frames.read_settings(payload)
         if self._has_settings:
-            self._waste()
+            self._charge_useless_frame()
         self._has_settings = True
         if frames.INITIAL_WINDOW_SIZE in settings:
             change = settings[frames.INITIAL_WINDOW_SIZE] - self.initial_window
@@ -447,7 +447,7 @@ class Http2Connection(Outgoing):
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PING of a stream")
         if len(payload) != 8:
             raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PING of a wrong size")
-        self._waste()
+        self._charge_useless_frame()
         if not flags & frames.ACK:
             self.write(frames.frame(frames.PING, frames.ACK, 0, payload))
 
@@ -455,7 +455,7 @@ class Http2Connection(Outgoing):
         if len(payload) != 4:
             raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "WINDOW_UPDATE of a wrong size")
         amount = int.from_bytes(payload, "big") & frames.WINDOW_MAX
-        self._waste()
+        self._charge_useless_frame()
         if stream == 0:
             self.send_window += amount
             if not amount:

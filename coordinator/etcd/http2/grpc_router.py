@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from coordinator.etcd.calls import Served
     from coordinator.etcd.http2.connection import Http2Connection
-    from coordinator.etcd.http2.headers import Head
+    from coordinator.etcd.http2.headers import RequestHead
     from coordinator_sdk.errors import CoordinatorError
 
 
@@ -30,53 +30,57 @@ class GrpcRouter:
 
     def __init__(self, served: Mapping[str, Served]) -> None:
         self._served = served
-        self._needing: WeakSet[GrpcStream] = WeakSet()
-        self._conversing: WeakSet[GrpcStream] = WeakSet()
+        self._needing_leader: WeakSet[GrpcStream] = WeakSet()
+        self._streaming: WeakSet[GrpcStream] = WeakSet()
 
-    def leaderless(self) -> None:
+    def end_streams_needing_leader(self) -> None:
         """End the streams with the ``hasleader`` header, as the member has lost its leader."""
-        for stream in list(self._needing):
+        for stream in list(self._needing_leader):
             stream.fail(0, etcd_error(NO_LEADER))
 
-    def answer_nobody(self, error: CoordinatorError) -> None:
+    def end_streams(self, error: CoordinatorError) -> None:
         """End all streams because this member's state differs from the others'."""
-        for stream in list(self._conversing):
+        for stream in list(self._streaming):
             stream.fail(0, error)
 
-    def __call__(self, connection: Http2Connection, id: int, head: Head) -> GrpcStream:
+    def __call__(self, connection: Http2Connection, id: int, head: RequestHead) -> GrpcStream:
         """Start a call; if it can't be served, the returned stream is already closed."""
         served = self._served.get(head.path)
         stream = GrpcStream(connection, id, served or NO_METHOD)
         fields = head.fields
-        kind = fields.get(b"content-type", b"")
+        content_type = fields.get(b"content-type", b"")
         encoding = fields.get(b"grpc-encoding", IDENTITY)
         if head.method != b"POST":
             stream.refuse(b"405")
         elif b"origin" in fields and not connection.allows(fields[b"origin"]):
             stream.refuse(b"403")
-        elif kind[:16] != b"application/grpc" or kind[16:17] not in (b"", b"+", b";"):
+        elif content_type[:16] != b"application/grpc" or content_type[16:17] not in (
+            b"",
+            b"+",
+            b";",
+        ):
             stream.refuse(b"415")
         elif encoding not in ENCODINGS:
             name = encoding.decode("latin-1")
             text = f'grpc: Decompressor is not installed for grpc-encoding "{name}"'
             stream.fail(0, StatusError(Code.UNIMPLEMENTED, text))
         elif served is None:
-            stream.fail(0, StatusError(Code.UNIMPLEMENTED, self._unknown(head.path)))
+            stream.fail(0, StatusError(Code.UNIMPLEMENTED, self._unknown_method_text(head.path)))
         else:
-            stream.is_packed = encoding != IDENTITY
+            stream.may_compress = encoding != IDENTITY
             try:
                 stream.begin(head)
-                if served.converse is not None:
-                    self._conversing.add(stream)
+                if served.open_handler is not None:
+                    self._streaming.add(stream)
                 if fields.get(b"hasleader") == b"true":
                     require_leader(connection.node)
-                    if served.converse is not None:
-                        self._needing.add(stream)
+                    if served.open_handler is not None:
+                        self._needing_leader.add(stream)
             except Exception as error:
                 stream.fail(0, error)
         return stream
 
-    def _unknown(self, path: str) -> str:
+    def _unknown_method_text(self, path: str) -> str:
         service, slash, name = path[1:].rpartition("/")
         if not slash:
             return f'malformed method name: "{path}"'

@@ -11,8 +11,8 @@ from google.protobuf.message import DecodeError
 
 from coordinator.api.auth.caller import Caller
 from coordinator.api.limits.large_changes import SMALL_BYTES
-from coordinator.etcd.authorization import OPEN, REFUSED_IN_STREAM
-from coordinator.etcd.calls import MAY_BE_LARGE, Call, CallHandler, Converse, Served, status_for
+from coordinator.etcd.authorization import REFUSED_IN_STREAM, UNAUTHENTICATED_METHODS
+from coordinator.etcd.calls import MAY_BE_LARGE, Call, CallHandler, OpenHandler, Served, status_for
 from coordinator.etcd.errors import (
     DEADLINE_EXCEEDED,
     MORE_MESSAGES,
@@ -21,7 +21,7 @@ from coordinator.etcd.errors import (
     status_of,
 )
 from coordinator.etcd.http2 import grpc_responses
-from coordinator.etcd.http2.compression import unpack
+from coordinator.etcd.http2.compression import decompress
 from coordinator.grpc import frames
 from coordinator.grpc.codes import Code
 from coordinator.grpc.frames import STREAM_WINDOW, H2Error
@@ -33,14 +33,14 @@ if TYPE_CHECKING:
 
     from coordinator.etcd.calls import Unary
     from coordinator.etcd.http2.connection import Http2Connection
-    from coordinator.etcd.http2.headers import Head
+    from coordinator.etcd.http2.headers import RequestHead
     from coordinator.grpc.classes import Message
 
 MESSAGE_OVERHEAD_BYTES: Final = 512 << 10
 """How much a message may exceed the request size limit, as with etcd."""
 UNREAD_BYTES: Final = 262_144
 """A client counts as slow when more than this many bytes wait for the window of one stream."""
-UNPROVEN_MESSAGES_MAX: Final = 16
+RECHECK_MESSAGES_MAX: Final = 16
 """Messages of a stream that are buffered while its credential is rechecked."""
 
 
@@ -49,36 +49,36 @@ class GrpcStream(Call):
 
     Attributes:
         id: The HTTP/2 stream id.
-        is_packed: Whether the request headers announced compressed messages.
+        may_compress: Whether the request headers announced compressed messages.
         send_window: The stream's flow control window for sending.
-        is_served: Whether the service has the request and has not answered yet.
+        is_in_flight: Whether the service has the request and has not answered yet.
     """
 
     __slots__ = (
+        "__weakref__",
         "_began_s",
         "_code",
         "_connection",
         "_content_length",
-        "_conversation",
         "_credential",
         "_deadline",
         "_deferred",
+        "_handler",
         "_has_headers",
         "_id_bytes",
         "_is_half_closed",
         "_large_bytes",
         "_message_max",
-        "_part",
+        "_partial",
         "_pending",
         "_pending_bytes",
         "_receive_window",
         "_tasks",
         "_trailers",
-        "__weakref__",
         "id",
-        "is_packed",
-        "is_served",
+        "is_in_flight",
         "limits",
+        "may_compress",
         "node",
         "send_window",
     )
@@ -86,11 +86,11 @@ class GrpcStream(Call):
     def __init__(self, connection: Http2Connection, id: int, served: Served) -> None:
         self.id = id
         self.is_closed = False
-        self.is_served = self.is_packed = False
+        self.is_in_flight = self.may_compress = False
         self.send_window = connection.initial_window
         self._connection = connection
         self.served = served
-        self.question = None
+        self.pending_request = None
         self.node = connection.node
         self.limits = connection.limits
         self._began_s = 0.0
@@ -98,12 +98,12 @@ class GrpcStream(Call):
         self._id_bytes = id.to_bytes(4, "big")
         self._has_headers = False
         self._is_half_closed = False
-        self._part = b""
+        self._partial = b""
         self._large_bytes = 0
         self._receive_window = STREAM_WINDOW
         self._content_length = -1
         self._message_max = connection.limits.request_bytes + MESSAGE_OVERHEAD_BYTES
-        self._conversation: CallHandler | None = None
+        self._handler: CallHandler | None = None
         self._deadline: asyncio.TimerHandle | None = None
         self._pending: deque[bytes | memoryview] | None = None
         self._pending_bytes = 0
@@ -111,7 +111,7 @@ class GrpcStream(Call):
         self._trailers: bytes | None = None
         self._tasks: set[asyncio.Task[None]] | None = None
 
-    def begin(self, head: Head) -> None:
+    def begin(self, head: RequestHead) -> None:
         """Start the call: identify the caller, set the deadline, and open a stream's handler."""
         served = self.served
         served.metrics.begun += 1
@@ -125,11 +125,11 @@ class GrpcStream(Call):
         if head.timeout_s is not None:
             loop = asyncio.get_running_loop()
             self._deadline = loop.call_later(head.timeout_s, self._expire)
-        if served.converse is not None:
+        if served.open_handler is not None:
             if self.token_error is None:
-                self._conversation = served.converse(self)
+                self._handler = served.open_handler(self)
             else:
-                self._conversation = _Unproven(self, served.converse)
+                self._handler = _RecheckBuffer(self, served.open_handler)
 
     def _identify(self, path: str) -> None:
         """Identify the caller. A refused credential is rechecked later: this member may lag."""
@@ -139,7 +139,7 @@ class GrpcStream(Call):
             self.caller = caller_cache.caller(self._credential, asyncio.get_running_loop().time())
         except CoordinatorError as error:
             self.caller = Caller(origin=self._connection.address)
-            self.token_error = None if path in OPEN else status_of(error)
+            self.token_error = None if path in UNAUTHENTICATED_METHODS else status_of(error)
 
     def identify_again(self) -> Caller:
         """See `Call.identify_again`."""
@@ -147,7 +147,7 @@ class GrpcStream(Call):
 
     # ------------------------------------------------------------- receiving
 
-    def take(self, data: bytes, is_last: bool) -> None:
+    def receive_data(self, data: bytes, is_last: bool) -> None:
         """Receive a part of the body."""
         if self._is_half_closed:
             self._connection.reset_stream(self, H2Error.STREAM_CLOSED)
@@ -157,7 +157,7 @@ class GrpcStream(Call):
         if self._receive_window < 0:
             self._connection.reset_stream(self, H2Error.FLOW_CONTROL_ERROR)
             return
-        if self._content_length >= 0 and not self._counts(size, is_last):
+        if self._content_length >= 0 and not self._check_length(size, is_last):
             return
         served = self.served
         if self.is_closed:
@@ -166,7 +166,7 @@ class GrpcStream(Call):
         try:
             if (
                 is_last
-                and not self._part
+                and not self._partial
                 and served.unary is not None
                 and size >= 5
                 and data[0] == 0
@@ -176,15 +176,15 @@ class GrpcStream(Call):
                 return
             self._collect(data)
             if is_last and not self.is_closed:
-                self._no_more()
+                self._half_close()
         except Exception as error:
             self.fail(0, error)
 
-    def take_padding(self, size: int) -> None:
+    def charge_padding(self, size: int) -> None:
         """Charge a DATA frame's padding, with its length byte, to the receive window."""
         self._receive_window -= size
 
-    def _counts(self, size: int, is_last: bool) -> bool:
+    def _check_length(self, size: int, is_last: bool) -> bool:
         """Check the body against ``content-length``; reset the stream and return False if wrong."""
         self._content_length -= size
         if self._content_length >= 0 and not (is_last and self._content_length):
@@ -195,13 +195,13 @@ class GrpcStream(Call):
     def _collect(self, data: bytes) -> None:
         """Buffer data, and handle every message that it completes."""
         connection = self._connection
-        connection.held_bytes -= len(self._part)
-        part = self._part + data if self._part else data
-        self._part = b""
+        connection.held_bytes -= len(self._partial)
+        part = self._partial + data if self._partial else data
+        self._partial = b""
         at = 0
         while len(part) - at >= 5:
             length = int.from_bytes(part[at + 1 : at + 5], "big")
-            if part[at] and not self.is_packed:
+            if part[at] and not self.may_compress:
                 text = "grpc: compressed flag set with identity or empty encoding"
                 raise StatusError(Code.INTERNAL, text)
             if length > self._message_max:
@@ -212,12 +212,12 @@ class GrpcStream(Call):
             if len(part) - at - 5 < length:
                 break
             payload = part[at + 5 : at + 5 + length]
-            self._message(unpack(payload, self._message_max) if part[at] else payload)
+            self._message(decompress(payload, self._message_max) if part[at] else payload)
             at += 5 + length
             if self.is_closed:
                 return
-        self._part = part[at:]
-        connection.held_bytes += len(self._part)
+        self._partial = part[at:]
+        connection.held_bytes += len(self._partial)
         if connection.held_bytes > connection.limits.output_bytes:
             raise etcd_error(TOO_MANY_REQUESTS)
         self._replenish()
@@ -231,9 +231,9 @@ class GrpcStream(Call):
 
     def _message(self, payload: bytes) -> None:
         served = self.served
-        if self._conversation is not None:
-            self._conversation.received(self._parsed(served, payload))
-        elif self.is_served:
+        if self._handler is not None:
+            self._handler.received(self._parsed(served, payload))
+        elif self.is_in_flight:
             raise etcd_error(MORE_MESSAGES)
         else:
             if len(payload) > SMALL_BYTES and served.method.path in MAY_BE_LARGE:
@@ -242,22 +242,22 @@ class GrpcStream(Call):
             self._ask(served, payload)
 
     def _ask(self, served: Served, payload: bytes) -> None:
-        self.is_served = True
+        self.is_in_flight = True
         assert served.unary is not None
         message = self._parsed(served, payload)
         if self._connection.leader_wait.is_needed:
-            self.question = message
+            self.pending_request = message
         if self.token_error is None:
             served.unary(self, message)
         else:
-            self.spawn(0, self._ask_surely(served.unary, message))
+            self.spawn(0, self._ask_after_recheck(served.unary, message))
 
-    async def _ask_surely(self, unary: Unary, message: Any) -> None:
+    async def _ask_after_recheck(self, unary: Unary, message: Any) -> None:
         """Recheck a refused credential after catching up with the log, and serve the call."""
         self.caller = await self._connection.caller_cache.identify_linearizable(self._credential)
         unary(self, message)
 
-    async def converse_surely(self, converse: Converse) -> CallHandler:
+    async def open_after_recheck(self, open_handler: OpenHandler) -> CallHandler:
         """Recheck a refused credential after catching up with the log, and open the handler."""
         try:
             self.caller = await self._connection.caller_cache.identify_linearizable(
@@ -268,8 +268,8 @@ class GrpcStream(Call):
             if self.served.method.path not in REFUSED_IN_STREAM:
                 raise
             self.token_error = status_of(error)
-        self._conversation = converse(self)
-        return self._conversation
+        self._handler = open_handler(self)
+        return self._handler
 
     def _parsed(self, served: Served, payload: bytes) -> Any:
         try:
@@ -279,12 +279,12 @@ class GrpcStream(Call):
                 Code.INTERNAL, f"grpc: error unmarshalling request: {error}"
             ) from None
 
-    def _no_more(self) -> None:
-        if self._part:
+    def _half_close(self) -> None:
+        if self._partial:
             raise StatusError(Code.INTERNAL, "grpc: the last message is incomplete")
-        if self._conversation is not None:
-            self._conversation.half_closed()
-        elif not self.is_served:
+        if self._handler is not None:
+            self._handler.half_closed()
+        elif not self.is_in_flight:
             raise StatusError(Code.INTERNAL, "grpc: a unary call without a message")
 
     # ------------------------------------------------------------- sending
@@ -329,7 +329,7 @@ class GrpcStream(Call):
                     )
                 )
             )
-            connection.answered(3)
+            connection.credit_useful_frames(3)
             self._code = Code.OK
             self._close()
             return
@@ -356,7 +356,7 @@ class GrpcStream(Call):
         if not self._has_headers:
             self._has_headers = True
             connection.write_headers(0, self.id, grpc_responses.HEADERS)
-            connection.answered(1)
+            connection.credit_useful_frames(1)
         if connection.queued_bytes > connection.limits.output_bytes:
             connection.transport.abort()
             return
@@ -393,7 +393,7 @@ class GrpcStream(Call):
             connection.queued_bytes -= size
             connection.ahead_bytes += size
             connection.write(size.to_bytes(3, "big") + grpc_responses.DATA + self._id_bytes + data)
-            connection.answered(1)
+            connection.credit_useful_frames(1)
         if not pending:
             if self._deferred:
                 deferred, self._deferred = self._deferred, None
@@ -410,7 +410,9 @@ class GrpcStream(Call):
 
     def fail(self, id: int, error: BaseException) -> None:
         """End the call with the status of an error."""
-        if self.question is not None and self.asks_again(self._connection.leader_wait, error):
+        if self.pending_request is not None and self.retry_with_leader(
+            self._connection.leader_wait, error
+        ):
             return
         self.unanswered()
         self._end(status_for(error, self.served.method.path))
@@ -432,7 +434,7 @@ class GrpcStream(Call):
         connection.write_headers(frames.END_STREAM, self.id, block)
         if not self._is_half_closed:
             connection.write(frames.reset(self.id, H2Error.NO_ERROR))
-        connection.answered(1)
+        connection.credit_useful_frames(1)
         self._close()
 
     def refuse(self, status: bytes) -> None:
@@ -461,9 +463,9 @@ class GrpcStream(Call):
             self._tasks = set()
         task = asyncio.get_running_loop().create_task(self._guard(id, work))
         self._tasks.add(task)
-        task.add_done_callback(self._worked)
+        task.add_done_callback(self._task_done)
 
-    def _worked(self, task: asyncio.Task[None]) -> None:
+    def _task_done(self, task: asyncio.Task[None]) -> None:
         assert self._tasks is not None
         self._tasks.discard(task)
         if self.is_closed and not self._tasks:
@@ -471,12 +473,12 @@ class GrpcStream(Call):
 
     def unanswered(self) -> None:
         """Mark the service as done with the call; the stream may be closed already."""
-        if self.is_served:
-            self.is_served = False
+        if self.is_in_flight:
+            self.is_in_flight = False
             if self._large_bytes:
                 self._release_large()
             if self.is_closed:
-                self._connection.served_late()
+                self._connection.orphan_done()
 
     def _release_large(self) -> None:
         size, self._large_bytes = self._large_bytes, 0
@@ -489,7 +491,7 @@ class GrpcStream(Call):
 
     def stop(self) -> None:
         """End a streaming call because the server stops; unary calls are still answered."""
-        if self._conversation is not None:
+        if self._handler is not None:
             self._end(etcd_error(STOPPED))
 
     def _close(self) -> None:
@@ -508,11 +510,11 @@ class GrpcStream(Call):
         if self._pending_bytes:
             connection.queued_bytes -= self._pending_bytes
             self._pending_bytes = 0
-        if self._large_bytes and not self.is_served:
+        if self._large_bytes and not self.is_in_flight:
             self._release_large()
-        if self._part:
-            connection.held_bytes -= len(self._part)
-            self._part = b""
+        if self._partial:
+            connection.held_bytes -= len(self._partial)
+            self._partial = b""
             connection.count_held()
         self._pending = None
         if self._deadline is not None:
@@ -521,32 +523,32 @@ class GrpcStream(Call):
         self._cancel_work()
 
     def _cancel_work(self) -> None:
-        conversation, self._conversation = self._conversation, None
-        if conversation is not None:
-            conversation.cancelled()
+        handler, self._handler = self._handler, None
+        if handler is not None:
+            handler.cancelled()
         for task in list(self._tasks or ()):
             task.cancel()
 
 
-class _Unproven(CallHandler):
+class _RecheckBuffer(CallHandler):
     """Buffers a stream's messages while its refused credential is rechecked."""
 
-    def __init__(self, stream: GrpcStream, converse: Converse) -> None:
+    def __init__(self, stream: GrpcStream, open_handler: OpenHandler) -> None:
         self._stream = stream
         self._messages: list[Message] = []
         self._is_half_closed = False
-        stream.spawn(0, self._prove(converse))
+        stream.spawn(0, self._recheck(open_handler))
 
-    async def _prove(self, converse: Converse) -> None:
-        conversation = await self._stream.converse_surely(converse)
+    async def _recheck(self, open_handler: OpenHandler) -> None:
+        handler = await self._stream.open_after_recheck(open_handler)
         for message in self._messages:
-            conversation.received(message)
+            handler.received(message)
         if self._is_half_closed:
-            conversation.half_closed()
+            handler.half_closed()
 
     def received(self, message: Message) -> None:
         """Buffer a message; an unauthenticated client gets only a small buffer."""
-        if len(self._messages) >= UNPROVEN_MESSAGES_MAX or message.ByteSize() > UNREAD_BYTES:
+        if len(self._messages) >= RECHECK_MESSAGES_MAX or message.ByteSize() > UNREAD_BYTES:
             raise self._stream.token_error or etcd_error(TOO_MANY_REQUESTS)
         self._messages.append(message)
 

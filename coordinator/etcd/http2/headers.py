@@ -12,8 +12,8 @@ from typing import Final
 from coordinator.grpc.frames import H2Error, StreamBroken
 from coordinator.grpc.hpack_decoder import BAD, KEPT, PSEUDO, HeaderField, HpackDecoder
 
-KNOWN_MAX: Final = 256
-BLOCK_BYTES_MAX: Final = 512
+CACHED_BLOCKS_MAX: Final = 256
+CACHED_BLOCK_BYTES_MAX: Final = 512
 """The largest header block that is cached."""
 TIMEOUT_SECONDS_MAX: Final = 10**7
 _TIMEOUT = re.compile(rb"([0-9]{1,8})([HMSmun])")
@@ -21,7 +21,7 @@ _UNITS = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-
 _PSEUDO: Final = (b":method", b":scheme", b":authority", b":path")
 
 
-class Head:
+class RequestHead:
     """The checked headers of one request.
 
     Attributes:
@@ -64,11 +64,11 @@ class HeadReader:
 
     def __init__(self, list_bytes_max: int) -> None:
         self._decoder = HpackDecoder(list_bytes_max)
-        self._cached_heads: dict[bytes, Head] = {}
+        self._cached_heads: dict[bytes, RequestHead] = {}
         self._changes = 0
         self._is_stable = False
 
-    def read(self, block: bytes) -> Head:
+    def read(self, block: bytes) -> RequestHead:
         """Decode and check the headers of a request.
 
         Raises:
@@ -82,8 +82,8 @@ class HeadReader:
         # A cache hit skips decoding, so only blocks that leave the HPACK table alone are cached.
         if (
             self._is_stable
-            and len(block) <= BLOCK_BYTES_MAX
-            and len(self._cached_heads) < KNOWN_MAX
+            and len(block) <= CACHED_BLOCK_BYTES_MAX
+            and len(self._cached_heads) < CACHED_BLOCKS_MAX
         ):
             self._cached_heads[block] = head
         return head
@@ -103,7 +103,7 @@ class HeadReader:
         return decoded
 
 
-def request_head(headers: list[HeaderField]) -> Head:
+def request_head(headers: list[HeaderField]) -> RequestHead:
     """Check the headers of a request, and keep those that are used.
 
     Raises:
@@ -125,7 +125,7 @@ def request_head(headers: list[HeaderField]) -> Head:
             raise StreamBroken(H2Error.PROTOCOL_ERROR, "a header is malformed")
     if not pseudo.get(b":path") or b":method" not in pseudo or b":scheme" not in pseudo:
         raise StreamBroken(H2Error.PROTOCOL_ERROR, "method, scheme and path are required")
-    return Head(pseudo[b":method"], pseudo[b":path"], fields)
+    return RequestHead(pseudo[b":method"], pseudo[b":path"], fields)
 
 
 def check_trailers(headers: list[HeaderField]) -> None:

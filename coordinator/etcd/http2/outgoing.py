@@ -17,20 +17,18 @@ if TYPE_CHECKING:
     from coordinator.grpc.frames import H2Error
     from coordinator.node.node import Node
 
-PATIENCE: Final = 1000
+FRAME_BUDGET: Final = 1000
 """Budget of frames that do no useful work, such as pings, settings and window updates.
 
 It is topped up to this value with each of our pings."""
-PATIENCE_MAX: Final = 100_000
-PATIENCE_PER_FRAME: Final = 4
-"""What each useful frame adds to that budget: clients acknowledge data and measure the round
-trip."""
-RESETS: Final = 1000
+FRAME_BUDGET_MAX: Final = 100_000
+BUDGET_PER_USEFUL_FRAME: Final = 4
+"""What each useful frame adds to that budget, as clients acknowledge data and send pings."""
+RESET_BUDGET: Final = 1000
 """Calls that a client may reset between two of our pings; each completed call allows one more."""
 WRITE_HIGH_BYTES: Final = 262_144
 QUEUED_HIGH_BYTES: Final = 2 << 20
-"""Bytes that may wait for the windows of single streams before the whole connection counts as
-slow."""
+"""Bytes that may wait for stream windows before the whole connection counts as slow."""
 AHEAD_BYTES: Final = 256 << 10
 """Response bytes handed to the transport in one turn, however large the client's windows are.
 
@@ -42,13 +40,13 @@ class Http2Stream(Protocol):
 
     id: int
     send_window: int
-    is_served: bool
+    is_in_flight: bool
     is_closed: bool
 
-    def take(self, data: bytes, is_last: bool) -> None:
+    def receive_data(self, data: bytes, is_last: bool) -> None:
         """Receive a part of the body."""
 
-    def take_padding(self, size: int) -> None:
+    def charge_padding(self, size: int) -> None:
         """Charge a DATA frame's padding, with its length byte, to the receive window."""
 
     def pump(self) -> bool:
@@ -95,20 +93,20 @@ class Outgoing(asyncio.Protocol):
         self.ahead_bytes = 0
         self.owes_table_size = False
         self._streams: dict[int, Http2Stream] = {}
-        self._departed = 0
+        self._orphaned_calls = 0
         """Calls whose stream is closed while the service still works on them."""
         self._blocked: dict[int, Http2Stream] = {}
         self._deferred: deque[Callable[[], None]] = deque()
         self._out: list[bytes] = []
         self._is_flushing = False
         self._is_reading = False
-        self._is_choked = False
-        self._is_leaving = False
-        self._has_parted = False
+        self._is_write_paused = False
+        self._is_shutting_down = False
+        self._has_client_goaway = False
         """Whether the client has sent GOAWAY."""
         self._is_closed = False
-        self._patience = PATIENCE
-        self._resets = RESETS
+        self._frame_budget = FRAME_BUDGET
+        self._reset_budget = RESET_BUDGET
 
     def write(self, data: bytes) -> None:
         """Queue bytes, to be sent at the end of this turn."""
@@ -134,32 +132,34 @@ class Outgoing(asyncio.Protocol):
             data = out[0] if len(out) == 1 else b"".join(out)
             self._client_bytes.sent += len(data)
             self.transport.write(data)
-            is_cut, self.ahead_bytes = not self.has_room, 0
-            if is_cut and self._blocked:
+            is_at_limit, self.ahead_bytes = not self.has_room, 0
+            if is_at_limit and self._blocked:
                 asyncio.get_running_loop().call_soon(self._pump)
 
-    def answered(self, count: int) -> None:
+    def credit_useful_frames(self, count: int) -> None:
         """Add to the budget of useless frames, for `count` useful ones."""
-        self._patience = min(self._patience + count * PATIENCE_PER_FRAME, PATIENCE_MAX)
+        self._frame_budget = min(
+            self._frame_budget + count * BUDGET_PER_USEFUL_FRAME, FRAME_BUDGET_MAX
+        )
 
     def close_stream(self, stream: Http2Stream) -> None:
         """Remove a stream whose response is complete."""
         self._streams.pop(stream.id, None)
-        self._resets = min(self._resets + 1, 2 * RESETS)
-        if stream.is_served:
-            self._departed += 1
-        if self._is_leaving or self._has_parted:
-            asyncio.get_running_loop().call_soon(self._leave)
+        self._reset_budget = min(self._reset_budget + 1, 2 * RESET_BUDGET)
+        if stream.is_in_flight:
+            self._orphaned_calls += 1
+        if self._is_shutting_down or self._has_client_goaway:
+            asyncio.get_running_loop().call_soon(self._close_if_idle)
 
-    def served_late(self) -> None:
+    def orphan_done(self) -> None:
         """Record that the service is done with a call whose stream was already closed."""
-        self._departed -= 1
+        self._orphaned_calls -= 1
 
     def reset_stream(self, stream: Http2Stream, code: H2Error) -> None:
         """Reset a stream."""
         if self._streams.pop(stream.id, None) is not None:
-            if stream.is_served:
-                self._departed += 1
+            if stream.is_in_flight:
+                self._orphaned_calls += 1
             self.write(frames.reset(stream.id, code))
             stream.release()
 
@@ -170,7 +170,7 @@ class Outgoing(asyncio.Protocol):
     @property
     def has_room(self) -> bool:
         """Whether more response data may be sent in this turn."""
-        return self.ahead_bytes < AHEAD_BYTES and not self._is_choked
+        return self.ahead_bytes < AHEAD_BYTES and not self._is_write_paused
 
     def _pump(self) -> None:
         """Send what the windows allow, round-robin among the blocked streams."""
@@ -190,8 +190,8 @@ class Outgoing(asyncio.Protocol):
     @property
     def is_full(self) -> bool:
         """Whether the client reads too slowly to be sent more for now."""
-        most = self._queued_high if self.send_window > 0 else WRITE_HIGH_BYTES
-        return self._is_choked or self.queued_bytes > most
+        limit = self._queued_high if self.send_window > 0 else WRITE_HIGH_BYTES
+        return self._is_write_paused or self.queued_bytes > limit
 
     def defer(self, work: Callable[[], None]) -> bool:
         """Schedule ``work`` for when the client has caught up; False, and no call, if it has."""
@@ -202,13 +202,13 @@ class Outgoing(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         """Stop sending; disconnect the client if it has left too much unread."""
-        self._is_choked = True
+        self._is_write_paused = True
         if self.transport.get_write_buffer_size() > self.limits.output_bytes:
             self.transport.abort()
 
     def resume_writing(self) -> None:
         """Resume sending, now that the client reads again."""
-        self._is_choked = False
+        self._is_write_paused = False
         self._pump()
 
     def _resume(self) -> None:
@@ -219,9 +219,9 @@ class Outgoing(asyncio.Protocol):
         if self.node.hub.is_lagging:
             self.node.catch_up()
 
-    def _leave(self) -> None:
+    def _close_if_idle(self) -> None:
         """Close the connection if either side has sent GOAWAY and no stream is left."""
-        is_over = self._is_leaving or self._has_parted
+        is_over = self._is_shutting_down or self._has_client_goaway
         if is_over and not self._streams and not self._is_closed:
             self.flush()
             self.transport.close()

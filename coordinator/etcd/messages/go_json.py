@@ -17,7 +17,7 @@ _SPACE: Final = re.compile(r"[ \t\r\n]*")
 _DIGITS_MAX: Final = 25
 """More digits than any 64-bit number has."""
 _VALUE: Final = "looking for beginning of value"
-_PLACES: Final = {
+_CONTEXTS: Final = {
     "Expecting value": _VALUE,
     "Expecting property name enclosed in double quotes": "looking for beginning of object key "
     "string",
@@ -29,7 +29,7 @@ _PLACES: Final = {
 }
 
 
-class Odd(str):
+class RawNumber(str):
     """The source text of a number that is a float, or too long to be an integer."""
 
     __slots__ = ()
@@ -43,15 +43,15 @@ class _Constant(Exception):
     """NaN or an infinity."""
 
 
-def _integer(text: str) -> int | Odd:
-    return int(text) if len(text) <= _DIGITS_MAX else Odd(text)
+def _integer(text: str) -> int | RawNumber:
+    return int(text) if len(text) <= _DIGITS_MAX else RawNumber(text)
 
 
 def _constant(text: str) -> Any:
     raise _Constant(text)
 
 
-_decoder = json.JSONDecoder(parse_float=Odd, parse_int=_integer, parse_constant=_constant)
+_decoder = json.JSONDecoder(parse_float=RawNumber, parse_int=_integer, parse_constant=_constant)
 
 
 def values(body: bytes) -> Iterator[Any]:
@@ -68,7 +68,7 @@ def values(body: bytes) -> Iterator[Any]:
         at = _after_space(text, at)
 
 
-def only(text: str) -> Any:
+def single_value(text: str) -> Any:
     """Decode a text that holds exactly one JSON value.
 
     Raises:
@@ -84,7 +84,7 @@ def only(text: str) -> Any:
     return value
 
 
-def whole(text: str) -> str:
+def without_surrogates(text: str) -> str:
     """Replace lone surrogates, which no encoding can represent."""
     return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
@@ -111,9 +111,9 @@ def _syntax_error(error: json.JSONDecodeError) -> str:
     """Return Go's message for a syntax error."""
     if error.pos >= len(error.doc) or error.msg.startswith("Unterminated"):
         return "unexpected EOF"
-    return _invalid(error.doc[error.pos], _PLACES.get(error.msg, "in a value"))
+    return _invalid(error.doc[error.pos], _CONTEXTS.get(error.msg, "in a value"))
 
 
-def _invalid(character: str, place: str) -> str:
+def _invalid(character: str, context: str) -> str:
     shown = "'\\''" if character == "'" else f"'{character}'" if character == '"' else ""
-    return f"invalid character {shown or repr(character)} {place}"
+    return f"invalid character {shown or repr(character)} {context}"

@@ -28,16 +28,16 @@ if TYPE_CHECKING:
     from coordinator.grpc.classes import Message
 
 DEPTH_MAX = 100
-_WIDE = (FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64)
+_64_BIT_TYPES = (FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64)
 _BASE64 = re.compile(
     r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?",
 )
-_NO_LINES = {ord("\r"): None, ord("\n"): None}
+_WITHOUT_NEWLINES = {ord("\r"): None, ord("\n"): None}
 _ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
 _MESSAGE = "map[string]json.RawMessage"
 _LIST = "[]json.RawMessage"
-_GO_TYPES = {
+_GO_INTEGER_TYPES = {
     FieldDescriptor.TYPE_INT64: "int64",
     FieldDescriptor.TYPE_UINT64: "uint64",
     FieldDescriptor.TYPE_UINT32: "uint32",
@@ -46,7 +46,7 @@ _GO_TYPES = {
 encode = msgspec.json.Encoder().encode
 
 
-def _wrong(text: str) -> StatusError:
+def _invalid_argument(text: str) -> StatusError:
     return StatusError(Code.INVALID_ARGUMENT, text)
 
 
@@ -73,7 +73,7 @@ def _plain_value(field: FieldDescriptor, value: Any) -> Any:
     kind = field.type
     if kind == FieldDescriptor.TYPE_MESSAGE:
         return plain(value)
-    if kind in _WIDE:
+    if kind in _64_BIT_TYPES:
         return str(value)
     if kind == FieldDescriptor.TYPE_ENUM:
         assert field.enum_type is not None
@@ -107,29 +107,29 @@ def messages(kind: type[Message], text: bytes) -> Iterator[Message]:
                 _fill(message, content, 0)
             yield message
     except go_json.MalformedJson as error:
-        raise _wrong(str(error)) from None
+        raise _invalid_argument(str(error)) from None
 
 
-def _unfit(value: Any, wanted: str, *, in_full: bool = False) -> StatusError:
+def _type_error(value: Any, wanted: str, *, in_full: bool = False) -> StatusError:
     """Make the error for a value of the wrong type, in Go's wording."""
     if value is None:
         given = "null"
     elif isinstance(value, bool):
         given = "bool"
-    elif isinstance(value, int | go_json.Odd):
+    elif isinstance(value, int | go_json.RawNumber):
         given = f"number {value}" if in_full else "number"
     elif isinstance(value, str):
         given = "string"
     else:
         given = "array" if isinstance(value, list) else "object"
-    return _wrong(f"json: cannot unmarshal {given} into Go value of type {wanted}")
+    return _invalid_argument(f"json: cannot unmarshal {given} into Go value of type {wanted}")
 
 
 def _fill(message: Message, content: Any, depth: int) -> None:
     if not isinstance(content, dict):
-        raise _unfit(content, _MESSAGE)
+        raise _type_error(content, _MESSAGE)
     if depth > DEPTH_MAX:
-        raise _wrong("json: nested too deeply")
+        raise _invalid_argument("json: nested too deeply")
     fields = _fields(message.DESCRIPTOR)
     for name, value in content.items():
         field = fields.get(name)
@@ -137,7 +137,7 @@ def _fill(message: Message, content: Any, depth: int) -> None:
             continue
         if field.is_repeated:
             if not isinstance(value, list):
-                raise _unfit(value, _LIST)
+                raise _type_error(value, _LIST)
             _fill_list(getattr(message, field.name), field, value, depth)
         elif field.type == FieldDescriptor.TYPE_MESSAGE:
             part = getattr(message, field.name)
@@ -167,15 +167,15 @@ def _value(field: FieldDescriptor, value: Any) -> Any:
         return _bytes(value)
     if kind == FieldDescriptor.TYPE_BOOL:
         if not isinstance(value, bool):
-            raise _unfit(value, "bool")
+            raise _type_error(value, "bool")
         return value
     if kind == FieldDescriptor.TYPE_STRING:
         if type(value) is not str:
-            raise _unfit(value, "string")
-        return go_json.whole(value)
+            raise _type_error(value, "string")
+        return go_json.without_surrogates(value)
     if kind == FieldDescriptor.TYPE_ENUM:
         return _enum(field, value)
-    return _number(value, _GO_TYPES[kind])
+    return _number(value, _GO_INTEGER_TYPES[kind])
 
 
 def _enum(field: FieldDescriptor, value: Any) -> int:
@@ -185,7 +185,9 @@ def _enum(field: FieldDescriptor, value: Any) -> int:
     named = field.enum_type.values_by_name.get(value)
     if named is None:
         name = _go_name(field.enum_type)
-        raise _wrong(f'unknown value "{go_json.whole(value)}" for enum {name}')
+        raise _invalid_argument(
+            f'unknown value "{go_json.without_surrogates(value)}" for enum {name}'
+        )
     return named.number
 
 
@@ -197,14 +199,14 @@ def _go_name(enum: EnumDescriptor) -> str:
 def _number(value: Any, name: str, size: str = "") -> int:
     """Decode an integer, which may be quoted; `name` is its Go type, `size` its range."""
     if type(value) is str:
-        value = go_json.only(value)
+        value = go_json.single_value(value)
         if value is None:
             return 0
     size = size or name
     bits = 64 if size.endswith("64") else 32
     low, high = (0, 1 << bits) if size.startswith("u") else (-(1 << bits - 1), 1 << bits - 1)
     if isinstance(value, bool) or not isinstance(value, int) or not low <= value < high:
-        raise _unfit(value, name, in_full=True)
+        raise _type_error(value, name, in_full=True)
     return value
 
 
@@ -213,20 +215,20 @@ def _bytes(value: Any) -> bytes:
     if isinstance(value, list):
         return bytes(_octet(octet) for octet in value)
     if type(value) is not str:
-        raise _unfit(value, "[]uint8")
-    text = value.translate(_NO_LINES)
+        raise _type_error(value, "[]uint8")
+    text = value.translate(_WITHOUT_NEWLINES)
     if _BASE64.fullmatch(text) is None:
-        raise _wrong(f"illegal base64 data at input byte {_bad_place(value)}")
+        raise _invalid_argument(f"illegal base64 data at input byte {_bad_offset(value)}")
     return binascii.a2b_base64(text)
 
 
 def _octet(value: Any) -> int:
     if type(value) is not int or not 0 <= value < 256:
-        raise _unfit(value, "uint8", in_full=True)
+        raise _type_error(value, "uint8", in_full=True)
     return value
 
 
-def _bad_place(text: str) -> int:
+def _bad_offset(text: str) -> int:
     """Find the byte offset that Go's base64 decoder reports."""
     at, end, in_group = 0, len(text), 0
     while at < end:
@@ -237,20 +239,20 @@ def _bad_place(text: str) -> int:
         elif letter == "=":
             if in_group < 2:
                 return at - 1
-            at = _after_lines(text, at)
+            at = _after_newlines(text, at)
             if in_group == 2:
                 if at == end:
                     return end
                 if text[at] != "=":
                     return at - 1
-                at = _after_lines(text, at + 1)
+                at = _after_newlines(text, at + 1)
             return at
         elif letter not in "\r\n":
             return at - 1
     return end - in_group
 
 
-def _after_lines(text: str, at: int) -> int:
+def _after_newlines(text: str, at: int) -> int:
     while at < len(text) and text[at] in "\r\n":
         at += 1
     return at

@@ -34,7 +34,7 @@ class ElectionService(EtcdService):
             self.task("Proclaim", self._proclaim),
             self.task("Resign", self._resign),
             self.task("Leader", self._leader),
-            Served(self.method("Observe"), converse=partial(_Observation, self)),
+            Served(self.method("Observe"), open_handler=partial(_Observation, self)),
         ]
 
     async def _campaign(self, call: Call, m: Message) -> bytes:
@@ -64,7 +64,7 @@ class ElectionService(EtcdService):
         return result
 
     async def _leader(self, call: Call, m: Message) -> bytes:
-        leader, revision = await Recipe(self.shared, call, m.name).first_at()
+        leader, revision = await Recipe(self.shared, call, m.name).owner()
         if leader is None:
             raise etcd_error(NO_ELECTION_LEADER)
         return self.leader_payload(leader, revision)
@@ -98,9 +98,11 @@ class _Observation(AuthorizedCall):
         elections, call = self._elections, self.call
         sent = 0
         while True:
-            leader, revision = await recipe.first_at()
+            leader, revision = await recipe.owner()
             if leader is None:
-                await recipe.changed(Watch(recipe.prefix, recipe.end, revision + 1, no_delete=True))
+                await recipe.next_events(
+                    Watch(recipe.prefix, recipe.end, revision + 1, no_delete=True)
+                )
                 continue
             if leader.mod_revision > sent:
                 call.send(elections.leader_payload(leader, revision))
@@ -108,7 +110,7 @@ class _Observation(AuthorizedCall):
             at = revision + 1
             is_gone = False
             while not is_gone:
-                events = await recipe.changed(Watch(leader.key, start_revision=at))
+                events = await recipe.next_events(Watch(leader.key, start_revision=at))
                 is_gone = not events or any(event.type for event in events)
                 for event in events:
                     at = event.kv.mod_revision + 1

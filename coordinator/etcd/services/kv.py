@@ -73,11 +73,11 @@ class KVService(EtcdService):
         check.check(op, strict=False)
         self._refuse_large(m)
         if op.prev_kv and op.range_end:
-            call.spawn(0, self._delete_and_show(call, op))
+            call.spawn(0, self._delete_with_previous(call, op))
         else:
             self._serve_delete(call, 0, op)
 
-    async def _delete_and_show(self, call: Call, op: Delete) -> None:
+    async def _delete_with_previous(self, call: Call, op: Delete) -> None:
         """Delete a range, and answer with its previous records, which may be very many."""
         revision, result = await self.operations.call(op, call.caller)
         await call.answer_long(0, revision, result)

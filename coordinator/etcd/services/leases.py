@@ -55,7 +55,7 @@ class LeaseService(EtcdService):
                 "LeaseTimeToLive", lambda m: LeaseTimeToLive(m.ID, m.keys), self._time_to_live
             ),
             self.operation("LeaseLeases", lambda m: LeaseList(), self._leases),
-            Served(self.method("LeaseKeepAlive"), converse=partial(_Renewals, self)),
+            Served(self.method("LeaseKeepAlive"), open_handler=partial(_Renewals, self)),
         ]
 
     def _grant(self, m: Message) -> LeaseGrant:
@@ -90,12 +90,12 @@ class _Renewals(AuthorizedCall):
     def __init__(self, leases: LeaseService, call: Call) -> None:
         super().__init__(leases.shared.serving, call)
         self._leases = leases
-        self._under_way = 0
+        self._in_flight = 0
         self._is_half_closed = False
 
     def received(self, message: Message) -> None:
         """Renew a lease; one that does not exist has a TTL of 0."""
-        if self._under_way >= KEEPALIVES_MAX:
+        if self._in_flight >= KEEPALIVES_MAX:
             raise etcd_error(TOO_MANY_REQUESTS)
         leases, lease = self._leases, message.ID
         if not self.call.caller.is_login:
@@ -104,14 +104,14 @@ class _Renewals(AuthorizedCall):
         # The response gets the header from before the renewal.
         header = leases.headers.now()
         record = leases.node.keyspace.leases.get(lease)
-        self._under_way += 1
+        self._in_flight += 1
         if lease <= 0 or (record is not None and record.kind == SESSION):
             self._renewed(header, lease, [0])
         else:
             leases.node.keepalive([lease], partial(self._renewed, header, lease))
 
     def _renewed(self, header: bytes, lease: int, ttls_ms: list[int] | CoordinatorError) -> None:
-        self._under_way -= 1
+        self._in_flight -= 1
         if isinstance(ttls_ms, CoordinatorError):
             self.call.fail(0, ttls_ms)
             return
@@ -119,13 +119,13 @@ class _Renewals(AuthorizedCall):
         if ttls_ms[0] > 0:
             payload += _TTL + varint(ttls_ms[0] // 1000)
         self.call.send(payload)
-        if self._is_half_closed and not self._under_way:
+        if self._is_half_closed and not self._in_flight:
             self.call.finish()
 
     def half_closed(self) -> None:
         """End the stream once every renewal is answered."""
         self._is_half_closed = True
-        if not self._under_way:
+        if not self._in_flight:
             self.call.finish()
 
     def authorize_again(self) -> int:

@@ -55,20 +55,20 @@ class MaintenanceService(EtcdService):
 
     def _status(self, call: Call, m: Message) -> None:
         node = self.node
-        standing = node.status()
+        status = node.status()
         answer = self.method("Status").response()
         answer.version = ETCD_VERSION
         answer.dbSize = _file_bytes(node)
-        answer.dbSizeInUse = standing.bytes_used
-        answer.leader = standing.leader
-        answer.raftIndex = standing.index
-        answer.raftTerm = standing.term
-        answer.raftAppliedIndex = standing.applied_index
+        answer.dbSizeInUse = status.bytes_used
+        answer.leader = status.leader
+        answer.raftIndex = status.index
+        answer.raftTerm = status.term
+        answer.raftAppliedIndex = status.applied_index
         answer.isLearner = node.member_id in node.machine.conf_state.learners
         answer.storageVersion = ETCD_CLUSTER_VERSION
-        answer.dbSizeQuota = standing.bytes_quota
+        answer.dbSizeQuota = status.bytes_quota
         answer.downgradeInfo.SetInParent()
-        if not standing.leader:
+        if not status.leader:
             answer.errors.append(NO_LEADER)
         for member, alarm in raised_alarms(node):
             answer.errors.append(f"memberID:{member} alarm:{alarm} ")
@@ -82,22 +82,22 @@ class MaintenanceService(EtcdService):
                 if error is not None:
                     call.fail(0, error)
                 else:
-                    self._tell_alarms(call, m, raised_alarms(self.node))
+                    self._reply_alarms(call, m, raised_alarms(self.node))
 
             self.node.read(ready)
             return
         if m.action not in (_ACTIVATE, _DEACTIVATE) or m.alarm not in _ALARM_NAMES:
-            self._tell_alarms(call, m, [])
+            self._reply_alarms(call, m, [])
             return
         call.spawn(0, self._set_alarm(call, m))
 
     async def _set_alarm(self, call: Call, m: Message) -> None:
         alarm = (m.memberID, _ALARM_NAMES[m.alarm])
-        is_known = m.action == _ACTIVATE or alarm in raised_alarms(self.node)
+        is_listed = m.action == _ACTIVATE or alarm in raised_alarms(self.node)
         await set_alarm(call, *alarm, m.action == _ACTIVATE)
-        self._tell_alarms(call, m, [alarm] if is_known else [])
+        self._reply_alarms(call, m, [alarm] if is_listed else [])
 
-    def _tell_alarms(self, call: Call, m: Message, alarms: list[tuple[int, str]]) -> None:
+    def _reply_alarms(self, call: Call, m: Message, alarms: list[tuple[int, str]]) -> None:
         answer = self.method("Alarm").response()
         for member, name in alarms:
             if m.action != _GET or (m.alarm in (0, _ALARMS[name]) and m.memberID in (0, member)):

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 SESSION_TTL_SECONDS: Final = 60
 """The TTL of the lease that is granted when a call has none."""
-AGAIN_MS: Final = 1000
+RETRY_TTL_MS: Final = 1000
 """The TTL assumed after a failed renewal; the retry comes after a third of it."""
 
 
@@ -49,7 +49,7 @@ def created_at(key: bytes, revision: int) -> Compare:
     return Compare(int(CompareTarget.CREATE), int(CompareResult.EQUAL), key, revision)
 
 
-def _settle(answer: asyncio.Future[Any], value: Any) -> None:
+def _resolve(answer: asyncio.Future[Any], value: Any) -> None:
     if not answer.done():
         answer.set_result(value)
 
@@ -96,7 +96,7 @@ class Recipe:
         authorize(self._node, self._call.caller, Watch(self.prefix, self.end))
         return 1
 
-    async def _enter(self, lease: int, value: bytes) -> tuple[bytes, int, int]:
+    async def _enqueue(self, lease: int, value: bytes) -> tuple[bytes, int, int]:
         """Create the call's key in the queue, unless it exists.
 
         Returns:
@@ -129,11 +129,11 @@ class Recipe:
         """
         if not lease:
             lease = int((await self.ask(LeaseGrant(SESSION_TTL_SECONDS * 1000))).lease)
-        key, created, revision = await self._enter(lease, value)
+        key, created, revision = await self._enqueue(lease, value)
         try:
             revision = max(revision, await self._wait_turn(key, created, lease))
         except BaseException:
-            self._leave(key, created)
+            self._dequeue(key, created)
             raise
         return key, created, lease, revision
 
@@ -148,22 +148,22 @@ class Recipe:
             StatusError: The call's own key was deleted.
         """
         waiting = _WaitingCall(self, self._call)
-        keeping = asyncio.ensure_future(self._keep(lease))
+        keepalive = asyncio.ensure_future(self._keep_alive(lease))
         try:
             while True:
                 earlier, revision = await self._first(SortOrder.DESCEND, created - 1)
                 if earlier is None:
                     break
-                await self.changed(Watch(earlier.key, start_revision=revision + 1, no_put=True))
+                await self.next_events(Watch(earlier.key, start_revision=revision + 1, no_put=True))
         finally:
             waiting.cancelled()
-            keeping.cancel()
+            keepalive.cancel()
         own: RangeResult = await self.ask(Range(key))
         if not own.kvs or own.kvs[0].create_revision != created:
             raise etcd_error(SESSION_EXPIRED)
         return own.revision
 
-    def _leave(self, key: bytes, created: int) -> None:
+    def _dequeue(self, key: bytes, created: int) -> None:
         """Delete the call's key because the call has stopped waiting."""
         caller = self._call.caller
         self._node.propose(
@@ -175,7 +175,7 @@ class Recipe:
             scope=caller.scope,
         )
 
-    async def first_at(self) -> tuple[KeyValue | None, int]:
+    async def owner(self) -> tuple[KeyValue | None, int]:
         """Return the oldest key, which is the owner's, and the revision at which it was read."""
         return await self._first(SortOrder.ASCEND)
 
@@ -192,15 +192,15 @@ class Recipe:
         result = await self.ask(op)
         return (result.kvs[0] if result.kvs else None), result.revision
 
-    async def changed(self, op: Watch) -> list[Event]:
+    async def next_events(self, op: Watch) -> list[Event]:
         """Wait for the next events of a watch; empty if its start revision is compacted."""
         authorize(self._node, self._call.caller, op)
         events_seen: asyncio.Future[list[Event]] = asyncio.get_running_loop().create_future()
         hub = self._node.hub
         watcher = hub.watch_local(
             op,
-            lambda revision, events: _settle(events_seen, events),
-            lambda compact_revision: _settle(events_seen, []),
+            lambda revision, events: _resolve(events_seen, events),
+            lambda compact_revision: _resolve(events_seen, []),
         )
         if hub.is_lagging:
             self._node.catch_up()
@@ -209,19 +209,19 @@ class Recipe:
         finally:
             hub.cancel(watcher.sink, watcher.stream)
 
-    async def _keep(self, lease: int) -> None:
+    async def _keep_alive(self, lease: int) -> None:
         """Renew the lease while the caller waits."""
         while True:
             ttl_ms: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
             def done(ttls: list[int] | CoordinatorError, ttl: Any = ttl_ms) -> None:
-                _settle(ttl, AGAIN_MS if isinstance(ttls, CoordinatorError) else ttls[0])
+                _resolve(ttl, RETRY_TTL_MS if isinstance(ttls, CoordinatorError) else ttls[0])
 
             self._node.keepalive([lease], done)
-            left = await ttl_ms
-            if left <= 0:
+            left_ms = await ttl_ms
+            if left_ms <= 0:
                 return
-            await asyncio.sleep(left / 3000)
+            await asyncio.sleep(left_ms / 3000)
 
 
 class _WaitingCall(AuthorizedCall):

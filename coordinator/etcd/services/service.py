@@ -87,7 +87,7 @@ class EtcdService:
 
     def server_stream(self, name: str, start: Unary) -> Served:
         """Serve a method that answers a single request with a stream, which `start` begins."""
-        return Served(self.method(name), converse=partial(_SingleRequest, start))
+        return Served(self.method(name), open_handler=partial(_SingleRequest, start))
 
 
 class _SingleRequest(CallHandler):

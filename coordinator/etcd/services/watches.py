@@ -32,7 +32,7 @@ CODEC = "etcd"
 """The key under which an `EncodedBatch` caches the result of `encode_item`."""
 _WATCH_ID, _FRAGMENT, _EVENT = b"\x10", b"\x38\x01", b"\x5a"
 """Protobuf tags of the WatchResponse fields that are encoded by hand."""
-_NOBODY = _WATCH_ID + varint(-1)
+_ALL_WATCHES = _WATCH_ID + varint(-1)
 """Watch id -1, which marks a progress response for the whole stream."""
 
 
@@ -43,7 +43,7 @@ class WatchService(EtcdService):
 
     def methods(self) -> list[Served]:
         """Return the methods of the service."""
-        return [Served(self.method("Watch"), converse=partial(WatchCall, self.shared))]
+        return [Served(self.method("Watch"), open_handler=partial(WatchCall, self.shared))]
 
 
 class WatchCall(AuthorizedCall):
@@ -71,7 +71,7 @@ class WatchCall(AuthorizedCall):
             if message.cancel_request.watch_id in self._watchers:
                 self._cancel(message.cancel_request.watch_id)
         elif kind == "progress_request":
-            self._tell_progress()
+            self._send_progress()
 
     def cancelled(self) -> None:
         """End all watches."""
@@ -82,7 +82,7 @@ class WatchCall(AuthorizedCall):
 
     def _create(self, m: Message) -> None:
         op = translate.watch_of(m)
-        reason = COMPACTED if m.start_revision < 0 else self._problem_with(m.watch_id, op)
+        reason = COMPACTED if m.start_revision < 0 else self._refusal_reason(m.watch_id, op)
         if reason:
             answer = WatchResponse(watch_id=-1, created=True, canceled=True)
             answer.cancel_reason = reason
@@ -101,7 +101,7 @@ class WatchCall(AuthorizedCall):
         if hub.is_lagging:
             self._node.catch_up()
 
-    def _problem_with(self, number: int, op: Watch) -> str:
+    def _refusal_reason(self, number: int, op: Watch) -> str:
         """Return the reason why a watch can't be created; empty if it can."""
         if number and number in self._watchers:
             return DUPLICATE_WATCH_ID
@@ -170,13 +170,13 @@ class WatchCall(AuthorizedCall):
         self._next_id += 1
         return self._next_id - 1
 
-    def _tell_progress(self) -> None:
+    def _send_progress(self) -> None:
         """Send the stream's progress, unless one of its watches lags.
 
         Clients apply the response to every watch of the stream, even to those that are ahead.
         """
         if all(watcher.state is WatcherState.SYNCED for watcher in self._watchers.values()):
-            self.call.send(self._headers.at(self._node.hub.revision) + _NOBODY)
+            self.call.send(self._headers.at(self._node.hub.revision) + _ALL_WATCHES)
 
     def _answer(self, answer: Message) -> None:
         self.call.send(self._headers.at(self._node.hub.latest) + encoded(answer))
