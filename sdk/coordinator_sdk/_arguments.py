@@ -10,7 +10,7 @@ from typing import Any, Protocol, runtime_checkable
 from .errors import InvalidRequest
 from .protocol.kv import FROM_KEY, Guard, prefix_end
 
-CLOCKS_DIFFER_SECONDS = 60
+CLOCK_SKEW_SECONDS = 60
 """A time that another host has read from its clock may be that far in the future."""
 
 Bytes = str | bytes | bytearray | memoryview
@@ -130,7 +130,7 @@ def since_ms(since: datetime | timedelta) -> int:
             f"since: expected a datetime, or a timedelta for how long ago, got {since!r}",
             field="since",
         )
-    if past_ms > (time.time() + CLOCKS_DIFFER_SECONDS) * 1000:
+    if past_ms > (time.time() + CLOCK_SKEW_SECONDS) * 1000:
         raise InvalidRequest(f"since: {since!s} is still to come", field="since")
     return max(1, past_ms)
 

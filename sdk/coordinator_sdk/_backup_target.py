@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 PIECE_BYTES: Final = 4096
 """A pipe that takes anything takes as much without blocking."""
-LOOK_SECONDS: Final = 0.1
+POLL_SECONDS: Final = 0.1
 LINKS_MAX: Final = 40
 _DESCRIPTOR: Final = re.compile(r"/(?:dev|proc/(?:self|[0-9]+))/fd/([0-9]+)")
 
@@ -46,7 +46,7 @@ def opened(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -> It
         OSError: It can't be written.
         GivenUp: It has been stopped.
     """
-    stream = _stream_at(target, is_stopped)
+    stream = _open_stream(target, is_stopped)
     if stream is not None:
         with os.fdopen(stream, "wb", buffering=0):
             yield _SharedDescriptor(stream, is_stopped)
@@ -59,7 +59,7 @@ def opened(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -> It
             yield file
             file.flush()
             os.fsync(file.fileno())
-        _put(part, path)
+        _rename(part, path)
     except BaseException:
         with contextlib.suppress(OSError):
             os.unlink(part)
@@ -77,13 +77,13 @@ class _SharedDescriptor:
     def write(self, data: bytes, /) -> None:
         view = memoryview(data)
         while view:
-            while not select.select([], [self._descriptor], [], LOOK_SECONDS)[1]:
+            while not select.select([], [self._descriptor], [], POLL_SECONDS)[1]:
                 if self._is_stopped():
                     raise GivenUp
             view = view[os.write(self._descriptor, view[:PIECE_BYTES]) :]
 
 
-def _stream_at(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -> int | None:
+def _open_stream(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -> int | None:
     """Open what is no regular file; None for one, and for what does not exist."""
     descriptor = descriptor_of(target)
     if descriptor is not None:
@@ -102,7 +102,7 @@ def _stream_at(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -
                 raise
             if is_stopped():
                 raise GivenUp from None
-            select.select([], [], [], LOOK_SECONDS)
+            select.select([], [], [], POLL_SECONDS)
         else:
             os.set_blocking(opened_descriptor, True)
             return opened_descriptor
@@ -120,7 +120,7 @@ def descriptor_of(target: str | os.PathLike[str]) -> int | None:
     return None
 
 
-def _put(part: str, path: str) -> None:
+def _rename(part: str, path: str) -> None:
     """Give a complete file its name; one that is mounted there by itself is written over."""
     try:
         os.replace(part, path)

@@ -48,9 +48,9 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("coordinator_sdk")
 
-AHEAD_SECONDS = 0.1
+PREFETCH_SECONDS = 0.1
 """A consumer takes as many messages ahead as its readers handle in this time."""
-TOPICS_KNOWN_FOR = 4
+ANY_TOPIC_EVERY = 4
 """Each time after so many requests in a row, a consumer asks for messages of any topic."""
 GAPS_KEPT = 100
 GAPS_LOGGED_EVERY = 60.0
@@ -115,7 +115,7 @@ class Consumer(Unused):
         self._readers: deque[asyncio.Future[None]] = deque()
         self._batches: dict[ReceivedBatch, None] = {}
         """Those with messages that are not settled."""
-        self._answers: set[asyncio.Future[Any]] = set()
+        self._pending: set[asyncio.Future[Any]] = set()
         """What `close` waits for."""
         self._opening = asyncio.Lock()
         self._joining: asyncio.Task[None] | None = None
@@ -123,14 +123,14 @@ class Consumer(Unused):
         self._may_have_more = False
         self._taken_in_row = 0
         self._gaps_logged_at = -GAPS_LOGGED_EVERY
-        self._refusals = 0
+        self._backoffs = 0
         """How often in a row the cluster had no time to give messages."""
         self._is_busy = False
         """Whether it asks for messages, or for a session."""
         self._is_closed = False
         self._error: Exception | None = None
         self._handled = 0
-        self._since = 0.0
+        self._handled_since = 0.0
 
     def _left_undone(self) -> str:
         return f"the consumer of {self.group!r} was never opened: use it in `async with`"
@@ -181,9 +181,9 @@ class Consumer(Unused):
         self._wake()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LEAVE_SECONDS):
-                while self._answers:
-                    await asyncio.wait(self._answers)
-        self._leave_session()
+                while self._pending:
+                    await asyncio.wait(self._pending)
+        self._detach_session()
 
     async def handle(
         self, function: Callable[[ReceivedMessage], Awaitable[object]], *, workers: int = 1
@@ -225,7 +225,7 @@ class Consumer(Unused):
             except Exception as error:
                 self._log(message, error)
 
-    def _acknowledged(self, message: ReceivedMessage, answer: asyncio.Future[None]) -> None:
+    def _log_failed_ack(self, message: ReceivedMessage, answer: asyncio.Future[None]) -> None:
         """Log that a message for whose acknowledgement nobody has waited comes again."""
         if not answer.cancelled() and (error := answer.exception()) is not None:
             self._log(message, error)
@@ -235,7 +235,7 @@ class Consumer(Unused):
             "consumer group %r: %s %s: %s",
             self.group,
             message._title,
-            "is a dead letter" if message._is_given_up else "comes again",
+            "is a dead letter" if message._is_dead_letter else "comes again",
             text_of(error),
             exc_info=error,
         )
@@ -254,26 +254,26 @@ class Consumer(Unused):
                 message = self._ready.popleft()
                 if not message._is_begun:
                     message._is_begun = True
-                    message._batch.note(begun=[message._number])
+                    message._batch.report(begun=[message._number])
                 return message
             reader = self._link.loop.create_future()
             self._readers.append(reader)
             try:
-                self._go_on()
+                self._advance()
                 await reader
             except BaseException:
-                self._leave_off(reader)
+                self._cancel_reader(reader)
                 raise
         raise StopAsyncIteration
 
-    def _leave_off(self, reader: asyncio.Future[None]) -> None:
+    def _cancel_reader(self, reader: asyncio.Future[None]) -> None:
         """A reader waits no more: what it was woken for goes to the next one, or back."""
         if reader in self._readers:
             self._readers.remove(reader)
         elif self._readers:
             self._wake(1)
         elif self._ready and self._ready[0]._is_begun:
-            self._ready.popleft()._return(None)
+            self._ready.popleft()._abandon(None)
 
     async def __aenter__(self) -> Self:
         return await self.open()
@@ -292,7 +292,7 @@ class Consumer(Unused):
         self._session = None
         for batch in list(self._batches):
             batch.lose(reason)
-        self._go_on()
+        self._advance()
 
     async def _join(self) -> None:
         """Get a session, unless it has one or is closed meanwhile."""
@@ -302,7 +302,7 @@ class Consumer(Unused):
                 session.attach(self)
                 self._session = session
 
-    async def _join_again(self) -> None:
+    async def _rejoin(self) -> None:
         """Get another session, however long the cluster is away."""
         attempt = 0
         while self._session is None and not self._is_closed:
@@ -310,15 +310,15 @@ class Consumer(Unused):
                 await self._join()
             except CoordinatorError as error:
                 if not (error.retryable or isinstance(error, PASSING)):
-                    self._refuse(error)
+                    self._fail_readers(error)
                     break
                 attempt += 1
                 await asyncio.sleep(self._link.policy.pause(attempt, random.random))
         self._is_busy = False
         self._may_have_more = True
-        self._go_on()
+        self._advance()
 
-    def _leave_session(self) -> None:
+    def _detach_session(self) -> None:
         """Let go of the session, unless a body still has a message on it."""
         if self._session is not None and not self._batches:
             self._session.detach(self)
@@ -326,7 +326,7 @@ class Consumer(Unused):
 
     # ------------------------------------------------------------- taking messages
 
-    def _go_on(self) -> None:
+    def _advance(self) -> None:
         """See to it that those who wait get messages."""
         if self._is_busy or self._is_closed or not self._readers or self._stream is None:
             return
@@ -334,7 +334,7 @@ class Consumer(Unused):
             return
         if self._session is None:
             self._is_busy = True
-            self._joining = self._link.loop.create_task(self._join_again(), name="join-consumers")
+            self._joining = self._link.loop.create_task(self._rejoin(), name="join-consumers")
         elif self._may_have_more:
             self._take(self._session)
         elif not self._stream.is_armed:
@@ -344,27 +344,29 @@ class Consumer(Unused):
     def _messages_ready(self, topics: list[str]) -> None:
         self._topics, self._may_have_more = topics or self._topics, True
         self._taken_in_row = 0
-        self._go_on()
+        self._advance()
 
     def _take(self, session: Session) -> None:
         waiting = len(self._readers)
         moment = now()
-        per_second = self._handled / max(moment - self._since, 0.001)
-        self._handled, self._since = 0, moment
-        limit = min(TAKE_MAX, max(waiting, int(per_second * AHEAD_SECONDS)))
+        per_second = self._handled / max(moment - self._handled_since, 0.001)
+        self._handled, self._handled_since = 0, moment
+        limit = min(TAKE_MAX, max(waiting, int(per_second * PREFETCH_SECONDS)))
         self._taken_in_row += 1
         # While these have more and more, others may have got some.
-        topics = self._topics if self._taken_in_row % TOPICS_KNOWN_FOR else []
+        topics = self._topics if self._taken_in_row % ANY_TOPIC_EVERY else []
         body = MessageTake(
             self._namespace, self.group, session.id, limit, topics, min(waiting, limit)
         )
         self._is_busy, self._may_have_more = True, False
         batch = ReceivedBatch(self, session)
         batch.start_timer()
-        call = self._await_answer(self._link.firm_call(body, NO_TIMEOUT))
-        call.add_done_callback(partial(self._taken, batch, body.begin))
+        call = self._track_request(self._link.firm_call(body, NO_TIMEOUT))
+        call.add_done_callback(partial(self._on_taken, batch, body.begin))
 
-    def _taken(self, batch: ReceivedBatch, begun: int, call: asyncio.Future[MessagesTaken]) -> None:
+    def _on_taken(
+        self, batch: ReceivedBatch, begun: int, call: asyncio.Future[MessagesTaken]
+    ) -> None:
         self._is_busy = False
         error = None if call.cancelled() else call.exception()
         if call.cancelled() or error is not None:
@@ -375,19 +377,19 @@ class Consumer(Unused):
                 if self._session is batch.session:
                     self._session = None
             elif isinstance(error, Exhausted):
-                self._take_later(error)
+                self._back_off(error)
             elif isinstance(error, Exception) and not isinstance(error, OutcomeUnknown):
-                self._refuse(error)
+                self._fail_readers(error)
         else:
-            self._refusals = 0
+            self._backoffs = 0
             taken = call.result()
-            self._note_gaps(taken.gaps)
+            self._record_gaps(taken.gaps)
             self._may_have_more = self._may_have_more or taken.has_more
-            batch.note_time(taken.ack_within_ms)
+            batch.update_ack_within(taken.ack_within_ms)
             self._receive(batch, begun, taken)
-        self._go_on()
+        self._advance()
 
-    def _note_gaps(self, gaps: list[TopicGap]) -> None:
+    def _record_gaps(self, gaps: list[TopicGap]) -> None:
         """Keep what retention has taken away, and log it now and then."""
         self.gaps.extend(gaps)
         if gaps and now() >= self._gaps_logged_at + GAPS_LOGGED_EVERY:
@@ -400,18 +402,18 @@ class Consumer(Unused):
                 gaps[0].first_sequence,
             )
 
-    def _take_later(self, error: Exhausted) -> None:
+    def _back_off(self, error: Exhausted) -> None:
         """Ask again after a while, as the cluster has too much to do at the moment."""
-        self._refusals += 1
-        if self._refusals == 1:
+        self._backoffs += 1
+        if self._backoffs == 1:
             _log.warning("consumer group %r: no messages for now: %s", self.group, error)
         self._is_busy = True
-        pause = self._link.policy.pause(self._refusals, random.random)
-        self._link.loop.call_later(pause, self._take_again)
+        pause = self._link.policy.pause(self._backoffs, random.random)
+        self._link.loop.call_later(pause, self._end_backoff)
 
-    def _take_again(self) -> None:
+    def _end_backoff(self) -> None:
         self._is_busy = False
-        self._go_on()
+        self._advance()
 
     def _receive(self, batch: ReceivedBatch, begun: int, taken: MessagesTaken) -> None:
         """Take in messages; those that nobody waits for any more go back at once."""
@@ -437,7 +439,7 @@ class Consumer(Unused):
         else:
             batch.stop_timer()
         if gone or unwanted:
-            batch.note(done=gone, back=unwanted)
+            batch.report(done=gone, back=unwanted)
         self._wake(len(self._ready))
 
     def _begin_ahead(self, batch: ReceivedBatch, count: int) -> list[int]:
@@ -449,10 +451,10 @@ class Consumer(Unused):
                 numbers.append(message._number)
         return numbers
 
-    def _await_answer(self, answer: asyncio.Future[Any]) -> asyncio.Future[Any]:
+    def _track_request(self, answer: asyncio.Future[Any]) -> asyncio.Future[Any]:
         """Have `close` wait for an answer."""
-        self._answers.add(answer)
-        answer.add_done_callback(self._answers.discard)
+        self._pending.add(answer)
+        answer.add_done_callback(self._pending.discard)
         answer.add_done_callback(note_failure)
         return answer
 
@@ -460,14 +462,14 @@ class Consumer(Unused):
         """Forget a batch of which nothing is left."""
         self._batches.pop(batch, None)
         if self._is_closed:
-            self._leave_session()
+            self._detach_session()
 
-    def _dropped(self, batch: ReceivedBatch) -> None:
+    def _on_batch_lost(self, batch: ReceivedBatch) -> None:
         """Forget a batch that was lost."""
         self._ready = deque(message for message in self._ready if message._batch is not batch)
         self._forget(batch)
 
-    def _refuse(self, error: Exception) -> None:
+    def _fail_readers(self, error: Exception) -> None:
         """Tell those who wait; whoever reads later tries again."""
         while self._readers:
             reader = self._readers.popleft()

@@ -6,7 +6,7 @@ import functools
 import inspect
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
-from ._work import is_coroutine_function, is_made_async
+from ._work import is_coroutine_function, wraps_coroutine_function
 from .errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -18,26 +18,26 @@ T = TypeVar("T")
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 
 
-def made_again(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
+def remembers_factory(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
     """Let what a method makes make its like: each call of a decorated function needs its own."""
 
     @functools.wraps(method)
     def make(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
         grant: Any = method(self, *args, **kwargs)
-        grant._again = functools.partial(make, self, *args, **kwargs)
+        grant._factory = functools.partial(make, self, *args, **kwargs)
         return cast("T", grant)
 
     return make
 
 
-def returns_early(function: object, title: str, statement: str) -> InvalidRequest:
+def returns_early_error(function: object, title: str, statement: str) -> InvalidRequest:
     """Make the error of a function whose work goes on after it has returned."""
     return InvalidRequest(
         f"{title}: {function!r} returns before its work is done: write `{statement}` into its body"
     )
 
 
-def inside_async_with(
+def wrap_in_async_with(
     enter: Callable[[], AbstractAsyncContextManager[object]],
     function: Callable[P, Awaitable[T]],
     title: str,
@@ -48,8 +48,8 @@ def inside_async_with(
         InvalidRequest: The function is not asynchronous.
     """
     if inspect.isasyncgenfunction(function):
-        raise returns_early(function, title, "async with")
-    if not is_made_async(function):
+        raise returns_early_error(function, title, "async with")
+    if not wraps_coroutine_function(function):
         raise InvalidRequest(
             f"{title}: {function!r} is not asynchronous: what `coordinator_sdk.sync.Client` gives "
             "decorates ordinary functions"
@@ -63,7 +63,7 @@ def inside_async_with(
     return call
 
 
-def inside_with(
+def wrap_in_with(
     enter: Callable[[], AbstractContextManager[object]], function: FunctionT, title: str
 ) -> FunctionT:
     """The same for ordinary functions.
@@ -75,7 +75,7 @@ def inside_with(
         raise InvalidRequest(f"{title}: expected a function to decorate, got {function!r}")
     kinds = (is_coroutine_function, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
     if any(is_kind(function) for is_kind in kinds):
-        raise returns_early(function, title, "with")
+        raise returns_early_error(function, title, "with")
 
     @functools.wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
@@ -83,7 +83,7 @@ def inside_with(
             answer = function(*args, **kwargs)
             if inspect.iscoroutine(answer):  # as of a lambda: nothing is done yet
                 answer.close()
-                raise returns_early(function, title, "with")
+                raise returns_early_error(function, title, "with")
             return answer
 
     return cast("FunctionT", call)

@@ -30,7 +30,7 @@ PATH = "/v1/maintenance/snapshot"
 CHUNK_BYTES = 256 << 10
 DIGEST_BYTES = 32
 CONNECT_SECONDS = 30.0
-QUIET_SECONDS = 600.0
+READ_TIMEOUT_SECONDS = 600.0
 """How long a member may say nothing: it makes the whole backup before it sends any of it."""
 
 Progress = Callable[[int, int], None]
@@ -95,8 +95,8 @@ class Download:
 
     def _transfer(self, file: BackupSink) -> SnapshotInfo:
         try:
-            with self._network():
-                self._connection.sock = self._connected()
+            with self._network_errors():
+                self._connection.sock = self._connect()
                 self._connection.request("GET", PATH, headers=self._headers)
                 response = self._connection.getresponse()
                 self._check(response)
@@ -108,7 +108,7 @@ class Download:
             raise ClientError("the backup is not what was sent: its checksum differs")
         return SnapshotInfo(size, digest, int(response.headers["coordinator-snapshot-revision"]))
 
-    def _connected(self) -> socket.socket:
+    def _connect(self) -> socket.socket:
         """Connect as everything else does, to whichever address of the host answers."""
 
         async def connected() -> socket.socket:
@@ -116,13 +116,13 @@ class Download:
                 return await connect(self._endpoint.host, self._endpoint.port)
 
         connection = asyncio.run(connected())
-        connection.settimeout(QUIET_SECONDS)
+        connection.settimeout(READ_TIMEOUT_SECONDS)
         if self._context is None:
             return connection
         return self._context.wrap_socket(connection, server_hostname=self._name)
 
     @contextlib.contextmanager
-    def _network(self) -> Iterator[None]:
+    def _network_errors(self) -> Iterator[None]:
         """Errors in here are those of the network."""
         try:
             yield
@@ -146,32 +146,32 @@ class Download:
     def _receive(self, response: HTTPResponse, file: BackupSink, size: int) -> str:
         """Write what comes; returns the digest, if it is that of what came before it."""
         digest = hashlib.sha256()
-        held = b""
-        come = 0
+        tail = b""
+        received = 0
         while True:
-            with self._network():
+            with self._network_errors():
                 chunk = response.read(CHUNK_BYTES)
             if not chunk:
                 break
             if self._is_stopped.is_set():
                 raise ConnectFailed("the backup was given up")
             file.write(chunk)
-            come += len(chunk)
-            held += chunk
-            digest.update(held[:-DIGEST_BYTES])
-            held = held[-DIGEST_BYTES:]
+            received += len(chunk)
+            tail += chunk
+            digest.update(tail[:-DIGEST_BYTES])
+            tail = tail[-DIGEST_BYTES:]
             if self._progress is not None:
-                self._progress(come, size)
-        if come != size:
-            raise ConnectFailed(f"the backup broke off after {come} of {size} bytes")
-        if digest.digest() != held:
+                self._progress(received, size)
+        if received != size:
+            raise ConnectFailed(f"the backup broke off after {received} of {size} bytes")
+        if digest.digest() != tail:
             raise ClientError("the backup is damaged: its checksum differs")
-        return held.hex()
+        return tail.hex()
 
 
 def _error_of(response: HTTPResponse) -> Exception:
     try:
-        facts: dict[str, Any] = json.loads(response.read())["error"]
-        return error_from_wire(facts["code"], facts["message"], facts["details"])
+        error: dict[str, Any] = json.loads(response.read())["error"]
+        return error_from_wire(error["code"], error["message"], error["details"])
     except (ValueError, KeyError, TypeError):
         return ConnectFailed(f"the member answered with status {response.status}")

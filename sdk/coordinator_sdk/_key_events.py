@@ -94,7 +94,7 @@ class EventStream(ClientStream[Event]):
         self.body = body
         self.credit = credit
         self.next_revision = body.start_revision
-        self.noticed = 0
+        self.progress_revision = 0
 
     def request(self) -> BaseRequest[Any]:
         return msgspec.structs.replace(
@@ -122,7 +122,7 @@ class EventStream(ClientStream[Event]):
                 if self.wake is not None:
                     self.wake()
         elif type(item) is kv.WatchProgress:
-            self.noticed = item.revision
+            self.progress_revision = item.revision
             self.next_revision = max(self.next_revision, item.revision + 1)
         else:
             details = {"compact_revision": item.compact_revision} if item.compact_revision else {}

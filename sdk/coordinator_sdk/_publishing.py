@@ -81,10 +81,10 @@ def to_draft(
 def _unix_ms(at: datetime) -> int:
     """Turn a time into Unix milliseconds, 1 at least."""
     try:
-        is_clear = at.utcoffset() is not None
+        has_zone = at.utcoffset() is not None
     except AttributeError:
         raise InvalidRequest(f"at: expected a datetime, got {at!r}", field="at") from None
-    if not is_clear:
+    if not has_zone:
         raise InvalidRequest(
             "at: needs its zone, as in datetime.now(UTC) + timedelta(hours=1)", field="at"
         )

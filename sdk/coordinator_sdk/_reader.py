@@ -58,9 +58,9 @@ class Reader(Unused, Generic[T]):
         while not stream.ready:
             if stream.error is not None:
                 raise stream.error
-            change = self._change()
+            waiter = self._new_waiter()
             try:
-                await change
+                await waiter
             finally:
                 stream.wake = None
         return self
@@ -81,14 +81,14 @@ class Reader(Unused, Generic[T]):
             self._opened = True
             self._link.open(self._stream)
 
-    def _change(self) -> asyncio.Future[None]:
+    def _new_waiter(self) -> asyncio.Future[None]:
         """What is done when the stream has something to say; ``wake`` has to be taken back then."""
         stream = self._stream
         if stream.wake is not None:
             raise ClientClosed("the iterator is being read by another task already")
-        change: asyncio.Future[None] = self._link.create_future()
-        stream.wake = partial(_settle, change)
-        return change
+        waiter: asyncio.Future[None] = self._link.create_future()
+        stream.wake = partial(_wake, waiter)
+        return waiter
 
     async def _next(self) -> Any:
         """The next item of the stream."""
@@ -100,9 +100,9 @@ class Reader(Unused, Generic[T]):
                 raise stream.error
             if stream.closed:
                 raise StopAsyncIteration
-            change = self._change()
+            waiter = self._new_waiter()
             try:
-                await change
+                await waiter
             finally:
                 stream.wake = None
         item = stream.items.popleft()
@@ -131,6 +131,6 @@ class Reader(Unused, Generic[T]):
                 loop.call_soon_threadsafe(self._link.close_stream, self._stream)
 
 
-def _settle(change: asyncio.Future[None]) -> None:
-    if not change.done():
-        change.set_result(None)
+def _wake(waiter: asyncio.Future[None]) -> None:
+    if not waiter.done():
+        waiter.set_result(None)

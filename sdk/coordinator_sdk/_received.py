@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ReceivedBatch", "ReceivedMessage"]
 
-NO_ROOM_MS = 1000
+NO_ROOM_DELAY_MS = 1000
 """When a message comes again that has found no room for what it brings."""
 DELAY_MS_MAX = 31 * 86_400_000
 REASON_BYTES_MAX = 1024
@@ -95,7 +95,7 @@ class ReceivedMessage:
         self._is_settled = False
         self._is_ack_awaited = True
         """Whether the end of the body waits for the acknowledgement, also if that is all."""
-        self._is_given_up = False
+        self._is_dead_letter = False
         """Whether its body has failed, and nobody tries it again."""
         self._writes: dict[bytes, Put | Delete] = {}
         self._publishes: list[TopicPublish] = []
@@ -166,7 +166,7 @@ class ReceivedMessage:
             MessageLost: It went back to the group before; nothing that it brings was written.
             GuardFailed: Something that it brings is guarded by what is not held any more.
         """
-        self._check()
+        self._check_unsettled()
         try:
             if self._writes or self._publishes:
                 await self._complete()
@@ -175,7 +175,7 @@ class ReceivedMessage:
                 await self._batch.settle(done=[self._number])
         except (NotHeld, NotFound) as error:
             self._lose(str(error))
-            raise self._loss() from error
+            raise self._lost_error() from error
 
     async def _complete(self) -> None:
         """Acknowledge it with what it brings; if that is refused, it stays this member's."""
@@ -196,7 +196,7 @@ class ReceivedMessage:
         except asyncio.CancelledError:
             # Should it be refused, nobody is left who would give it back.
             back = GivenBack(self._number, is_unused=True)
-            batch.note(back=[back])
+            batch.report(back=[back])
             raise
         except (NotHeld, NotFound):
             raise
@@ -239,32 +239,32 @@ class ReceivedMessage:
         Raises:
             MessageLost: It went back to the group before.
         """
-        self._check()
-        await self._settled(self._batch.settle())
+        self._check_unsettled()
+        await self._await_settle(self._batch.settle())
 
     async def _give_back(self, back: GivenBack) -> None:
-        self._check()
+        self._check_unsettled()
         check_reason(back.reason)
         self._is_settled = True
-        await self._settled(self._batch.settle(back=[back]))
+        await self._await_settle(self._batch.settle(back=[back]))
 
-    async def _settled(self, answer: Awaitable[None]) -> None:
+    async def _await_settle(self, answer: Awaitable[None]) -> None:
         try:
             await answer
         except (NotHeld, NotFound) as error:
             self._lose(str(error))
-            raise self._loss() from error
+            raise self._lost_error() from error
 
-    def _check(self) -> None:
+    def _check_unsettled(self) -> None:
         if self._is_lost:
-            raise self._loss()
+            raise self._lost_error()
         if self._is_settled:
             raise NotHeld(f"{self._title} is settled already", topic=self.topic)
 
     # ------------------------------------------------------------- the body
 
     async def __aenter__(self) -> Self:
-        self._check()
+        self._check_unsettled()
         self._task = asyncio.current_task()
         self._cancelling = 0 if self._task is None else self._task.cancelling()
         return self
@@ -277,22 +277,22 @@ class ReceivedMessage:
         is_by_loss = was_cancelled_here and task is not None and task.uncancel() <= self._cancelling
         if self._is_lost:
             if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):
-                raise self._loss() from error
+                raise self._lost_error() from error
             return
         if self._is_settled:
             return
         if error is not None:
-            self._return(error, has_failed=self._has_failed(error, task))
+            self._abandon(error, has_failed=self._has_failed(error, task))
             return
         if not (self._is_ack_awaited or self._writes or self._publishes):
             self._is_settled = True
-            answer = self._batch.note(done=[self._number])
-            answer.add_done_callback(partial(self._consumer._acknowledged, self))
+            answer = self._batch.report(done=[self._number])
+            answer.add_done_callback(partial(self._consumer._log_failed_ack, self))
             return
         try:
             await self.ack()
         except CoordinatorError as refusal:
-            self._return(refusal, has_failed=True)
+            self._abandon(refusal, has_failed=True)
             raise
 
     def _has_failed(self, error: BaseException, task: asyncio.Task[Any] | None) -> bool:
@@ -301,7 +301,7 @@ class ReceivedMessage:
             return task is not None and task.cancelling() <= self._cancelling
         return isinstance(error, Exception)
 
-    def _return(self, error: BaseException | None, *, has_failed: bool = False) -> None:
+    def _abandon(self, error: BaseException | None, *, has_failed: bool = False) -> None:
         """Give it back after its body has failed or was stopped, without waiting for the answer."""
         if self._is_settled or self._is_lost:
             return
@@ -309,12 +309,12 @@ class ReceivedMessage:
         back = GivenBack(self._number, is_unused=True)
         if has_failed and isinstance(error, Exhausted):
             # That passes, and is no fault of the message: it would soon have used up its tries.
-            back = GivenBack(self._number, delay_ms=NO_ROOM_MS, is_unused=True)
+            back = GivenBack(self._number, delay_ms=NO_ROOM_DELAY_MS, is_unused=True)
         elif has_failed and error is not None:
             reason = text_of(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
             back = GivenBack(self._number, reason)
-            self._is_given_up = 0 < self._consumer._tries <= self.tries + 1
-        self._batch.note(back=[back])
+            self._is_dead_letter = 0 < self._consumer._tries <= self.tries + 1
+        self._batch.report(back=[back])
 
     def _lose(self, reason: str) -> None:
         """Cancel the body, as the message is this member's no more."""
@@ -331,7 +331,7 @@ class ReceivedMessage:
     def _title(self) -> str:
         return f"message {self.sequence} of topic {self.topic!r}"
 
-    def _loss(self) -> MessageLost:
+    def _lost_error(self) -> MessageLost:
         return MessageLost(
             f"{self._title} went back to its consumer group: {self._reason_lost}",
             topic=self.topic,
@@ -354,44 +354,46 @@ class ReceivedBatch:
         """Those that are not settled."""
         self.is_lost: bool = False
         self.reason_lost: str = ""
-        self._next: MessageSettle | None = None
+        self._next_request: MessageSettle | None = None
         self._awaited = 0
         """How many of the messages that leave next have somebody who waits for the answer."""
         self._answer: asyncio.Future[None]
         self._timer: asyncio.TimerHandle | None = None
-        self._within = 0.0
+        self._ack_within_s = 0.0
         """Seconds after which it runs out."""
 
     def start_timer(self) -> None:
         """Measure the time that the cluster gives the batch, anew with each request about it."""
         if self._timer is not None:
             self._timer.cancel()
-        self._within = self.consumer._ack_within
-        self._timer = self.consumer._link.loop.call_later(self._within, self._run_out)
+        self._ack_within_s = self.consumer._ack_within
+        self._timer = self.consumer._link.loop.call_later(self._ack_within_s, self._expire)
 
-    def note_time(self, ack_within_ms: int) -> None:
+    def update_ack_within(self, ack_within_ms: int) -> None:
         """Note how long the cluster really waits: another member may have changed the group."""
         within, timer = ack_within_ms / 1000, self._timer
-        if not within or within == self._within:
+        if not within or within == self._ack_within_s:
             return
         self.consumer._ack_within = within
         if timer is not None and not timer.cancelled():
             timer.cancel()
-            runs_out_at = timer.when() - self._within + within
-            self._within = within
-            self._timer = self.consumer._link.loop.call_at(runs_out_at, self._run_out)
+            expires_at = timer.when() - self._ack_within_s + within
+            self._ack_within_s = within
+            self._timer = self.consumer._link.loop.call_at(expires_at, self._expire)
 
-    def _run_out(self) -> None:
-        self.lose(f"it took longer than ack_within={self._within:g} s; long work calls `extend`")
+    def _expire(self) -> None:
+        self.lose(
+            f"it took longer than ack_within={self._ack_within_s:g} s; long work calls `extend`"
+        )
 
     def settle(
         self, *, done: list[int] | None = None, back: list[GivenBack] | None = None
     ) -> asyncio.Future[None]:
         """Tell the cluster what has become of messages, and wait for its answer."""
         self._awaited += len(done or ()) + len(back or ())
-        return asyncio.shield(self.note(done=done, back=back))
+        return asyncio.shield(self.report(done=done, back=back))
 
-    def note(
+    def report(
         self,
         *,
         begun: list[int] | None = None,
@@ -399,14 +401,14 @@ class ReceivedBatch:
         back: list[GivenBack] | None = None,
     ) -> asyncio.Future[None]:
         """Tell the cluster what has become of messages; the answer serves all of this turn."""
-        if self._next is None:
+        if self._next_request is None:
             consumer, loop = self.consumer, self.consumer._link.loop
-            self._next = MessageSettle(
+            self._next_request = MessageSettle(
                 consumer._namespace, consumer.group, self.session.id, self.token, [], [], []
             )
-            self._answer = consumer._await_answer(loop.create_future())
+            self._answer = consumer._track_request(loop.create_future())
             loop.call_soon(self._flush)
-        body = self._next
+        body = self._next_request
         body.begun += begun or ()
         body.done += done or ()
         body.back += back or ()
@@ -435,12 +437,12 @@ class ReceivedBatch:
         self.forget(message)
         if self.messages:
             self.start_timer()
-            answer.add_done_callback(self._learn_time)
-        return consumer._await_answer(answer)
+            answer.add_done_callback(self._on_ack_within)
+        return consumer._track_request(answer)
 
-    def _learn_time(self, call: asyncio.Future[ConsumerGroupResult]) -> None:
+    def _on_ack_within(self, call: asyncio.Future[ConsumerGroupResult]) -> None:
         if not call.cancelled() and call.exception() is None:
-            self.note_time(call.result().ack_within_ms)
+            self.update_ack_within(call.result().ack_within_ms)
 
     def keep(self, message: ReceivedMessage) -> None:
         """Put a message back whose request was refused, unless the batch has been lost since."""
@@ -459,11 +461,11 @@ class ReceivedBatch:
                 message._lose(reason)
                 back.append(GivenBack(message._number, is_unused=True))
         if back:
-            self.note(back=back)
+            self.report(back=back)
 
     def _flush(self) -> None:
-        assert self._next is not None
-        body, self._next, answer = self._next, None, self._answer
+        assert self._next_request is not None
+        body, self._next_request, answer = self._next_request, None, self._answer
         awaited, self._awaited = self._awaited, 0
         body.begun = [number for number in body.begun if number in self.messages]
         body.begun += self.consumer._begin_ahead(self, awaited)
@@ -474,13 +476,13 @@ class ReceivedBatch:
         except ClientClosed as error:  # in this very turn of the loop
             answer.set_exception(error)
             return
-        call.add_done_callback(partial(self._answered, answer))
+        call.add_done_callback(partial(self._on_answer, answer))
 
-    def _answered(self, answer: asyncio.Future[None], call: asyncio.Future[Any]) -> None:
+    def _on_answer(self, answer: asyncio.Future[None], call: asyncio.Future[Any]) -> None:
         error = None if call.cancelled() else call.exception()
         if isinstance(error, (NotHeld, NotFound)):
             self.lose(str(error))
-        self._learn_time(call)
+        self._on_ack_within(call)
         if answer.done():
             return
         if error is not None:
@@ -495,4 +497,4 @@ class ReceivedBatch:
         messages, self.messages = list(self.messages.values()), {}
         for message in messages:
             message._lose(reason)
-        self.consumer._dropped(self)
+        self.consumer._on_batch_lost(self)

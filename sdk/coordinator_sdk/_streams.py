@@ -70,36 +70,36 @@ class MessageStream(ClientStream[topics.TopicMessage]):
                 else:
                     self.owed += 1
             if headers:
-                self._note_seen(item)
+                self._advance_seen(item)
             self._notify()
         elif type(item) is topics.TopicGap:
-            self._gap(item)
+            self._handle_gap(item)
         else:
-            self._begun(item)
+            self._on_ready(item)
         self._establish()
 
-    def _begun(self, ready: topics.TopicReady) -> None:
+    def _on_ready(self, ready: topics.TopicReady) -> None:
         """From here on nothing may be missed, whatever happens to the connection."""
-        is_to_come = self._start == topics.TIME and self._position > ready.clock_ms
-        if self._start == topics.LATEST or is_to_come:
+        is_in_future = self._start == topics.TIME and self._position > ready.clock_ms
+        if self._start == topics.LATEST or is_in_future:
             self._start, self._position = topics.REVISION, ready.revision
         elif self._start == topics.LAST and not self._position:
             self._position = ready.revision
 
-    def _note_seen(self, item: topics.TopicMessages) -> None:
+    def _advance_seen(self, item: topics.TopicMessages) -> None:
         """Note how far a selection has come; others of the last revision may still follow."""
         seen = item.revision - 1 if item.messages else item.revision
         # Until the last message of each topic has come, an older one may follow a newer one.
         if self._start != topics.LAST or seen >= self._position:
             self.seen_revision = max(seen, self.seen_revision)
 
-    def _gap(self, gap: topics.TopicGap) -> None:
+    def _handle_gap(self, gap: topics.TopicGap) -> None:
         # Also downwards: a topic that was deleted and made anew may begin below what was seen.
         self.positions[gap.topic] = gap.first_sequence - 1
         if not self.gaps:
             self.set_exception(
                 TopicTruncated(
-                    _words_of(gap),
+                    _describe_gap(gap),
                     topic=gap.topic,
                     first_sequence=gap.first_sequence,
                     after_sequence=gap.after_sequence,
@@ -117,11 +117,11 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         seen = self.positions.get(topic, 0)
         if first - 1 <= seen:
             return False
-        self._gap(topics.TopicGap(topic, first, seen))
+        self._handle_gap(topics.TopicGap(topic, first, seen))
         return True
 
 
-def _words_of(gap: topics.TopicGap) -> str:
+def _describe_gap(gap: topics.TopicGap) -> str:
     """Tell people what is missing."""
     last, seen = gap.first_sequence - 1, gap.after_sequence
     if seen > last:
@@ -153,7 +153,7 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
         super().__init__()
         self._namespace, self._service = namespace, service
         self._statuses = frozenset(statuses)
-        self._is_known = False
+        self._has_snapshot = False
         self._instances: list[services.Instance] = []
         """By service and name."""
 
@@ -163,12 +163,12 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
     def deliver(self, raw: Raw) -> None:
         item = services.ServiceWatch.decode_item(raw)
         if type(item) is services.ServiceSnapshot:
-            instances = sorted(filter(self._is_wanted, item.instances), key=_place)
-            is_changed = instances != self._instances or not self._is_known
-            self._instances, self._is_known = instances, True
+            instances = sorted(filter(self._is_wanted, item.instances), key=_sort_key)
+            is_changed = instances != self._instances or not self._has_snapshot
+            self._instances, self._has_snapshot = instances, True
         else:
-            changes = [self._take(instance) for instance in item.changed]
-            changes += [self._drop((gone.service, gone.instance)) for gone in item.removed]
+            changes = [self._upsert(instance) for instance in item.changed]
+            changes += [self._remove((gone.service, gone.instance)) for gone in item.removed]
             is_changed = any(changes)
         if is_changed:
             self.items.append((item.revision, self._instances.copy()))
@@ -180,13 +180,13 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
     def _is_wanted(self, instance: services.Instance) -> bool:
         return instance.status in self._statuses or "*" in self._statuses
 
-    def _take(self, instance: services.Instance) -> bool:
+    def _upsert(self, instance: services.Instance) -> bool:
         """Take in an instance as it is now; tells whether the list has changed."""
-        place, instances = _place(instance), self._instances
+        key, instances = _sort_key(instance), self._instances
         if not self._is_wanted(instance):
-            return self._drop(place)
-        index = bisect_left(instances, place, key=_place)
-        if index == len(instances) or _place(instances[index]) != place:
+            return self._remove(key)
+        index = bisect_left(instances, key, key=_sort_key)
+        if index == len(instances) or _sort_key(instances[index]) != key:
             instances.insert(index, instance)
         elif instances[index] == instance:
             return False
@@ -194,15 +194,15 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
             instances[index] = instance
         return True
 
-    def _drop(self, place: tuple[str, str]) -> bool:
-        index = bisect_left(self._instances, place, key=_place)
-        if index == len(self._instances) or _place(self._instances[index]) != place:
+    def _remove(self, key: tuple[str, str]) -> bool:
+        index = bisect_left(self._instances, key, key=_sort_key)
+        if index == len(self._instances) or _sort_key(self._instances[index]) != key:
             return False
         del self._instances[index]
         return True
 
 
-def _place(instance: services.Instance) -> tuple[str, str]:
+def _sort_key(instance: services.Instance) -> tuple[str, str]:
     return instance.service, instance.instance
 
 

@@ -39,7 +39,7 @@ class Unused:
         if self._made_at is None or self._is_finalizing():
             return
         (code, line, variables, is_sync), self._made_at = self._made_at, None
-        if self._may_be_kept and not _is_running(code, line):
+        if self._may_be_kept and not _is_executing(code, line):
             return
         text = self._left_undone()
         if is_sync:
@@ -49,7 +49,7 @@ class Unused:
         self._warn(text, RuntimeWarning, code.co_filename, line, name, registry)
 
 
-def _is_running(code: CodeType, line: int) -> bool:
+def _is_executing(code: CodeType, line: int) -> bool:
     """Tell whether this thread is at a line, be it in a call."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None:

@@ -34,26 +34,26 @@ class Work:
     def __init__(self, function: Any, *, is_async: bool) -> None:
         if inspect.iscoroutine(function):
             function.close()
-            raise _refused(
+            raise _invalid_work(
                 f"got the coroutine {function.__name__}(): pass the function itself, without "
                 "brackets; it is called only where the job runs"
             )
         if not callable(function):
-            raise _refused(f"expected a function, got {function!r}")
+            raise _invalid_work(f"expected a function, got {function!r}")
         self.name: str = _name_of(function)
         self._function = function
         if is_async and not may_be_async(function):
-            raise _refused(
+            raise _invalid_work(
                 f"{self.name} is not asynchronous, and would stop the event loop: define it with "
                 f"`async def`, or pass `lambda: asyncio.to_thread({self.name.split('.')[-1]})`"
             )
         self._is_async = is_async
         if not is_async and is_coroutine_function(function):
-            raise self._is_asynchronous()
+            raise self._asynchronous_error()
         self._takes_run = _takes_run(function, self.name)
 
-    def _is_asynchronous(self) -> InvalidRequest:
-        return _refused(
+    def _asynchronous_error(self) -> InvalidRequest:
+        return _invalid_work(
             f"{self.name} is asynchronous: use `coordinator_sdk.Client`, or pass "
             f"`lambda: asyncio.run({self.name.split('.')[-1]}())`"
         )
@@ -67,7 +67,7 @@ class Work:
         answer = self._function(run) if self._takes_run else self._function()
         if not self._is_async and inspect.iscoroutine(answer):  # as of a lambda: nothing is done
             answer.close()
-            raise self._is_asynchronous()
+            raise self._asynchronous_error()
         return answer
 
     async def start(self, run: object) -> Any:
@@ -78,7 +78,7 @@ class Work:
         """
         awaitable = self.call(run)
         if not isinstance(awaitable, Awaitable):
-            raise _refused(
+            raise _invalid_work(
                 f"{self.name} gave {type(awaitable).__name__}, which cannot be awaited: it has to "
                 "give a coroutine, such as `asyncio.to_thread(function)`"
             )
@@ -184,7 +184,7 @@ def text_of(error: BaseException) -> str:
     return "".join(c if c.isprintable() or c in "\t\n" else "?" for c in text)
 
 
-def _refused(why: str) -> InvalidRequest:
+def _invalid_work(why: str) -> InvalidRequest:
     return InvalidRequest(f"work: {why}", field="work")
 
 
@@ -194,15 +194,15 @@ def _without_partials(function: Any) -> Any:
     return function
 
 
-def _bare(function: Any) -> Any:
+def _unwrap(function: Any) -> Any:
     """Take off what `functools` and decorators have put around a function."""
     return inspect.unwrap(_without_partials(function))
 
 
 def _name_of(function: Any) -> str:
-    bare = _bare(function)
-    name = getattr(bare, "__qualname__", type(bare).__qualname__)
-    module = getattr(bare, "__module__", "")
+    unwrapped = _unwrap(function)
+    name = getattr(unwrapped, "__qualname__", type(unwrapped).__qualname__)
+    module = getattr(unwrapped, "__module__", "")
     return f"{module}.{name}" if module else str(name)
 
 
@@ -213,17 +213,20 @@ def is_coroutine_function(function: Any) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(call)
 
 
-def is_made_async(function: Any) -> bool:
+def wraps_coroutine_function(function: Any) -> bool:
     """Tell whether a function is asynchronous, or a decorator has made it of one that is.
 
     Then it may be either: a decorator can await what it was given, or wait for it.
     """
-    return is_coroutine_function(function) or is_coroutine_function(_bare(function))
+    return is_coroutine_function(function) or is_coroutine_function(_unwrap(function))
 
 
 def may_be_async(function: Any) -> bool:
     """Tell whether calling a function may give a coroutine: of a lambda nobody knows."""
-    return is_made_async(function) or getattr(_bare(function), "__name__", "") == "<lambda>"
+    return (
+        wraps_coroutine_function(function)
+        or getattr(_unwrap(function), "__name__", "") == "<lambda>"
+    )
 
 
 def _takes_run(function: Callable[..., Any], name: str) -> bool:
@@ -238,7 +241,7 @@ def _takes_run(function: Callable[..., Any], name: str) -> bool:
         except TypeError:
             continue
         return bool(arguments)
-    raise _refused(
+    raise _invalid_work(
         f"{name}{signature} needs more than one argument: it is called without any, or with the "
         "run; give it the others with `functools.partial`"
     )
@@ -265,7 +268,7 @@ class _EnclosingJobs:
             self._live.discard(job)  # What the work has left behind may ask for its outcome.
             self._jobs.reset(token)
 
-    def refuse(self, namespace: str, name: str) -> None:
+    def check_deadlock(self, namespace: str, name: str) -> None:
         """Refuse a job that would wait for itself.
 
         Raises:

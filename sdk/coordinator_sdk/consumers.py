@@ -38,13 +38,13 @@ if TYPE_CHECKING:
 
 __all__ = ["Consumers", "Consumer", "ReceivedMessage"]
 
-LETTERS_AT_ONCE = 100
+LETTERS_PER_REQUEST = 100
 ACK_WITHIN_MS = (1000, 86_400_000)
 TRIES = (1, 1000)
 """What the cluster accepts, from and to."""
 
 
-def beginning(start: str, since: datetime | timedelta | None) -> tuple[str, int]:
+def start_position(start: str, since: datetime | timedelta | None) -> tuple[str, int]:
     """Give where a consumer group begins, as the cluster takes it: a word, and a time for `TIME`.
 
     Raises:
@@ -93,7 +93,7 @@ def group_settings(
     settings = ConsumerGroupSet(
         namespace, group, pattern or "", start, ack_within_ms, tries, ordered_by
     )
-    settings.start, settings.since_ms = beginning(start, since)
+    settings.start, settings.since_ms = start_position(start, since)
     settings.headers = None if headers is None else facts(headers, "headers")
     settings.hold = None if hold is None else bool(hold)
     return settings
@@ -223,8 +223,8 @@ class Consumers(Grants[ConsumerGroupInfo]):
         if letters is None:
             letters = [letter.id for letter in await self.dead_letters(name)]
         ids, count = texts(letters, "letters"), 0
-        for start in range(0, len(ids), LETTERS_AT_ONCE):
-            body = request(self._namespace, name, ids[start : start + LETTERS_AT_ONCE])
+        for start in range(0, len(ids), LETTERS_PER_REQUEST):
+            body = request(self._namespace, name, ids[start : start + LETTERS_PER_REQUEST])
             count += (await self._link.call(body)).count
         return count
 
@@ -255,8 +255,8 @@ class Consumers(Grants[ConsumerGroupInfo]):
             NotFound: There is no such group.
             Conflict: It has dead letters: replay or drop them first.
         """
-        where = beginning(start, since)
-        return await self._link.call(ConsumerGroupRewind(self._namespace, name, *where))
+        position = start_position(start, since)
+        return await self._link.call(ConsumerGroupRewind(self._namespace, name, *position))
 
     async def remove(self, name: str) -> ConsumerGroupResult:
         """Remove a group with its positions and dead letters; the messages stay in their topics.

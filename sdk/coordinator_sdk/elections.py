@@ -52,7 +52,7 @@ class Leadership(Replaceable):
 
     _kind = "elections"
     _noun = "leadership"
-    _lost_error = LeadershipLost
+    _lost_error_type = LeadershipLost
     _release_request = ElectionResign
     _cancel_request = ElectionCancel
     _ticket_request = ElectionTicket
@@ -98,7 +98,7 @@ class Leadership(Replaceable):
             result = await self._link.call(request)
         except NotHeld as error:
             self._lose(str(error))
-            raise self._loss() from error
+            raise self._lost_error() from error
         self._value = proclaimed
         return result
 
@@ -111,9 +111,9 @@ class Leadership(Replaceable):
             OutcomeUnknown: No answer came within 5 s. It is given up as soon as the cluster can
                 be reached, or ends with its session.
         """
-        await self._give_back_for_certain()
+        await self._release_or_raise()
 
-    def _acquire_request(self, session: int, timeout_ms: int | None) -> ElectionCampaign:
+    def _make_acquire(self, session: int, timeout_ms: int | None) -> ElectionCampaign:
         return ElectionCampaign(
             self._namespace,
             self.name,

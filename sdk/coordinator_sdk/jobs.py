@@ -70,7 +70,7 @@ class Run(Held):
 
     _kind = "jobs"
     _noun = "job"
-    _lost_error = JobLost
+    _lost_error_type = JobLost
 
     def __init__(self, jobs: Jobs, name: str, work: str, timeout: float | None, ttl: float) -> None:
         super().__init__(jobs, name, f"run-{random.getrandbits(64):016x}")
@@ -79,7 +79,7 @@ class Run(Held):
         self._timeout = timeout
         self._ttl = ttl
         self._task: asyncio.Task[Any] | None = None
-        self._ending: JobFinish | None = None
+        self._finish_request: JobFinish | None = None
         self._outcome: bytes = b"null"
 
     def check(self) -> None:
@@ -89,9 +89,9 @@ class Run(Held):
             JobLost: It was lost, or has ended.
         """
         if not self.held:
-            raise self._loss()
+            raise self._lost_error()
 
-    def _not_held(self) -> NotHeld:
+    def _not_held_error(self) -> NotHeld:
         return NotHeld(f"job {self.name!r} is not run by this process", name=self.name)
 
     # ------------------------------------------------------------- beginning it
@@ -114,7 +114,7 @@ class Run(Held):
                     if self._token:
                         return
                     if job.runner is not None:
-                        job = await self._ended(job.runner, deadline)
+                        job = await self._wait_for_runner(job.runner, deadline)
                     if job.last is not None:
                         break
         except TimeoutError:
@@ -122,7 +122,7 @@ class Run(Held):
                 f"job {self.name!r} has no outcome after {timeout:g} s: no answer came",
                 name=self.name,
             ) from None
-        self._take(job.last)
+        self._adopt_outcome(job.last)
 
     async def _start(self) -> JobInfo:
         """Ask for the job; gives how it stands."""
@@ -151,7 +151,7 @@ class Run(Held):
                 session.attach(self)
             return answer.job
 
-    async def _ended(self, runner: JobRunner, deadline: float | None) -> JobInfo:
+    async def _wait_for_runner(self, runner: JobRunner, deadline: float | None) -> JobInfo:
         """Wait until a run that goes on elsewhere has ended.
 
         Returns:
@@ -178,7 +178,7 @@ class Run(Held):
             job.last = None  # The run was lost without an outcome.
         return job
 
-    def _take(self, last: JobRun) -> None:
+    def _adopt_outcome(self, last: JobRun) -> None:
         """Take over how the job ended elsewhere."""
         if last.state != DONE:
             raise JobFailed(
@@ -202,20 +202,20 @@ class Run(Held):
                 f"its outcome cannot be kept: {error}. Return None, or what JSON has (numbers, "
                 "texts, lists, dicts); put anything else under a key, and return the key"
             )
-            self._ending = self._finish(b"null", text)
+            self._finish_request = self._make_finish(b"null", text)
             raise JobFailed(
                 f"job {self.name!r} has run, but {text}. The next call runs it again",
                 name=self.name,
                 error=text,
             ) from None
         self._outcome = outcome
-        self._ending = self._finish(outcome, None)
+        self._finish_request = self._make_finish(outcome, None)
 
     def _fail(self, error: Exception) -> None:
         """Have the run kept as failed, with the text of an exception."""
-        self._ending = self._finish(b"null", text_of(error))
+        self._finish_request = self._make_finish(b"null", text_of(error))
 
-    def _finish(self, outcome: bytes, error: str | None) -> JobFinish:
+    def _make_finish(self, outcome: bytes, error: str | None) -> JobFinish:
         assert self._session is not None
         return JobFinish(
             self._namespace, self.name, self._session.id, self._owner, self._token, outcome, error
@@ -231,21 +231,21 @@ class Run(Held):
         if not self._token or session is None:
             return
         try:
-            if self._ending is None:
+            if self._finish_request is None:
                 self._abandon()
             else:
-                await self._send(self._ending)
+                await self._send_finish(self._finish_request)
         finally:
             session.detach(self)
             self._token = 0
 
-    async def _send(self, ending: JobFinish) -> None:
+    async def _send_finish(self, request: JobFinish) -> None:
         """Have the cluster keep the outcome; goes on for as long as the run lives."""
-        losing: asyncio.Future[Any] = asyncio.ensure_future(self.lost.wait())
+        lost: asyncio.Future[Any] = asyncio.ensure_future(self.lost.wait())
         try:
             while not self.lost.is_set():
-                answer: asyncio.Future[Any] = self._link.firm_call(ending, NO_TIMEOUT)
-                await asyncio.wait({answer, losing}, return_when=asyncio.FIRST_COMPLETED)
+                answer: asyncio.Future[Any] = self._link.firm_call(request, NO_TIMEOUT)
+                await asyncio.wait({answer, lost}, return_when=asyncio.FIRST_COMPLETED)
                 if not answer.done():
                     answer.add_done_callback(note_failure)
                     break
@@ -261,8 +261,8 @@ class Run(Held):
                     self._abandon()
                     raise
         finally:
-            losing.cancel()
-        raise self._loss()
+            lost.cancel()
+        raise self._lost_error()
 
     def _abandon(self) -> None:
         """Let somebody else run the job, however long the cluster is away."""
@@ -283,7 +283,7 @@ class Run(Held):
         if self._task is not None:
             self._task.cancel(f"job {self.name!r} was lost: {reason}")
 
-    def _loss(self) -> JobLost:
+    def _lost_error(self) -> JobLost:
         return JobLost(
             f"the run of job {self.name!r} was lost: {self.reason_lost or 'it has ended'}; whoever "
             "asks next gets the outcome, if that arrived in time, or runs the job again",
@@ -298,23 +298,23 @@ class Run(Held):
         caller = asyncio.current_task()
         assert caller is not None
         cancelling = caller.cancelling()
-        self._task = asyncio.ensure_future(self._work_on(work))
+        self._task = asyncio.ensure_future(self._call_work(work))
         try:
             value = await self._task
         except asyncio.CancelledError:
             if self.lost.is_set() and caller.cancelling() == cancelling:
-                raise self._loss() from None
+                raise self._lost_error() from None
             raise
         except Exception as error:
             if self.lost.is_set():
-                raise self._loss() from error
+                raise self._lost_error() from error
             self._fail(error)
             raise
         finally:
             self._task = None
         self._succeed(value)
 
-    async def _work_on(self, work: Work) -> Any:
+    async def _call_work(self, work: Work) -> Any:
         with enclosing_jobs.enter(self._namespace, self.name):
             return await work.start(self)
 
@@ -331,7 +331,7 @@ class Jobs(Grants[JobInfo]):
 
     def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
         super().__init__(link, sessions, namespace)
-        self._works: dict[str, str] = {}
+        self._function_names: dict[str, str] = {}
 
     async def once(
         self,
@@ -379,7 +379,7 @@ class Jobs(Grants[JobInfo]):
             InvalidRequest: ``work`` is no asynchronous function, or another one than before.
         """
         function = Work(work, is_async=True)
-        enclosing_jobs.refuse(self._namespace, name)
+        enclosing_jobs.check_deadlock(self._namespace, name)
         run = self._run(name, function.name, timeout, ttl)
         await run._begin()
         if run.token:
@@ -400,14 +400,14 @@ class Jobs(Grants[JobInfo]):
         """
         check_timeout(timeout)
         check_ttl(ttl)
-        if self._works.setdefault(name, work) != work:
+        if self._function_names.setdefault(name, work) != work:
             raise InvalidRequest(
-                f"name: job {name!r} runs {self._works[name]} in this program, and cannot run "
-                f"{work} as well: give that a name of its own",
+                f"name: job {name!r} runs {self._function_names[name]} in this program, and cannot "
+                f"run {work} as well: give that a name of its own",
                 field="name",
             )
-        if len(self._works) > NAMES_KEPT:
-            del self._works[next(iter(self._works))]
+        if len(self._function_names) > NAMES_KEPT:
+            del self._function_names[next(iter(self._function_names))]
         return Run(self, name, work, timeout, ttl)
 
     async def forget(self, name: str, *, token: int = 0) -> JobResult:

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
 
 __all__ = ["KV", "KeyWatch"]
 
-_ASK_AGAIN_SECONDS: Final = 0.02
+_PROGRESS_RETRY_SECONDS: Final = 0.02
 
 SortBy = Literal["key", "version", "create", "mod", "value"]
 SORT_TARGETS = {target.name.lower(): target for target in SortTarget}
@@ -401,22 +401,22 @@ class KeyWatch(Reader[Event]):
                 raise stream.error
             if stream.closed or not self._opened:
                 raise ClientClosed("the watch is not open")
-            stream_id, stream.noticed = stream.id, 0
+            stream_id, stream.progress_revision = stream.id, 0
             if stream.ready and stream_id:
                 try:
                     await self._link.call(Progress(stream_id))
                 except InvalidRequest:
                     if stream.id == stream_id and not stream.done():
                         raise
-                if stream.noticed:
-                    return stream.noticed
+                if stream.progress_revision:
+                    return stream.progress_revision
             # It is being opened again, or stands behind: that takes what a connection takes.
-            await asyncio.sleep(_ASK_AGAIN_SECONDS)
+            await asyncio.sleep(_PROGRESS_RETRY_SECONDS)
 
     async def open(self) -> Self:
         """Open the watch and wait until the server has confirmed it."""
         if self._resync and self._revisions is None:
-            await self._learn()
+            await self._load_initial_keys()
         return await super().open()
 
     def __anext__(self) -> Coroutine[Any, Any, Event]:
@@ -425,7 +425,7 @@ class KeyWatch(Reader[Event]):
     async def _next_or_resync(self) -> Event:
         """The next event, also if history that would come next is gone."""
         if self._revisions is None:
-            await self._learn()
+            await self._load_initial_keys()
         while True:
             event = await self._next_or_synthetic()
             assert self._revisions is not None
@@ -446,7 +446,7 @@ class KeyWatch(Reader[Event]):
                 return event
         return self._synthetic.popleft()
 
-    async def _learn(self) -> None:
+    async def _load_initial_keys(self) -> None:
         """Find out which keys exist before the watch begins."""
         self._made_at = None
         start = self._stream.next_revision

@@ -63,24 +63,24 @@ class Lease:
         Raises:
             LeaseNotFound: It has ended already.
         """
-        self._let_go()
+        self._stop_renewing()
         return await self._leases.revoke(self.id)
 
     async def info(self, *, keys: bool = False) -> LeaseInfo:
         """How long it lives on, and with ``keys`` what hangs on it."""
         return await self._leases.ttl(self.id, keys=keys)
 
-    def _keep(self, sent_at: float) -> None:
+    def _start_renewing(self, sent_at: float) -> None:
         """Begin to renew it in the background."""
         link = self._leases._link
-        self._renewal = link.renewals.add(self.id, self.ttl, sent_at, self._changed)
+        self._renewal = link.renewals.add(self.id, self.ttl, sent_at, self._on_renewal_change)
         link.look_by(self._renewal.next_at)
 
-    def _changed(self, renewal: Renewal) -> None:
+    def _on_renewal_change(self, renewal: Renewal) -> None:
         if renewal.state == LOST:
-            self._let_go()
+            self._stop_renewing()
 
-    def _let_go(self) -> None:
+    def _stop_renewing(self) -> None:
         """Stop renewing it."""
         self._leases._link.renewals.remove(self.id)
         self.lost.set()
@@ -90,7 +90,7 @@ class Lease:
 
     async def __aexit__(self, *exc: object) -> None:
         if not self.lost.is_set():
-            self._let_go()  # without an answer it ends with its TTL
+            self._stop_renewing()  # without an answer it ends with its TTL
             with contextlib.suppress(CoordinatorError):
                 await self._leases._link.firm_call(LeaseRevoke(self.id), LEAVE_SECONDS)
 
@@ -158,5 +158,5 @@ class Leases(ClientPart):
         )
         granted = Lease(self, result.lease, result.ttl_ms / 1000)
         if keepalive:
-            granted._keep(sent_at)
+            granted._start_renewing(sent_at)
         return granted

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 from weakref import WeakValueDictionary
 
 from ._arguments import check_seconds, check_timeout, to_milliseconds
-from ._decorators import inside_async_with
+from ._decorators import wrap_in_async_with
 from ._grants.grants import Grants
-from ._grants.limit_batches import Pace, Spender
+from ._grants.limit_batches import BatchPool, LimitRate
 from ._unused import Unused, made_here
 from .errors import InvalidRequest
 from .protocol.limits import (
@@ -47,7 +47,7 @@ class Used(Unused):
         self.units = units
         self._budget = budget
         self._timeout = timeout
-        self._spender: Spender | None = None
+        self._pool: BatchPool | None = None
         self._batch: Batch | None = None
         self._used = units
 
@@ -68,15 +68,15 @@ class Used(Unused):
 
     async def __aenter__(self) -> Self:
         self._made_at = None
-        if self._spender is not None:
+        if self._pool is not None:
             raise InvalidRequest(f"limit {self._budget.name!r}: call `take` once for each body")
-        self._spender = self._budget._spender()
-        self._batch = await self._spender.take(self.units, self._timeout)
+        self._pool = self._budget._pool()
+        self._batch = await self._pool.take(self.units, self._timeout)
         return self
 
     async def __aexit__(self, *exc: object) -> None:
-        assert self._spender is not None
-        self._spender.give_back(self._batch, self.units, self._used)
+        assert self._pool is not None
+        self._pool.finish_call(self._batch, self.units, self._used)
 
 
 class Budget:
@@ -89,12 +89,12 @@ class Budget:
         name: Name of the limit.
     """
 
-    def __init__(self, limits: RateLimits, name: str, pace: Pace, away: str) -> None:
+    def __init__(self, limits: RateLimits, name: str, pace: LimitRate, away: str) -> None:
         self.name = name
         self._limits = limits
         self._pace = pace
         self._away = away
-        self._kept: Spender | None = None
+        self._kept: BatchPool | None = None
 
     def take(self, units: int = 1, *, timeout: float | None = None) -> Used:
         """Take units for a call, waiting until there are enough.
@@ -117,8 +117,8 @@ class Budget:
 
     async def __aenter__(self) -> Self:
         """Take one unit."""
-        spender = self._spender()
-        spender.give_back(await spender.take(1, None), 1, 1)
+        pool = self._pool()
+        pool.finish_call(await pool.take(1, None), 1, 1)
         return self
 
     async def __aexit__(self, *exc: object) -> None:
@@ -130,15 +130,15 @@ class Budget:
         Raises:
             InvalidRequest: It is an ordinary function.
         """
-        return inside_async_with(lambda: self, function, f"limit {self.name!r}")
+        return wrap_in_async_with(lambda: self, function, f"limit {self.name!r}")
 
-    def _spender(self) -> Spender:
+    def _pool(self) -> BatchPool:
         """Give what all budgets of this name in this process share."""
         self._limits._link.loop  # noqa: B018 - in another event loop it gets another connection
-        spender = self._kept
-        if spender is None or not spender.is_of(self._limits._link):
-            spender = self._kept = self._limits._spender(self.name, self._pace, self._away)
-        return spender
+        pool = self._kept
+        if pool is None or not pool.uses(self._limits._link):
+            pool = self._kept = self._limits._pool(self.name, self._pace, self._away)
+        return pool
 
     def __repr__(self) -> str:
         pace = self._pace
@@ -154,7 +154,7 @@ class RateLimits(Grants[LimitInfo]):
 
     def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
         super().__init__(link, sessions, namespace)
-        self._spenders: WeakValueDictionary[tuple[Any, ...], Spender] = WeakValueDictionary()
+        self._pools: WeakValueDictionary[tuple[Any, ...], BatchPool] = WeakValueDictionary()
 
     def rate(
         self,
@@ -187,7 +187,7 @@ class RateLimits(Grants[LimitInfo]):
             InvalidRequest: There is no such rate.
         """
         check_seconds(per, "per")
-        pace = Pace(rate, to_milliseconds(per, "per"), rate if burst is None else burst)
+        pace = LimitRate(rate, to_milliseconds(per, "per"), rate if burst is None else burst)
         check_rate(pace.rate, pace.per_ms, pace.burst)
         if away not in (STOP, SHARE):
             raise InvalidRequest(f"away: {STOP!r} or {SHARE!r}, not {away!r}", field="away")
@@ -217,13 +217,13 @@ class RateLimits(Grants[LimitInfo]):
 
     def _give_back(self) -> None:
         """Tell the cluster what was used of batches, when the client is closed."""
-        for spender in list(self._spenders.values()):
-            if spender.is_of(self._link):
-                spender.give_all_back()
+        for pool in list(self._pools.values()):
+            if pool.uses(self._link):
+                pool.flush()
 
-    def _spender(self, name: str, pace: Pace, away: str) -> Spender:
+    def _pool(self, name: str, pace: LimitRate, away: str) -> BatchPool:
         key = self._link, name, pace, away
-        spender = self._spenders.get(key)
-        if spender is None:
-            spender = self._spenders[key] = Spender(self, name, pace, goes_on=away == SHARE)
-        return spender
+        pool = self._pools.get(key)
+        if pool is None:
+            pool = self._pools[key] = BatchPool(self, name, pace, continues_offline=away == SHARE)
+        return pool

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 
 from msgspec.structs import replace
 
-from ._decorators import inside_async_with, made_again
+from ._decorators import remembers_factory, wrap_in_async_with
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
@@ -68,12 +68,12 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _Taken(Grant):
+class _Acquirable(Grant):
     """What is taken and given back: a lock, or permits of a semaphore."""
 
-    _lost_error = LockLost
+    _lost_error_type = LockLost
     _reason = ""
-    _again: Callable[[], Self]
+    _factory: Callable[[], Self]
 
     async def acquire(self, timeout: float | None = None) -> Self:
         """Take it, waiting in the queue if need be.
@@ -112,7 +112,7 @@ class _Taken(Grant):
             return False
         return True
 
-    async def _try_for(self, body: object) -> bool:
+    async def _try_acquire_for(self, caller: object) -> bool:
         """The same for a thread, which is the body."""
         return await self.try_acquire()
 
@@ -123,7 +123,9 @@ class _Taken(Grant):
             InvalidRequest: It is an ordinary function.
         """
         self._made_at = None
-        return inside_async_with(lambda: self._again()._for_call(), function, self._full_name)
+        return wrap_in_async_with(
+            lambda: self._factory()._with_own_owner(), function, self._full_name
+        )
 
     async def release(self, *, wait: bool = True) -> None:
         """Give it back; the next in the queue has it in the same moment.
@@ -139,10 +141,10 @@ class _Taken(Grant):
             OutcomeUnknown: No answer came within 5 s. It is given back as soon as the cluster
                 can be reached, or ends with its session.
         """
-        await self._give_back_for_certain(wait=wait)
+        await self._release_or_raise(wait=wait)
 
 
-class Lock(_Taken, Replaceable):
+class Lock(_Acquirable, Replaceable):
     """A lock that one owner in the whole cluster holds at a time, or several share.
 
     Made by `Locks.lock`. Use it in ``async with``: it is taken at the start and given back at the
@@ -189,25 +191,25 @@ class Lock(_Taken, Replaceable):
             UpgradeNeeded: Some member of the cluster is of a release that cannot share locks.
         """
         self.check()
-        if self._is_token_unsure:  # The answer to an earlier try was lost.
+        if self._is_token_in_doubt:  # The answer to an earlier try was lost.
             ticket = await self._link.call(LockTicket(self._namespace, self.name, self._ticket))
             self._ticket_changed(ticket)
             self.check()
         assert self._session is not None
-        before = self._is_token_unsure, self._is_shared_now
+        before = self._is_token_in_doubt, self._is_shared_now
         request = LockShare(self._namespace, self.name, self._session.id, self._owner, self._token)
-        self._is_token_unsure = self._is_shared_now = True
+        self._is_token_in_doubt = self._is_shared_now = True
         try:
             ticket = await self._link.call(request)
         except NotHeld as error:
             self._lose(str(error))
-            raise self._loss() from error
+            raise self._lost_error() from error
         except NotApplied as error:
-            self._is_token_unsure, self._is_shared_now = before
+            self._is_token_in_doubt, self._is_shared_now = before
             if isinstance(error, UnknownOperation):
-                raise self._explained(error) from error
+                raise self._as_upgrade_needed(error) from error
             raise
-        self._is_token_unsure = False
+        self._is_token_in_doubt = False
         self._ticket_changed(ticket)
 
     async def txn(
@@ -241,13 +243,13 @@ class Lock(_Taken, Replaceable):
             WouldDeadlock: This owner has it or waits for it already.
             OutcomeUnknown: No answer came; it may have been applied.
         """
-        return await self._run(Txn(list(compare), list(success), list(failure)))
+        return await self._run_txn(Txn(list(compare), list(success), list(failure)))
 
-    async def _run(self, txn: Txn, body: object = None) -> TxnResult:
+    async def _run_txn(self, txn: Txn, caller: object = None) -> TxnResult:
         """The same for a task or thread, which is the body."""
         self._made_at = None
-        is_quick = self._state == FREE and not self.shared and self._health is None
-        if is_quick and is_of_single_keys(txn):
+        is_one_step = self._state == FREE and not self.shared and self._health is None
+        if is_one_step and is_of_single_keys(txn):
             request = LockTxn(self._namespace, self.name, txn, list(self._names[1:]))
             try:
                 return await self._link.call(request)
@@ -256,18 +258,18 @@ class Lock(_Taken, Replaceable):
             except Conflict as error:
                 if type(error) not in (Conflict, UpgradeNeeded):
                     raise
-        await self._acquire(body=body)
+        await self._acquire(caller=caller)
         try:
             txn.guard = self.guard()
             return await self._link.call(txn)
         finally:
             with contextlib.suppress(LockLost):
-                await self._give_back(wait=False)
+                await self._release(wait=False)
 
     def _ticket_failed(self, error: Exception) -> None:
-        super()._ticket_failed(self._explained(error))
+        super()._ticket_failed(self._as_upgrade_needed(error))
 
-    def _explained(self, error: Exception) -> Exception:
+    def _as_upgrade_needed(self, error: Exception) -> Exception:
         if isinstance(error, UnknownOperation):
             return UpgradeNeeded(
                 f"{self._full_name} can't be shared, or taken with others: the member is of an "
@@ -283,10 +285,10 @@ class Lock(_Taken, Replaceable):
             return "; take it alone from the start, and `share` it once that is enough"
         return "; make both with `reentrant=True` if one body may take it again"
 
-    def _acquire_request(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
+    def _make_acquire(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
         self._is_shared_now, hello = self.shared, self._link.hello
-        is_new = self.shared or self._is_set
-        if is_new and hello is not None and SHARED_LOCKS not in hello.features:
+        needs_shared_locks = self.shared or self._is_set
+        if needs_shared_locks and hello is not None and SHARED_LOCKS not in hello.features:
             # An older member would overlook what is new, but refuses a request that it can't know.
             return LockShare(self._namespace, self.name, session, self._owner, 1)
         return LockAcquire(
@@ -338,8 +340,8 @@ class LockSet(Lock):
     def _names(self) -> tuple[str, ...]:
         return self.names
 
-    def _acquire_request(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
-        request = super()._acquire_request(session, timeout_ms)
+    def _make_acquire(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
+        request = super()._make_acquire(session, timeout_ms)
         if isinstance(request, LockAcquire):
             request.also = list(self.names[1:])
         return request
@@ -354,66 +356,66 @@ class ReentrantLock(Lock):
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._times_again = 0
-        self._first: ReentrantLock | None = None
+        self._reentries = 0
+        self._outer: ReentrantLock | None = None
         """Whose grant this object uses, if it was taken by another one before."""
-        self._others: list[ReentrantLock] = []
+        self._nested: list[ReentrantLock] = []
         """Those that use the grant of this one."""
 
     @property
     def asked_to_leave(self) -> LeaveRequest:
         """Whether somebody wants the lock to be handed over; the same for all that use a grant."""
-        return super().asked_to_leave if self._first is None else self._first.asked_to_leave
+        return super().asked_to_leave if self._outer is None else self._outer.asked_to_leave
 
-    def _take_again(self, body: object) -> bool:
+    def _reenter(self, caller: object) -> bool:
         """Take it once more if this body has it, and tell whether it has.
 
         Raises:
             WouldDeadlock: The body shares it, and wants it alone now.
         """
         self._made_at = None
-        taken = self._sessions.bodies.get(body, ())
-        held = [grant for grant in taken if grant.held and self._is_same(grant)]
-        if not held or not isinstance(first := held[-1], ReentrantLock):
+        taken = self._sessions.bodies.get(caller, ())
+        held = [grant for grant in taken if grant.held and self._overlaps(grant)]
+        if not held or not isinstance(outer := held[-1], ReentrantLock):
             return False
-        if first._is_shared_now and not self.shared:
-            raise self._deadlock(first)
-        if first is not self and self._first is not first:
+        if outer._is_shared_now and not self.shared:
+            raise self._deadlock_error(outer)
+        if outer is not self and self._outer is not outer:
             if self._state != FREE:
                 return False
-            self._first, self._state = first, HELD
-            self._session, self._owner, self._token = first._session, first._owner, first._token
+            self._outer, self._state = outer, HELD
+            self._session, self._owner, self._token = outer._session, outer._owner, outer._token
             self.lost.clear()
             self.reason_lost = ""
-            first._others.append(self)
-        self._times_again += 1
+            outer._nested.append(self)
+        self._reentries += 1
         return True
 
-    def _leave_once(self) -> bool:
+    def _exit_nested(self) -> bool:
         """Give it back once, and tell whether the body still has it."""
-        if not self._times_again:
+        if not self._reentries:
             return False
-        self._times_again -= 1
-        if self._first is not None and not self._times_again:
-            self._first._others.remove(self)
-            self._let_go()
+        self._reentries -= 1
+        if self._outer is not None and not self._reentries:
+            self._outer._nested.remove(self)
+            self._detach()
             self._token = 0
         return True
 
-    def _let_go(self) -> None:
-        self._first, self._state, self._times_again = None, FREE, 0
+    def _detach(self) -> None:
+        self._outer, self._state, self._reentries = None, FREE, 0
 
     def _lose(self, reason: str) -> None:
         super()._lose(reason)
-        self._times_again = 0
-        self._end_others(reason)
+        self._reentries = 0
+        self._lose_nested(reason)
 
-    def _end_others(self, reason: str) -> None:
-        others, self._others = self._others, []
-        for other in others:
-            other._let_go()
-            other.reason_lost = reason
-            other.lost.set()
+    def _lose_nested(self, reason: str) -> None:
+        nested, self._nested = self._nested, []
+        for lock in nested:
+            lock._detach()
+            lock.reason_lost = reason
+            lock.lost.set()
 
     async def share(self) -> None:
         """Go on with others who share the lock; see `Lock.share`.
@@ -421,7 +423,7 @@ class ReentrantLock(Lock):
         Raises:
             WouldDeadlock: A body around this one still needs it alone.
         """
-        if self._times_again or self._others:
+        if self._reentries or self._nested:
             raise WouldDeadlock(
                 f"lock {self.name!r} was taken more than once, and the body around may still need "
                 "it alone: share it there",
@@ -429,46 +431,46 @@ class ReentrantLock(Lock):
             )
         await super().share()
 
-    async def _acquire(self, timeout: float | None = None, body: object = None) -> None:
-        body = body or asyncio.current_task()
-        if not self._take_again(body):
-            await super()._acquire(timeout, body)
-            self._note_body(body)
+    async def _acquire(self, timeout: float | None = None, caller: object = None) -> None:
+        caller = caller or asyncio.current_task()
+        if not self._reenter(caller):
+            await super()._acquire(timeout, caller)
+            self._register_caller(caller)
 
-    async def _try_for(self, body: object) -> bool:
-        if self._take_again(body):
+    async def _try_acquire_for(self, caller: object) -> bool:
+        if self._reenter(caller):
             return True
         if not await self.try_acquire():
             return False
-        self._end_body()
-        self._note_body(body)
+        self._unregister_caller()
+        self._register_caller(caller)
         return True
 
-    async def _give_back(self, *, wait: bool = True) -> bool:
-        if self._leave_once():
+    async def _release(self, *, wait: bool = True) -> bool:
+        if self._exit_nested():
             return True
-        self._end_others("it was given back by the body around")
-        self._end_body()
-        return await super()._give_back(wait=wait)
+        self._lose_nested("it was given back by the body around")
+        self._unregister_caller()
+        return await super()._release(wait=wait)
 
-    async def _enter(self, body: object) -> None:
-        await self._acquire(body=body)
+    async def _enter(self, caller: object) -> None:
+        await self._acquire(caller=caller)
 
     async def _leave(self, *_: object) -> None:
-        if not self._leave_once():
+        if not self._exit_nested():
             await super()._leave()
 
     async def __aenter__(self) -> Self:
-        if self._take_again(asyncio.current_task()):
+        if self._reenter(asyncio.current_task()):
             return self
         return await super().__aenter__()
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if not self._leave_once():
+        if not self._exit_nested():
             await super().__aexit__(kind, error, trace)
 
 
-class Semaphore(_Taken):
+class Semaphore(_Acquirable):
     """Permits of a semaphore, of which there are as many as its limit; made by `Locks.semaphore`.
 
     Use it like a `Lock`, in ``async with``: the permits are taken at the start and given back at
@@ -490,10 +492,10 @@ class Semaphore(_Taken):
     limit = 1
     permits = 1
 
-    def _is_barred_by(self, held: list[Grant]) -> bool:
+    def _is_blocked_by(self, held: list[Grant]) -> bool:
         return self.permits + sum(s.permits for s in held if isinstance(s, Semaphore)) > self.limit
 
-    def _acquire_request(self, session: int, timeout_ms: int | None) -> SemaphoreAcquire:
+    def _make_acquire(self, session: int, timeout_ms: int | None) -> SemaphoreAcquire:
         return SemaphoreAcquire(
             self._namespace,
             self.name,
@@ -517,7 +519,7 @@ class Locks(HandsOver[LockInfo]):
     _list_request = LockList
     _hand_over_request = LockHandOver
 
-    @made_again
+    @remembers_factory
     def lock(
         self,
         name: str,
@@ -567,7 +569,7 @@ class Locks(HandsOver[LockInfo]):
             lock._health = health_check(check, every, failures)
         return made_here(lock)
 
-    @made_again
+    @remembers_factory
     def all(
         self,
         *names: str,
@@ -619,7 +621,7 @@ class Locks(HandsOver[LockInfo]):
             locks._health = health_check(check, every, failures)
         return made_here(locks)
 
-    @made_again
+    @remembers_factory
     def semaphore(
         self,
         name: str,
@@ -678,8 +680,8 @@ class Locks(HandsOver[LockInfo]):
             NotHeld: Somebody holds it, but not with this token or ticket.
         """
         hello = self._link.hello
-        is_known = hello is not None and SHARED_LOCKS in hello.features
-        if ticket and not token and not is_known:
+        knows_tickets = hello is not None and SHARED_LOCKS in hello.features
+        if ticket and not token and not knows_tickets:
             # Older members overlook the ticket, but not the token. No grant has token 1.
             state = await self._link.call(LockTicket(self._namespace, name, ticket))
             token = state.token or 1

@@ -57,9 +57,9 @@ __all__ = ["ScheduledRun", "Schedules"]
 _log = logging.getLogger("coordinator_sdk")
 
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
-AGAIN_SECONDS = 1.0
+RETRY_SECONDS = 1.0
 """How long a worker waits before it asks the cluster again that could not answer."""
-REFUSED_SECONDS = 30.0
+RETRY_DENIED_SECONDS = 30.0
 """The same for one that has no right to the schedule: somebody may give it that."""
 
 
@@ -78,7 +78,7 @@ class ScheduledRun(Grant):
 
     _kind = "schedules"
     _noun = "run"
-    _lost_error = JobLost
+    _lost_error_type = JobLost
     _cancel_request = ScheduleCancel
     _ticket_request = ScheduleTicket
 
@@ -90,18 +90,18 @@ class ScheduledRun(Grant):
         self.tries: int = 0
         self._joined = joined
         self._has_begun = False
-        self._ending = (STOPPED, "the worker was stopped")
+        self._result = (STOPPED, "the worker was stopped")
 
-    def _acquire_request(self, session: int, timeout_ms: int | None) -> ScheduleJoin:
+    def _make_acquire(self, session: int, timeout_ms: int | None) -> ScheduleJoin:
         return ScheduleJoin(
             self._namespace, self.name, session, self._owner, self._ticket, timeout_ms, follow=True
         )
 
-    def _release(self, session: Session) -> ScheduleCancel | ScheduleFinish:
+    def _make_release(self, session: Session) -> ScheduleCancel | ScheduleFinish:
         if not self._has_begun:  # it uses up no try
             return ScheduleCancel(self._namespace, self.name, self._ticket)
         return ScheduleFinish(
-            self._namespace, self.name, session.id, self._owner, self._token, *self._ending
+            self._namespace, self.name, session.id, self._owner, self._token, *self._result
         )
 
     def _ticket_changed(self, ticket: TicketState) -> None:
@@ -112,10 +112,10 @@ class ScheduledRun(Grant):
     async def _perform(self, work: Work) -> None:
         """Call the function, and note how that ended."""
         schedule = await self._link.call(ScheduleGet(self._namespace, self.name))
-        mine = next((run for run in schedule.runs if run.token == self._token), None)
-        if mine is None:
+        run_info = next((run for run in schedule.runs if run.token == self._token), None)
+        if run_info is None:
             return  # It was lost meanwhile, and whoever has it is told by other means.
-        self.planned, self.tries = planned_of(mine), mine.tries
+        self.planned, self.tries = planned_of(run_info), run_info.tries
         self._has_begun = True
         task = asyncio.current_task()
         try:
@@ -123,11 +123,11 @@ class ScheduledRun(Grant):
         except (Exception, asyncio.CancelledError) as error:
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
                 raise  # Else the function has cancelled itself, which is its own failure.
-            self._ending = (FAILED, text_of(error))
+            self._result = (FAILED, text_of(error))
             if not self.lost.is_set():
                 _log.error("schedule %r: the run failed", self.name, exc_info=error)
         else:
-            self._ending = (DONE, "")
+            self._result = (DONE, "")
 
 
 def planned_of(run: ScheduledRunInfo) -> datetime:
@@ -169,16 +169,16 @@ class Worker:
                     self.joined.exception()  # it has been told
                 if isinstance(error, InvalidRequest):
                     return
-                await asyncio.sleep(REFUSED_SECONDS)
+                await asyncio.sleep(RETRY_DENIED_SECONDS)
             except ClientClosed:
                 return
             except JobLost as error:
                 _log.warning("schedule %r: %s", name, error)
             except CoordinatorError as error:
                 _log.warning("schedule %r: trying again: %s", name, error)
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(RETRY_SECONDS)
 
-    def end(self, task: asyncio.Task[None]) -> None:
+    def on_task_done(self, task: asyncio.Task[None]) -> None:
         """Tell of a mistake that has ended the worker, and leave nobody waiting for it."""
         if not task.cancelled() and (error := task.exception()) is not None:
             _log.error("%s has ended", task.get_name(), exc_info=error)
@@ -258,7 +258,7 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
         )
 
         def serve(function: FunctionT) -> FunctionT:
-            self._serve(definition, Work(function, is_async=True), ttl)
+            self._register(definition, Work(function, is_async=True), ttl)
             return function
 
         return serve
@@ -316,7 +316,7 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
 
     # ------------------------------------------------------------- the functions of this process
 
-    def _serve(self, definition: ScheduleSet, work: Work, ttl: float) -> None:
+    def _register(self, definition: ScheduleSet, work: Work, ttl: float) -> None:
         name = definition.name
         if name in self._names:
             raise InvalidRequest(f"name: schedule {name!r} has a function already", field="name")
@@ -328,7 +328,7 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
         worker = Worker(self, definition, work, ttl, loop.create_future())
         task = loop.create_task(worker.serve(), name=f"schedule-{definition.name}")
         self._workers[definition.name] = worker
-        task.add_done_callback(worker.end)
+        task.add_done_callback(worker.on_task_done)
         return task
 
 

@@ -67,7 +67,7 @@ class Session:
         id: int,
         ttl: float,
         sent_at: float,
-        living: dict[int, Session],
+        live_sessions: dict[int, Session],
     ) -> None:
         self.id = id
         self.lost: asyncio.Event = asyncio.Event()
@@ -76,10 +76,10 @@ class Session:
         self._is_closed = False
         self._moving: list[asyncio.Future[Any]] = []
         self._dependents: dict[Dependent, None] = {}
-        self._living = living
+        self._live_sessions = live_sessions
         """Those of its client that are not lost, by id."""
-        living[id] = self
-        self._renewal = link.renewals.add(id, ttl, sent_at, self._changed)
+        live_sessions[id] = self
+        self._renewal = link.renewals.add(id, ttl, sent_at, self._on_renewal_change)
         link.look_by(self._renewal.next_at)
 
     @property
@@ -132,25 +132,25 @@ class Session:
         """Take `attach` back."""
         self._dependents.pop(dependent, None)
 
-    def _changed(self, renewal: Renewal) -> None:
+    def _on_renewal_change(self, renewal: Renewal) -> None:
         if renewal.state != LOST:
             return
         self._link.renewals.remove(self.id)
-        self._living.pop(self.id, None)
+        self._live_sessions.pop(self.id, None)
         self.lost.set()
         dependents, self._dependents = list(self._dependents), {}
         if not (self._is_closed or self._link.closing or self._link.closed):
-            self._tell([title for dependent in dependents if (title := dependent._title)])
+            self._report_loss([title for dependent in dependents if (title := dependent._title)])
         moves = [dependent.session_lost(renewal.reason) for dependent in dependents]
         if not self.is_ended:  # should it live after all, let others have what hangs on it
             self._moving = [move for move in moves if move is not None]
             if self._moving:
                 self._link.renewals.leaving[self.id] = self.ttl
             for move in self._moving:
-                move.add_done_callback(self._moved)
-            self._moved()
+                move.add_done_callback(self._close_if_moved)
+            self._close_if_moved()
 
-    def _tell(self, lost: list[str]) -> None:
+    def _report_loss(self, lost: list[str]) -> None:
         """Say that it is lost, and what with it."""
         self._link.journal.tell(
             "session_lost",
@@ -160,7 +160,7 @@ class Session:
             lost=lost,
         )
 
-    def _moved(self, _: object = None) -> None:
+    def _close_if_moved(self, _: object = None) -> None:
         """End it in the cluster, once nothing moves to another session any more.
 
         An instance that lives would else be gone for a moment.

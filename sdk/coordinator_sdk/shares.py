@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = ["OwnParts", "Share"]
 
-AGAIN_SECONDS = 0.5
+RETRY_SECONDS = 0.5
 """Pause after something failed that will pass."""
 
 
@@ -42,9 +42,9 @@ def division(parts: int, members: int) -> tuple[frozenset[int], ...]:
     for rank in range(1, min(parts, members)):
         taken = []
         for _ in range(parts // (rank + 1)):
-            size, former = sizes[0]
-            taken.append(shares[former].pop())
-            heapreplace(sizes, (size + 1, former))
+            size, donor = sizes[0]
+            taken.append(shares[donor].pop())
+            heapreplace(sizes, (size + 1, donor))
         shares.append(taken)
         heappush(sizes, (-len(taken), rank))
     return tuple(map(frozenset, shares)) + (frozenset(),) * (members - len(shares))
@@ -62,28 +62,28 @@ class OwnParts(dict[int, Lock]):
         self.changed: asyncio.Event = asyncio.Event()
 
 
-class _Sharer(GroupMember):
+class _ShareMember(GroupMember):
     """The membership behind a share; tells of everything that happens to it."""
 
-    tell: Callable[[], None]
+    on_change: Callable[[], None]
 
     def _wake(self) -> None:
         super()._wake()
-        self.tell()
+        self.on_change()
 
 
-class _Part(Lock):
+class _PartLock(Lock):
     """The lock of one part; tells of everything that happens to it."""
 
-    tell: Callable[[], None]
+    on_change: Callable[[], None]
 
     def _ticket_changed(self, ticket: TicketState) -> None:
         super()._ticket_changed(ticket)
-        self.tell()
+        self.on_change()
 
     def _lose(self, reason: str) -> None:
         super()._lose(reason)
-        self.tell()
+        self.on_change()
 
 
 class _Holdings:
@@ -93,13 +93,13 @@ class _Holdings:
         self.closed = asyncio.Event()
         self._groups, self._name, self._count = groups, name, parts
         self._ttl, self._reason = ttl, reason
-        self._member = _Sharer(groups, name, None, ttl, None, None)
+        self._member = _ShareMember(groups, name, None, ttl, None, None)
         self._member._parts, self._member._reason = parts, reason
-        self._member.tell = self._note
-        self._parts: dict[int, _Part] = {}
-        self._leaving: list[_Part] = []
-        self._tasks: dict[_Part, asyncio.Task[None]] = {}
-        self._last: OwnParts | None = None
+        self._member.on_change = self._on_change
+        self._parts: dict[int, _PartLock] = {}
+        self._leaving: list[_PartLock] = []
+        self._tasks: dict[_PartLock, asyncio.Task[None]] = {}
+        self._published: OwnParts | None = None
         self._change = asyncio.Event()
         self._closing = asyncio.Lock()
         self._is_joining = False
@@ -114,20 +114,20 @@ class _Holdings:
             StopAsyncIteration: It was closed.
         """
         leaving, self._leaving = self._leaving, []
-        await asyncio.shield(self._give_back(leaving))
-        last = self._last
+        await asyncio.shield(self._release(leaving))
+        last = self._published
         is_due = last is None or last.changed.is_set()
         while not self.closed.is_set():
             self._change.clear()
             if last is not None and not all(part.held for part in last.values()):
-                return self._tell({number: part for number, part in last.items() if part.held})
-            wanted = await self._wanted()
+                return self._publish({number: part for number, part in last.items() if part.held})
+            wanted = await self._join_and_assign()
             if self.closed.is_set():
                 break
             if last is not None and not wanted.issuperset(last):
                 # Others wait for it: have the work on it ended before asking for more.
-                return self._tell({number: last[number] for number in wanted & last.keys()})
-            await self._ask_for(wanted)
+                return self._publish({number: last[number] for number in wanted & last.keys()})
+            await self._request_parts(wanted)
             if self.closed.is_set():
                 break
             if self._failure is not None:
@@ -136,33 +136,33 @@ class _Holdings:
             if all(part.held or part.position for part in self._parts.values()):
                 held = {number: part for number, part in self._parts.items() if part.held}
                 if is_due or last is None or held.keys() != last.keys():
-                    return self._tell(held)
+                    return self._publish(held)
             await self._change.wait()
         await self.close()  # What this step has taken meanwhile.
         raise StopAsyncIteration
 
-    def _tell(self, parts: dict[int, Any]) -> OwnParts:
-        for number in (self._last or {}).keys() - parts.keys():
+    def _publish(self, parts: dict[int, Any]) -> OwnParts:
+        for number in (self._published or {}).keys() - parts.keys():
             self._leaving.append(self._parts.pop(number))
-        self._last = OwnParts(dict(sorted(parts.items())))
-        self._note()
-        return self._last
+        self._published = OwnParts(dict(sorted(parts.items())))
+        self._on_change()
+        return self._published
 
-    def _note(self) -> None:
+    def _on_change(self) -> None:
         """Something has happened; see whether the last set still is the right one."""
         self._change.set()
-        last, member = self._last, self._member
+        last, member = self._published, self._member
         if last is not None and not last.changed.is_set():
-            wanted = self._share() if member.held else frozenset[int]()
+            wanted = self._assigned_parts() if member.held else frozenset[int]()
             held = {number for number, part in self._parts.items() if part.held}
             if self._leaving or held != last.keys() or wanted != self._parts.keys():
                 last.changed.set()
 
-    def _share(self) -> frozenset[int]:
-        news = self._member._news
-        return division(self._count, news.members)[news.rank] if news.generation else frozenset()
+    def _assigned_parts(self) -> frozenset[int]:
+        state = self._member._group_state
+        return division(self._count, state.members)[state.rank] if state.generation else frozenset()
 
-    async def _wanted(self) -> frozenset[int]:
+    async def _join_and_assign(self) -> frozenset[int]:
         """Tell which parts this process should have; joins the others if it has to."""
         while not self._member.held and not self.closed.is_set():
             self._is_joining = True
@@ -171,45 +171,47 @@ class _Holdings:
             except CoordinatorError as error:
                 if not may_ask_again(error):
                     raise
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(RETRY_SECONDS)
             finally:
                 self._is_joining = False
-        return self._share()
+        return self._assigned_parts()
 
     # ------------------------------------------------------------- taking and giving back
 
-    async def _ask_for(self, wanted: frozenset[int]) -> None:
+    async def _request_parts(self, wanted: frozenset[int]) -> None:
         """Queue for the parts that this process should have, and for no others."""
         unwanted = [self._parts.pop(number) for number in self._parts.keys() - wanted]
-        await asyncio.shield(self._give_back(unwanted))
+        await asyncio.shield(self._release(unwanted))
         for number in sorted(wanted - self._parts.keys()):
-            part = _Part(self._groups, f"{self._name}/{number}", None, self._ttl, None, None)
-            part._reason, part.tell = self._reason, self._note
-            part._wanted_owner = part._owner = part_owner(self._member.owner, part._serial)
+            part = _PartLock(self._groups, f"{self._name}/{number}", None, self._ttl, None, None)
+            part._reason, part.on_change = self._reason, self._on_change
+            part._given_owner = part._owner = part_owner(self._member.owner, part._serial)
             self._parts[number] = part
-            self._tasks[part] = self._groups._link.loop.create_task(self._take(number, part))
+            self._tasks[part] = self._groups._link.loop.create_task(
+                self._acquire_part(number, part)
+            )
 
-    async def _take(self, number: int, part: _Part) -> None:
+    async def _acquire_part(self, number: int, part: _PartLock) -> None:
         try:
             await part._acquire()
         except CoordinatorError as error:
             if may_ask_again(error):
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(RETRY_SECONDS)
             else:
                 self._failure = error
             if self._parts.get(number) is part:
                 del self._parts[number]
         finally:
             del self._tasks[part]
-            self._note()
+            self._on_change()
 
-    async def _give_back(self, parts: list[_Part]) -> None:
+    async def _release(self, parts: list[_PartLock]) -> None:
         """Let the next owner have some parts, or stop waiting for them."""
         tasks = [self._tasks[part] for part in parts if part in self._tasks]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        held = [part._give_back() for part in parts if part.held]
+        held = [part._release() for part in parts if part.held]
         await asyncio.gather(*held, return_exceptions=True)
 
     async def close(self) -> None:
@@ -218,10 +220,10 @@ class _Holdings:
         async with self._closing:
             parts = [*self._leaving, *self._parts.values()]
             self._leaving, self._parts = [], {}
-            self._note()
-            await self._give_back(parts)
+            self._on_change()
+            await self._release(parts)
             if self._member.held and not self._is_joining:  # Else the step that joins leaves.
-                await self._member._give_back()
+                await self._member._release()
 
 
 class Share(Unused):

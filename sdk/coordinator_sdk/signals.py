@@ -114,7 +114,7 @@ class Question:
     """
 
     def __init__(
-        self, link: ClusterConnection, namespace: str, question: TopicQuestion, until: float
+        self, link: ClusterConnection, namespace: str, question: TopicQuestion, deadline: float
     ) -> None:
         self.topic: str = question.topic
         self.payload: bytes = question.payload
@@ -122,13 +122,13 @@ class Question:
         self._link = link
         self._namespace = namespace
         self._name = question.question
-        self._until = until
+        self._deadline = deadline
         self._is_answered = False
 
     @property
     def remaining(self) -> float:
         """For how many seconds more its caller waits; 0 if nobody does any more."""
-        return max(0.0, self._until - now())
+        return max(0.0, self._deadline - now())
 
     @property
     def answered(self) -> bool:
@@ -147,7 +147,7 @@ class Question:
         Raises:
             NotHeld: It has its answer.
         """
-        answer = self._reply(
+        answer = self._make_reply(
             payload=to_bytes(payload, "payload"), headers=facts(headers, "headers")
         )
         await self._send(answer)
@@ -161,9 +161,9 @@ class Question:
         Raises:
             NotHeld: It has its answer.
         """
-        await self._send(self._reply(error=reason or "no reason was given"))
+        await self._send(self._make_reply(error=reason or "no reason was given"))
 
-    def _reply(self, **fields: Any) -> TopicReply:
+    def _make_reply(self, **fields: Any) -> TopicReply:
         return TopicReply(self._namespace, self.topic, self._name, **fields)
 
     async def _send(self, answer: TopicReply) -> None:
@@ -188,19 +188,19 @@ class Question:
         if error is None:
             await self.reply()
         else:
-            self._return(error)
+            self._abandon(error)
 
-    def _return(self, error: BaseException | None) -> None:
+    def _abandon(self, error: BaseException | None) -> None:
         """Tell its caller of an error, without waiting for anything."""
         if not self._is_answered:
             self._is_answered = True
             text = text_of(error) if isinstance(error, Exception) else "the work was stopped"
-            self._link.send_and_forget(self._reply(error=text), GRACE_SECONDS)
+            self._link.send_and_forget(self._make_reply(error=text), GRACE_SECONDS)
 
-    def _give_back(self) -> None:
+    def _pass_on(self) -> None:
         """Let somebody else answer it."""
         self._is_answered = True
-        self._link.send_and_forget(self._reply(is_unused=True), GRACE_SECONDS)
+        self._link.send_and_forget(self._make_reply(is_unused=True), GRACE_SECONDS)
 
     def __repr__(self) -> str:
         return f"<Question {self.topic!r}>"
@@ -220,17 +220,17 @@ class Questions(Reader[Question]):
         super().__init__(link, QuestionStream(body))
         self._namespace = body.namespace
         self._pattern = body.pattern
-        self._at_hand: Question | None = None
+        self._current: Question | None = None
 
     async def __anext__(self) -> Question:
         while True:
             question = self._question(*await self._next())
             if question.remaining:
-                self._at_hand = question
+                self._current = question
                 return question
 
-    def _question(self, question: TopicQuestion, until: float) -> Question:
-        return Question(self._link, self._namespace, question, until)
+    def _question(self, question: TopicQuestion, deadline: float) -> Question:
+        return Question(self._link, self._namespace, question, deadline)
 
     async def handle(
         self, function: Callable[[Question], Awaitable[Bytes | None]], *, workers: int = 1
@@ -282,13 +282,13 @@ class Questions(Reader[Question]):
             unread.append(self._question(*items.popleft()))
         if not (self._link.closed or self._stream.done()):
             for question in unread:
-                question._give_back()
+                question._pass_on()
         await super().close()
 
     async def __aexit__(self, *exc: object) -> None:
         for error in exc:
-            if isinstance(error, BaseException) and self._at_hand is not None:
-                self._at_hand._return(error)
+            if isinstance(error, BaseException) and self._current is not None:
+                self._current._abandon(error)
         await self.close()
 
     def __repr__(self) -> str:
@@ -373,11 +373,11 @@ class SignalCalls(ClientPart):
             facts(headers, "headers"),
             to_milliseconds(timeout, "timeout"),
         )
-        until = now() + timeout
+        deadline = now() + timeout
         try:
             return await self._link.call_once(body, timeout + GRACE_SECONDS)
         except ConnectionLost as error:
-            kind = OutcomeUnknown if now() < until else AnswerTimeout
+            kind = OutcomeUnknown if now() < deadline else AnswerTimeout
             raise kind(f"{error}; the request may have been handled") from error
 
     def serve(self, pattern: str, *, name: str = "", credit: int = CREDIT_ITEMS) -> Questions:

@@ -49,12 +49,12 @@ from ._blocking.portal import Portal
 from ._blocking.signals import Listener, Question, Questions
 from ._blocking.with_blocks import (
     EnteredWrapper,
-    Iteration,
     OpenableWrapper,
     OpenedWrapper,
-    Reading,
+    SyncIterator,
+    SyncStream,
     WithBlock,
-    leaving,
+    tracked_exit,
 )
 from ._blocking.wrappers import (
     Attribute,
@@ -63,14 +63,14 @@ from ._blocking.wrappers import (
     SyncWrapper,
     arguments_of,
     blocking,
+    closing,
+    creating,
     direct,
-    ending,
     explained_by,
-    immediate,
-    making,
+    in_loop,
     opening,
 )
-from ._decorators import inside_with
+from ._decorators import wrap_in_with
 from ._grants.grants import Grant as _Grant
 from ._grants.grants import Held as _Held
 from ._key_events import Event
@@ -114,7 +114,7 @@ __all__ = [
 
 HeldT = TypeVar("HeldT", bound=_Held)
 GrantT = TypeVar("GrantT", bound=_Grant)
-TakenT = TypeVar("TakenT", bound=_locks._Taken)
+AcquirableT = TypeVar("AcquirableT", bound=_locks._Acquirable)
 T = TypeVar("T")
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 
@@ -130,7 +130,7 @@ class Session(OpenedWrapper[_sessions.Session]):
     alive = Attribute(bool)
     is_ended = Attribute(bool)
     lost = SignalAttribute()
-    close = ending(_sessions.Session.close)
+    close = closing(_sessions.Session.close)
 
 
 @explained_by(_leases.Lease)
@@ -142,7 +142,7 @@ class Lease(OpenedWrapper[_leases.Lease]):
     state = Attribute(str)
     lost = SignalAttribute()
     keepalive = blocking(_leases.Lease.keepalive)
-    revoke = ending(_leases.Lease.revoke)
+    revoke = closing(_leases.Lease.revoke)
     info = blocking(_leases.Lease.info)
 
 
@@ -162,7 +162,7 @@ class Registration(OpenedWrapper[_services.Registration]):
     drain = blocking(_services.Registration.drain)
     maintenance = blocking(_services.Registration.maintenance)
     passing = blocking(_services.Registration.passing)
-    deregister = ending(_services.Registration.deregister)
+    deregister = closing(_services.Registration.deregister)
 
 
 class _HeldWrapper(SyncWrapper[HeldT], Generic[HeldT]):
@@ -173,7 +173,7 @@ class _HeldWrapper(SyncWrapper[HeldT], Generic[HeldT]):
     held = Attribute(bool)
     lost = SignalAttribute()
     reason_lost = Attribute(str)
-    check = immediate(_Held.check)
+    check = in_loop(_Held.check)
 
     def guard(self) -> Guard:
         """The proof that it is held, for `KV.put` and other writes."""
@@ -190,34 +190,36 @@ class _GrantWrapper(_HeldWrapper[GrantT], EnteredWrapper[GrantT], Generic[GrantT
         inner, thread = self._inner, get_ident()
         return WithBlock(self._portal.background(), partial(inner._enter, thread), inner._leave)
 
-    def _take(self, timeout: float | None) -> Self:
+    def _acquire(self, timeout: float | None) -> Self:
         take = partial(self._inner._acquire, timeout, get_ident())
         self._portal.run(take, self._inner._leave)
         return self
 
 
-class _Taken(_GrantWrapper[TakenT], Generic[TakenT]):
+class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
     """What the wrappers of locks and of permits have in common."""
 
-    release = blocking(_locks._Taken.release, is_firm=True)
+    release = blocking(_locks._Acquirable.release, must_finish=True)
 
-    @explained_by(_locks._Taken.acquire)
+    @explained_by(_locks._Acquirable.acquire)
     def acquire(self, timeout: float | None = None) -> Self:
         """See the asynchronous method."""
-        return self._take(timeout)
+        return self._acquire(timeout)
 
-    @explained_by(_locks._Taken.try_acquire)
+    @explained_by(_locks._Acquirable.try_acquire)
     def try_acquire(self) -> bool:
         """See the asynchronous method."""
-        return self._portal.run(partial(self._inner._try_for, get_ident()), self._inner._leave)
+        return self._portal.run(
+            partial(self._inner._try_acquire_for, get_ident()), self._inner._leave
+        )
 
     def __call__(self, function: FunctionT) -> FunctionT:
         """Decorate a function, each call of which takes it anew, in whichever thread."""
-        return inside_with(self._like, function, self._inner._full_name)
+        return wrap_in_with(self._new_for_call, function, self._inner._full_name)
 
-    def _like(self) -> Self:
-        assert self._again is not None
-        return type(self)(self._portal, self._again()._for_call(), self._again)
+    def _new_for_call(self) -> Self:
+        assert self._factory is not None
+        return type(self)(self._portal, self._factory()._with_own_owner(), self._factory)
 
 
 class LeaveRequest(Signal):
@@ -240,7 +242,7 @@ class _Replaceable(_GrantWrapper[GrantT], Generic[GrantT]):
         return LeaveRequest(self._portal, inner.asked_to_leave)
 
 
-class Lock(_Taken[_locks.Lock], _Replaceable[_locks.Lock]):
+class Lock(_Acquirable[_locks.Lock], _Replaceable[_locks.Lock]):
     """A lock that one owner in the whole cluster holds at a time, or several share.
 
     Made by `Locks.lock`. Use it in ``with``: it is taken at the start and given back at the end,
@@ -263,7 +265,7 @@ class Lock(_Taken[_locks.Lock], _Replaceable[_locks.Lock]):
     ) -> TxnResult:
         """See the asynchronous method."""
         txn = Txn(list(compare), list(success), list(failure))
-        return self._portal.run(partial(self._inner._run, txn, get_ident()))
+        return self._portal.run(partial(self._inner._run_txn, txn, get_ident()))
 
 
 @explained_by(_locks.LockSet)
@@ -280,7 +282,7 @@ class LockSet(Lock):
 
 
 @explained_by(_locks.Semaphore)
-class Semaphore(_Taken[_locks.Semaphore]):
+class Semaphore(_Acquirable[_locks.Semaphore]):
     """See `coordinator_sdk.locks.Semaphore`."""
 
     limit = Attribute(int)
@@ -301,12 +303,12 @@ class Leadership(_Replaceable[_elections.Leadership]):
 
     value = Attribute(bytes)
     proclaim = blocking(_elections.Leadership.proclaim)
-    resign = blocking(_elections.Leadership.resign, is_firm=True)
+    resign = blocking(_elections.Leadership.resign, must_finish=True)
 
     @explained_by(_elections.Leadership.campaign)
     def campaign(self, timeout: float | None = None) -> Self:
         """See the asynchronous method."""
-        return self._take(timeout)
+        return self._acquire(timeout)
 
 
 class GroupMember(_GrantWrapper[_groups.GroupMember]):
@@ -347,7 +349,7 @@ class OwnParts(dict[int, Lock]):
 
 
 @explained_by(_shares.Share)
-class Share(Iteration[OwnParts]):
+class Share(SyncIterator[OwnParts]):
     """See `coordinator_sdk.shares.Share`."""
 
     def _wrap(self, item: _shares.OwnParts) -> OwnParts:
@@ -384,7 +386,7 @@ class Used(EnteredWrapper[_limits.Used]):
     """See `coordinator_sdk.limits.Used`."""
 
     units = Attribute(int)
-    actual = immediate(_limits.Used.actual)
+    actual = in_loop(_limits.Used.actual)
 
 
 class Budget(EnteredWrapper[_limits.Budget]):
@@ -395,15 +397,15 @@ class Budget(EnteredWrapper[_limits.Budget]):
     """
 
     name = Attribute(str)
-    take = making(_limits.Budget.take, Used)
+    take = creating(_limits.Budget.take, Used)
 
     def __call__(self, function: FunctionT) -> FunctionT:
         """Decorate a function, each call of which takes one unit."""
-        return inside_with(lambda: self, function, f"limit {self.name!r}")
+        return wrap_in_with(lambda: self, function, f"limit {self.name!r}")
 
 
 @explained_by(_kv.KeyWatch)
-class KeyWatch(Reading[Event]):
+class KeyWatch(SyncStream[Event]):
     """See `coordinator_sdk.kv.KeyWatch`."""
 
     next_revision = Attribute(int)
@@ -413,19 +415,19 @@ class KeyWatch(Reading[Event]):
 
 
 @explained_by(_elections.ElectionWatch)
-class ElectionWatch(Reading[ElectionChange]):
+class ElectionWatch(SyncStream[ElectionChange]):
     """See `coordinator_sdk.elections.ElectionWatch`."""
 
 
 @explained_by(_services.ServiceWatch)
-class ServiceWatch(Reading[list[Instance]]):
+class ServiceWatch(SyncStream[list[Instance]]):
     """See `coordinator_sdk.services.ServiceWatch`."""
 
     revision = Attribute(int)
 
 
 @explained_by(_topics.Subscription)
-class Subscription(Reading[TopicMessage]):
+class Subscription(SyncStream[TopicMessage]):
     """See `coordinator_sdk.topics.Subscription`."""
 
     positions = Attribute(dict[str, int])
@@ -476,7 +478,7 @@ class Cache(OpenableWrapper[_cache.Cache]):
 class KV(SyncWrapper[_kv.KV], covers=_kv.KV):
     """See `coordinator_sdk.kv.KV`."""
 
-    watch = making(_kv.KV.watch, KeyWatch)
+    watch = creating(_kv.KV.watch, KeyWatch)
 
 
 @explained_by(_leases.Leases)
@@ -501,7 +503,7 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
     """See `coordinator_sdk.services.Services`."""
 
     register = opening(_services.Services.register, Registration)
-    watch = making(_services.Services.watch, ServiceWatch)
+    watch = creating(_services.Services.watch, ServiceWatch)
     _client: Callable[[], Client | None]
 
     @explained_by(_services.Services.transport)
@@ -542,9 +544,9 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
 class Locks(SyncWrapper[_locks.Locks], covers=_locks.Locks):
     """See `coordinator_sdk.locks.Locks`."""
 
-    lock = making(_locks.Locks.lock, Lock)
-    all = making(_locks.Locks.all, LockSet)
-    semaphore = making(_locks.Locks.semaphore, Semaphore)
+    lock = creating(_locks.Locks.lock, Lock)
+    all = creating(_locks.Locks.all, LockSet)
+    semaphore = creating(_locks.Locks.semaphore, Semaphore)
 
 
 @explained_by(_semaphores.Semaphores)
@@ -556,8 +558,8 @@ class Semaphores(SyncWrapper[_semaphores.Semaphores], covers=_semaphores.Semapho
 class Elections(SyncWrapper[_elections.Elections], covers=_elections.Elections):
     """See `coordinator_sdk.elections.Elections`."""
 
-    lead = making(_elections.Elections.lead, Leadership)
-    observe = making(_elections.Elections.observe, ElectionWatch)
+    lead = creating(_elections.Elections.lead, Leadership)
+    observe = creating(_elections.Elections.observe, ElectionWatch)
 
 
 @explained_by(_jobs.Jobs)
@@ -582,8 +584,8 @@ class Jobs(SyncWrapper[_jobs.Jobs], covers=_jobs.Jobs):
 
         """
         function = Work(work, is_async=False)
-        enclosing_jobs.refuse(self._inner._namespace, name)
-        run = making(_jobs.Jobs._run, Run)(self, name, function.name, timeout, ttl)
+        enclosing_jobs.check_deadlock(self._inner._namespace, name)
+        run = creating(_jobs.Jobs._run, Run)(self, name, function.name, timeout, ttl)
         inner = run._inner
         with run:
             if inner.token:
@@ -601,17 +603,17 @@ class Jobs(SyncWrapper[_jobs.Jobs], covers=_jobs.Jobs):
 class Groups(SyncWrapper[_groups.Groups], covers=_groups.Groups):
     """See `coordinator_sdk.groups.Groups`."""
 
-    join = making(_groups.Groups.join, GroupMember)
-    share = making(_groups.Groups.share, Share)
-    latch = making(_groups.Groups.latch, Latch)
+    join = creating(_groups.Groups.join, GroupMember)
+    share = creating(_groups.Groups.share, Share)
+    latch = creating(_groups.Groups.latch, Latch)
 
 
 @explained_by(_topics.Topics)
 class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
     """See `coordinator_sdk.topics.Topics`."""
 
-    subscribe = making(_topics.Topics.subscribe, Subscription)
-    consume = making(_topics.Topics.consume, Consumer)
+    subscribe = creating(_topics.Topics.subscribe, Subscription)
+    consume = creating(_topics.Topics.consume, Consumer)
 
     @arguments_of(_topics.Topics.handler)
     @explained_by(_topics.Topics.handler)
@@ -625,8 +627,8 @@ class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
         wrap = partial(ReceivedMessage, self._portal)
         return handle_messages(self._portal, wrap, args, options)
 
-    listen = making(_topics.Topics.listen, Listener)
-    serve = making(_topics.Topics.serve, Questions)
+    listen = creating(_topics.Topics.listen, Listener)
+    serve = creating(_topics.Topics.serve, Questions)
 
 
 @explained_by(_discovery.Discovery)
@@ -688,7 +690,7 @@ class Latches(SyncWrapper[_latches.Latches], covers=_latches.Latches):
 class RateLimits(SyncWrapper[_limits.RateLimits], covers=_limits.RateLimits):
     """See `coordinator_sdk.limits.RateLimits`."""
 
-    rate = making(_limits.RateLimits.rate, Budget)
+    rate = creating(_limits.RateLimits.rate, Budget)
 
 
 @explained_by(_cluster.Cluster)
@@ -720,7 +722,7 @@ class Client(SyncWrapper[_client.Client]):
     @explained_by(_client.Client.__init__)
     def __init__(self, *endpoints: str, **options: Any) -> None:
         """See `coordinator_sdk.Client`."""
-        portal = Portal(partial(_make, *endpoints, **options))
+        portal = Portal(partial(_make_client, *endpoints, **options))
         super().__init__(portal, portal.client, lambda: portal.client)
         inner = portal.client
         self.kv = KV(portal, inner.kv, lambda: portal.client.kv)
@@ -748,7 +750,7 @@ class Client(SyncWrapper[_client.Client]):
     revision = Attribute(int)
     namespace = Attribute(str)
     age = Attribute(float)
-    cache = making(_client.Client.cache, Cache)
+    cache = creating(_client.Client.cache, Cache)
 
     @property
     @explained_by(_client.Client.leaderless)
@@ -774,22 +776,22 @@ class Client(SyncWrapper[_client.Client]):
         """End the client's sessions, connections and thread; takes a second at most."""
         self._portal.close()
 
-    def _want(self) -> Callable[..., None]:
+    def _prepare_exit(self) -> Callable[..., None]:
         self._portal.is_entered = True
         leave = partial(_close, self._portal)
-        self._portal.background().tie(leave, self._portal.closer())
+        self._portal.background().on_collected(leave, self._portal.closer())
         return leave
 
-    def _leave_now(self, *exc: object) -> None:
+    def _exit_directly(self, *exc: object) -> None:
         self.close()
 
     def __enter__(self) -> Self:
         return self.connect()
 
-    __exit__ = leaving(_want)
+    __exit__ = tracked_exit(_prepare_exit)
 
 
-def _make(*endpoints: str, **options: Any) -> _client.Client:
+def _make_client(*endpoints: str, **options: Any) -> _client.Client:
     """Make the asynchronous client behind one of this kind."""
     client = _client.Client(*endpoints, **options)
     client._link.entered_by = "with"

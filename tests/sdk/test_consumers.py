@@ -250,7 +250,7 @@ async def test_a_message_waits_for_room_for_what_it_brings(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """That uses up none of its tries, whether its body or its acknowledgement was refused."""
-    monkeypatch.setattr(_received, "NO_ROOM_MS", 1)
+    monkeypatch.setattr(_received, "NO_ROOM_DELAY_MS", 1)
     client = workers[0]
     await client.topics.create("billed", max_messages=1)
     await client.topics.publish("billed", "first")
@@ -349,7 +349,7 @@ async def test_handle_waits_for_no_acknowledgement(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """One worker has messages acknowledged many at a time; one whose answer is lost is logged."""
-    monkeypatch.setattr(_consumer, "AHEAD_SECONDS", 1000)
+    monkeypatch.setattr(_consumer, "PREFETCH_SECONDS", 1000)
     client, link, answers = workers[0], workers[0]._link, list[int]()
     firm_call: Any = link.firm_call
     are_handled = asyncio.Event()
@@ -423,7 +423,7 @@ async def test_what_is_settled_is_forgotten(workers: list[Client]) -> None:
                 if number % 2:
                     message.put("bill/forgotten", b"")
         assert not consumer._batches
-    assert not consumer._answers
+    assert not consumer._pending
     await client.kv.delete("bill/forgotten")
 
 
@@ -766,4 +766,4 @@ async def test_all_members_follow_how_long_a_message_may_take(workers: list[Clie
         async with second.topics.consume(**usual, ack_within=60):
             message = await anext(early)
             await message.extend()
-            assert message._batch._within == 60
+            assert message._batch._ack_within_s == 60

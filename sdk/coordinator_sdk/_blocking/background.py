@@ -27,14 +27,14 @@ SWEEP_SECONDS = 0.25
 """How long something may stay that was left without a word."""
 
 
-class Tether(weakref.ref[Any]):
+class CleanupRef(weakref.ref[Any]):
     """Tells the loop that something has gone, whatever happened to the thread that had it.
 
     Its callback is ``deque.append``: no line of Python, which an exception could prevent.
     """
 
-    __slots__ = ("is_in_use", "then")
-    then: Callable[[], None]
+    __slots__ = ("cleanup", "is_in_use")
+    cleanup: Callable[[], None]
     is_in_use: Callable[[], bool]
 
 
@@ -52,13 +52,13 @@ class Job(Generic[T]):
         self,
         work: Callable[[], Any],
         undo: Callable[[T], Coroutine[Any, Any, Any] | None] | None,
-        is_firm: bool,
+        must_finish: bool,
     ) -> None:
         self.error: BaseException | None = None
         self._work = work
         self._undo = undo
-        self._is_firm = is_firm
-        self._is_given_up = False
+        self._must_finish = must_finish
+        self._is_abandoned = False
         self._is_begun = False
         self._is_answered = False
         self._task: asyncio.Task[T] | None = None
@@ -73,12 +73,12 @@ class Job(Generic[T]):
     def begin(self, background: Background) -> None:
         """Do the work, in the loop."""
         background.jobs.discard(self)
-        if self._is_begun or self._is_given_up:
+        if self._is_begun or self._is_abandoned:
             return
         self._is_begun = True
         background.sweep()
-        if background.is_over:
-            self.fail(closed())
+        if background.is_stopped:
+            self.fail(closed_error())
             return
         try:
             outcome = self._work()
@@ -103,40 +103,40 @@ class Job(Generic[T]):
         self._is_answered = True
         self._unanswered.release()
 
-    def give_up(self, background: Background) -> None:
+    def abandon(self, background: Background) -> None:
         """Its thread was interrupted: take back what it has done, or will have; in the loop."""
-        if self._is_firm:
+        if self._must_finish:
             self.begin(background)
-        elif not self._is_given_up:
+        elif not self._is_abandoned:
             background.jobs.discard(self)
-            self._is_given_up = True
+            self._is_abandoned = True
             if self._is_answered:
                 if self.error is None:
-                    self._take_back(background)
+                    self._run_undo(background)
             elif self._task is not None:
                 self._task.cancel()
 
     def _finish(self, background: Background, task: asyncio.Task[T]) -> None:
         background.jobs.discard(self)
         if task.cancelled():
-            self.fail(closed())
+            self.fail(closed_error())
             return
         error = task.exception()
         if error is not None:
             self.fail(error)
             return
         self.value = task.result()
-        if self._is_given_up:
-            self._take_back(background)
+        if self._is_abandoned:
+            self._run_undo(background)
         self._answer()
 
-    def _take_back(self, background: Background) -> None:
+    def _run_undo(self, background: Background) -> None:
         undoing = None if self._undo is None else self._undo(self.value)
         if undoing is not None:
             background.spawn(undoing)
 
 
-def closed() -> ClientClosed:
+def closed_error() -> ClientClosed:
     """The error of whatever comes too late."""
     return ClientClosed("the client has been closed")
 
@@ -155,23 +155,23 @@ class Background:
         thread: The thread.
         generation: The process that it belongs to.
         jobs: What threads wait for.
-        is_over: Whether nothing new is begun.
+        is_stopped: Whether nothing new is begun.
     """
 
     def __init__(self) -> None:
         self.generation = PROCESS.generation
         self.jobs: set[Job[Any]] = set()
-        self.is_over = False
+        self.is_stopped = False
         self._is_ending = False
-        self._gone: deque[Tether] = deque()
-        self._tethers: dict[int, Tether] = {}
+        self._collected: deque[CleanupRef] = deque()
+        self._cleanup_refs: dict[int, CleanupRef] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._sweeper: asyncio.TimerHandle | None = None
         self.thread = ClientThread(target=self._serve, name="coordinator-client", daemon=True)
         self.loop = asyncio.new_event_loop()
 
     @property
-    def is_foreign(self) -> bool:
+    def is_inherited(self) -> bool:
         """Whether it belongs to the process that this one was forked from."""
         return self.generation != PROCESS.generation
 
@@ -180,23 +180,23 @@ class Background:
         work: Callable[[], Coroutine[Any, Any, T]],
         undo: Callable[[T], Coroutine[Any, Any, Any] | None] | None = None,
         *,
-        is_firm: bool = False,
+        must_finish: bool = False,
     ) -> T:
         """Do something in the loop, and wait for the outcome.
 
         Args:
             work: What to do.
             undo: Takes the result back, should the waiting thread be interrupted.
-            is_firm: Whether it is done even then.
+            must_finish: Whether it is done even then.
 
         Raises:
             ClientClosed: The client has been closed, or the interpreter is shutting down.
         """
         if sys.is_finalizing():
             raise ClientClosed("the interpreter is shutting down: nothing can be sent any more")
-        job = Job(work, undo, is_firm)
+        job = Job(work, undo, must_finish)
         if threading.current_thread() is self.thread:
-            if not is_firm:
+            if not must_finish:
                 raise ClientClosed("the sync client cannot be used from its own event loop")
             job.begin(self)  # a finalizer that the collector runs here; nobody can wait
             return cast("T", None)
@@ -208,7 +208,7 @@ class Background:
                 return job.value
         except BaseException:
             with contextlib.suppress(RuntimeError):  # the loop has been closed
-                self.loop.call_soon_threadsafe(job.give_up, self)
+                self.loop.call_soon_threadsafe(job.abandon, self)
             raise
         try:
             raise error
@@ -223,11 +223,11 @@ class Background:
             if not self.loop.is_closed():
                 raise
             self.jobs.discard(job)
-            raise closed() from None
+            raise closed_error() from None
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> None:
         """Do something that nobody waits for; in the loop."""
-        if self.is_over:
+        if self.is_stopped:
             work.close()
             return
         task = self.loop.create_task(work)
@@ -241,47 +241,47 @@ class Background:
 
     # ------------------------------------------------------------- what may be left
 
-    def tie(
-        self, thing: object, then: Callable[[], None], is_in_use: Callable[[], bool] = bool
-    ) -> Tether:
+    def on_collected(
+        self, referent: object, cleanup: Callable[[], None], is_in_use: Callable[[], bool] = bool
+    ) -> CleanupRef:
         """Have the loop do something once ``thing`` has gone.
 
         Args:
-            thing: What may go.
-            then: What to do.
+            referent: What may go.
+            cleanup: What to do.
             is_in_use: Whether it may go at any moment, so that `watch` has to look.
         """
-        tether = Tether(thing, self._gone.append)
-        tether.then, tether.is_in_use = then, is_in_use
-        self._tethers[id(tether)] = tether
-        return tether
+        ref = CleanupRef(referent, self._collected.append)
+        ref.cleanup, ref.is_in_use = cleanup, is_in_use
+        self._cleanup_refs[id(ref)] = ref
+        return ref
 
-    def untie(self, tether: Tether) -> None:
+    def cancel_cleanup(self, ref: CleanupRef) -> None:
         """Take `tie` back."""
-        self._tethers.pop(id(tether), None)
+        self._cleanup_refs.pop(id(ref), None)
 
-    def watch(self) -> None:
+    def start_sweeping(self) -> None:
         """Look for what has gone, as long as something may; in the loop."""
         if self._sweeper is None:
             self._sweeper = self.loop.call_later(SWEEP_SECONDS, self._tick)
 
-    def watch_soon(self) -> None:
+    def start_sweeping_threadsafe(self) -> None:
         """Begin to `watch`, from any thread."""
         with contextlib.suppress(RuntimeError):  # the loop has been closed
-            self.loop.call_soon_threadsafe(self.watch)
+            self.loop.call_soon_threadsafe(self.start_sweeping)
 
     def _tick(self) -> None:
         self._sweeper = None
         self.sweep()
-        if any(tether.is_in_use() for tether in list(self._tethers.values())):
-            self.watch()
+        if any(ref.is_in_use() for ref in list(self._cleanup_refs.values())):
+            self.start_sweeping()
 
     def sweep(self) -> None:
         """See to what has gone; in the loop."""
-        while self._gone:
-            tether = self._gone.popleft()
-            if self._tethers.pop(id(tether), None) is not None:
-                tether.then()
+        while self._collected:
+            ref = self._collected.popleft()
+            if self._cleanup_refs.pop(id(ref), None) is not None:
+                ref.cleanup()
 
     # ------------------------------------------------------------- its end
 
@@ -294,9 +294,9 @@ class Background:
         if not self._is_ending:
             self._is_ending = True
             self.sweep()
-            self.spawn(self._farewell(close))
+            self.spawn(self._close_and_stop(close))
 
-    async def _farewell(self, close: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    async def _close_and_stop(self, close: Callable[[], Coroutine[Any, Any, None]]) -> None:
         try:
             await close()
         finally:
@@ -308,7 +308,7 @@ class Background:
         try:
             loop.run_forever()
         finally:
-            self.is_over = True
+            self.is_stopped = True
             left = asyncio.all_tasks(loop)
             for task in left:
                 task.cancel()
@@ -317,4 +317,4 @@ class Background:
             loop.run_until_complete(loop.shutdown_asyncgens())
             loop.close()
             for job in list(self.jobs):
-                job.fail(closed())
+                job.fail(closed_error())

@@ -8,7 +8,7 @@ from .. import config as _config
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
 from .with_blocks import OpenedWrapper
-from .wrappers import blocking, ending, explained_by
+from .wrappers import blocking, closing, explained_by
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator
@@ -28,7 +28,7 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
     """
 
     reached = blocking(_config.LiveConfig.reached)
-    _close = ending(_config.LiveConfig.close)
+    _close = closing(_config.LiveConfig.close)
 
     @explained_by(_config.LiveConfig.close)
     def close(self) -> None:
@@ -102,7 +102,7 @@ def follow(portal: Portal, name: str, model: type[T], **options: Any) -> LiveCon
 
         return open_it
 
-    def again() -> _config.LiveConfig[T]:
+    def factory() -> _config.LiveConfig[T]:
         """Follow it in a forked child: once, however many threads ask."""
         with PROCESS.lock_of(portal):
             if PROCESS.generation not in in_children:
@@ -112,6 +112,6 @@ def follow(portal: Portal, name: str, model: type[T], **options: Any) -> LiveCon
     open_it = prepare()
 
     async def wrap() -> LiveConfig[T]:
-        return LiveConfig(portal, await open_it(), again)
+        return LiveConfig(portal, await open_it(), factory)
 
     return portal.run(wrap, undo=LiveConfig._undo_open)

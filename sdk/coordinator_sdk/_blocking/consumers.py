@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from .. import consumers as _consumers
 from .._work import check_function, check_workers
 from .functions import run_workers
-from .with_blocks import EnteredWrapper, Iteration, MessageBlock, WithBlock
-from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, explained_by, immediate
+from .with_blocks import EnteredWrapper, MessageBlock, SyncIterator, WithBlock
+from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, explained_by, in_loop
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,9 +28,9 @@ class ReceivedMessage(EnteredWrapper[_consumers.ReceivedMessage]):
     tries = Attribute(int)
     token = Attribute(int)
     lost = SignalAttribute()
-    put = immediate(_consumers.ReceivedMessage.put)
-    delete = immediate(_consumers.ReceivedMessage.delete)
-    publish = immediate(_consumers.ReceivedMessage.publish)
+    put = in_loop(_consumers.ReceivedMessage.put)
+    delete = in_loop(_consumers.ReceivedMessage.delete)
+    publish = in_loop(_consumers.ReceivedMessage.publish)
     ack = blocking(_consumers.ReceivedMessage.ack)
     retry = blocking(_consumers.ReceivedMessage.retry)
     reject = blocking(_consumers.ReceivedMessage.reject)
@@ -41,7 +41,7 @@ class ReceivedMessage(EnteredWrapper[_consumers.ReceivedMessage]):
 
 
 @explained_by(_consumers.Consumer)
-class Consumer(Iteration[ReceivedMessage]):
+class Consumer(SyncIterator[ReceivedMessage]):
     """See `coordinator_sdk.consumers.Consumer`."""
 
     group = Attribute(str)

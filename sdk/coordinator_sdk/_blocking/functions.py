@@ -29,16 +29,16 @@ def run_on_schedule(
         options: Those of `Schedules.every`.
     """
 
-    def serve(function: FunctionT) -> FunctionT:
+    def decorate(function: FunctionT) -> FunctionT:
         work = Work(function, is_async=False)
 
         async def call(run: Any) -> None:
             await call_in_thread(partial(work.call, wrap(run)), run.name)
 
-        _prepare(portal, lambda client: client.schedules.every(*args, **options)(call))
+        _register(portal, lambda client: client.schedules.every(*args, **options)(call))
         return function
 
-    return serve
+    return decorate
 
 
 def handle_messages(
@@ -46,16 +46,16 @@ def handle_messages(
 ) -> Callable[[FunctionT], FunctionT]:
     """Give a decorator that has a function handle messages; with arguments of `Topics.handler`."""
 
-    def serve(function: FunctionT) -> FunctionT:
+    def decorate(function: FunctionT) -> FunctionT:
         check_function(function, is_async=False)
 
         async def call(message: Any) -> None:
             await call_in_thread(partial(function, wrap(message)), f"handler-{message.topic}")
 
-        _prepare(portal, lambda client: client.topics.handler(*args, **options)(call))
+        _register(portal, lambda client: client.topics.handler(*args, **options)(call))
         return function
 
-    return serve
+    return decorate
 
 
 def run_workers(work: Callable[[], None], workers: int) -> None:
@@ -77,7 +77,7 @@ def run_workers(work: Callable[[], None], workers: int) -> None:
         raise errors[0]
 
 
-def _prepare(portal: Portal, prepare: Callable[[Client], object]) -> None:
+def _register(portal: Portal, register: Callable[[Client], object]) -> None:
     """Do something to the asynchronous client, and to that of a forked process."""
-    portal.run_now(lambda: prepare(portal.client))
-    portal.preparations.append(prepare)
+    portal.run_now(lambda: register(portal.client))
+    portal.registrations.append(register)

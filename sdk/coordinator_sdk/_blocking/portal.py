@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
-from .background import Background, ClientThread, closed
+from .background import Background, ClientThread, closed_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -50,11 +50,11 @@ class Portal:
         self.is_closed = False
         self.is_entered = False
         self.generation = PROCESS.generation
-        self.preparations: list[Callable[[Client], object]] = []
+        self.registrations: list[Callable[[Client], object]] = []
         """What has been done to the client before it was connected: a child's needs it too."""
         self._make = make
 
-    def renew(self) -> None:
+    def renew_after_fork(self) -> None:
         """Begin anew after a fork, with a client as the parent's was.
 
         Raises:
@@ -70,10 +70,10 @@ class Portal:
                 self._background = None
             client = self._make()
             if not self.is_connected:  # Else the parent goes on with it.
-                for prepare in self.preparations:
-                    prepare(client)
+                for register in self.registrations:
+                    register(client)
             if self.is_connected and not self.is_closed:
-                self._begin(client)
+                self._start_thread(client)
             self.client, self.generation = client, PROCESS.generation
 
     def background(self) -> Background:
@@ -82,27 +82,27 @@ class Portal:
         Raises:
             ClientClosed: The client has been closed.
         """
-        self.renew()
+        self.renew_after_fork()
         if self.is_closed:
-            raise closed()
+            raise closed_error()
         if self._background is None:
             with PROCESS.lock_of(self):
                 if self._background is None:
-                    self._begin(self.client)
+                    self._start_thread(self.client)
         background = self._background
         assert background is not None
         return background
 
-    def _begin(self, client: Client) -> None:
+    def _start_thread(self, client: Client) -> None:
         """Start the thread of a client, whole or not at all; in a child it is connected too."""
         if sys.is_finalizing():
             raise ClientClosed("the interpreter is shutting down: nothing can be sent any more")
         background = Background()
         try:
-            background.tie(self, partial(background.end, client.close))
+            background.on_collected(self, partial(background.end, client.close))
             background.thread.start()
             _close_at_exit_of_child()
-            _open.add(self)
+            _open_portals.add(self)
             if self.is_connected:
                 background.run(client.connect)
             self._background = background
@@ -130,7 +130,7 @@ class Portal:
         work: Callable[[], Coroutine[Any, Any, T]],
         undo: Callable[[T], Coroutine[Any, Any, Any] | None] | None = None,
         *,
-        is_firm: bool = False,
+        must_finish: bool = False,
     ) -> T:
         """Do something in the loop, and wait for the outcome; see `Background.run`.
 
@@ -140,14 +140,14 @@ class Portal:
         if not self.is_connected:
             background.run(self.client._reach)
             self.is_connected = True
-        return background.run(work, undo, is_firm=is_firm)
+        return background.run(work, undo, must_finish=must_finish)
 
     def run_now(self, work: Callable[[], T]) -> T:
         """Call a function that does not wait: in the loop, or here as long as there is none.
 
         So a program can prepare locks and the like before it forks, and has no thread by then.
         """
-        self.renew()
+        self.renew_after_fork()
         if self._background is None and not self.is_closed:
             with PROCESS.lock_of(self):  # under which a thread is started
                 if self._background is None:
@@ -163,28 +163,28 @@ class Portal:
     def leave(self) -> None:
         """Close the client, and do not wait."""
         background = self._background
-        if background is not None and not background.is_foreign:
+        if background is not None and not background.is_inherited:
             background.end(self.client.close)
         self.is_closed = True
 
     def join(self, within: float) -> None:
         """Wait for the end of the thread, where that is possible."""
         background = self._background
-        if background is None or background.is_foreign or sys.is_finalizing():
+        if background is None or background.is_inherited or sys.is_finalizing():
             return
         if threading.current_thread() is not background.thread and background.thread.ident:
             background.thread.join(within)
 
     def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
         background = self._background
-        if background is None or self.is_closed or background.is_foreign or sys.is_finalizing():
+        if background is None or self.is_closed or background.is_inherited or sys.is_finalizing():
             return
         background.end(self.client.close)
         if not self.is_entered:
             warn(f"unclosed {self.client!r}: use it in `with`, or close() it", ResourceWarning, 2)
 
 
-_open: weakref.WeakSet[Portal] = weakref.WeakSet()
+_open_portals: weakref.WeakSet[Portal] = weakref.WeakSet()
 
 
 def _close_at_exit_of_child() -> None:
@@ -203,7 +203,7 @@ def _close_all() -> None:
     for thread in threading.enumerate():
         if thread is not threading.current_thread() and not isinstance(thread, ClientThread):
             return
-    portals = [portal for portal in list(_open) if portal.generation == PROCESS.generation]
+    portals = [portal for portal in list(_open_portals) if portal.generation == PROCESS.generation]
     for portal in portals:
         portal.leave()
     deadline = time.monotonic() + EXIT_SECONDS

@@ -9,7 +9,7 @@ from .. import signals as _signals
 from .._work import check_function, check_workers
 from ..protocol.signals import TopicSignal
 from .functions import run_workers
-from .with_blocks import EnteredWrapper, MessageBlock, Reading, WithBlock
+from .with_blocks import EnteredWrapper, MessageBlock, SyncStream, WithBlock
 from .wrappers import Attribute, blocking, explained_by
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 @explained_by(_signals.Listener)
-class Listener(Reading[TopicSignal]):
+class Listener(SyncStream[TopicSignal]):
     """See `coordinator_sdk.signals.Listener`."""
 
     lost = Attribute(int)
@@ -42,7 +42,7 @@ class Question(EnteredWrapper[_signals.Question]):
 
 
 @explained_by(_signals.Questions)
-class Questions(Reading[Question]):
+class Questions(SyncStream[Question]):
     """See `coordinator_sdk.signals.Questions`."""
 
     @explained_by(_signals.Questions.handle)

@@ -1,7 +1,7 @@
 """Wrappers that are used in a ``with``, and are cleaned up even after a `KeyboardInterrupt`.
 
 An exception from a signal handler can keep every line of ``__exit__`` from running. The event loop
-notices that the ``with`` has ended all the same, and cleans up: see `Leaving`.
+notices that the ``with`` has ended all the same, and cleans up: see `TrackedExit`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from .._received import ReceivedMessage
     from ..signals import Question
-    from .background import Background, Tether
+    from .background import Background, CleanupRef
 
 T = TypeVar("T")
 InnerT = TypeVar("InnerT")
@@ -49,8 +49,8 @@ class WithBlock:
         self.is_inside = enter is None
         self._enter = enter
         self._leave = leave
-        self._tether: Tether | None = None
-        self.has_said: bool = False
+        self._cleanup_ref: CleanupRef | None = None
+        self.has_exited: bool = False
         """Whether the ``with`` has told how it ended, before it was left."""
         self.error: BaseException | None = None
         """What ended it."""
@@ -60,21 +60,21 @@ class WithBlock:
     def exit(self, leave: Callable[..., None]) -> Callable[..., None]:
         """Make what a ``with`` calls at its end; once it has gone, the ``with`` has ended."""
         exit = partial(leave, self)
-        self._tether = self.background.tie(exit, self.drop, self.is_in_use)
+        self._cleanup_ref = self.background.on_collected(exit, self.drop, self.is_in_use)
         return exit
 
     def is_in_use(self) -> bool:
         """Whether its ``with`` may end at any moment."""
         return True
 
-    def is_awaited(self) -> bool:
+    def is_running(self) -> bool:
         """Whether its ``with`` still runs."""
-        return self._tether is not None and self._tether() is not None
+        return self._cleanup_ref is not None and self._cleanup_ref() is not None
 
     async def enter(self) -> None:
         """Enter, unless the ``with`` has ended meanwhile."""
         if self._enter is not None and not self._is_over:
-            self.background.watch()
+            self.background.start_sweeping()
             self._task = asyncio.current_task()
             try:
                 await self._enter()
@@ -91,8 +91,8 @@ class WithBlock:
     def forget(self) -> None:
         """There is nothing to leave any more."""
         self.is_inside = False
-        if self._tether is not None:
-            self.background.untie(self._tether)
+        if self._cleanup_ref is not None:
+            self.background.cancel_cleanup(self._cleanup_ref)
 
     def drop(self) -> None:
         """Its ``with`` has ended, and may not have said so."""
@@ -106,17 +106,17 @@ class WithBlock:
 def _leave(
     block: WithBlock, kind: object = None, error: BaseException | None = None, trace: object = None
 ) -> None:
-    if block.background.is_foreign:  # in a forked child: it is the parent's
+    if block.background.is_inherited:  # in a forked child: it is the parent's
         return
-    block.has_said, block.error = True, error
+    block.has_exited, block.error = True, error
     try:
-        block.background.run(block.leave, is_firm=True)
+        block.background.run(block.leave, must_finish=True)
     except CoordinatorError:
         if error is None:
             raise
 
 
-class Leaving(property):
+class TrackedExit(property):
     """``__exit__`` of something that must be left, whatever happens.
 
     A ``with`` asks for ``__exit__`` before it enters, and lets go of it when it has ended. What it
@@ -126,19 +126,19 @@ class Leaving(property):
 
     def __call__(self, wrapper: Any, *exc: Any) -> None:
         """Leave, as `contextlib.ExitStack` does it, which asks the class."""
-        wrapper._leave_now(*exc)
+        wrapper._exit_directly(*exc)
 
 
-def leaving(exit_of: Callable[[Any], Callable[..., None]]) -> Callable[..., None]:
-    """Make an ``__exit__`` of what gives one for each ``with``; see `Leaving`."""
-    return cast("Callable[..., None]", Leaving(exit_of))
+def tracked_exit(exit_of: Callable[[Any], Callable[..., None]]) -> Callable[..., None]:
+    """Make an ``__exit__`` of what gives one for each ``with``; see `TrackedExit`."""
+    return cast("Callable[..., None]", TrackedExit(exit_of))
 
 
 class EnteredWrapper(SyncWrapper[InnerT]):
     """Wraps something that is taken by ``with``, and given back at its end."""
 
     def _prepare(self) -> None:
-        self._wanted: dict[int, WithBlock] = {}
+        self._prepared_blocks: dict[int, WithBlock] = {}
         self._current: WithBlock | None = None
 
     def _block(self) -> WithBlock:
@@ -146,32 +146,32 @@ class EnteredWrapper(SyncWrapper[InnerT]):
         inner: Any = self._inner
         return WithBlock(self._portal.background(), inner.__aenter__, inner.__aexit__)
 
-    def _want(self) -> Callable[..., None]:
+    def _prepare_exit(self) -> Callable[..., None]:
         block = self._block()
-        self._wanted[threading.get_ident()] = block
+        self._prepared_blocks[threading.get_ident()] = block
         return block.exit(self._leave_block)
 
     def _leave_block(self, block: WithBlock, *exc: Any) -> None:
         if block.is_begun:
             _leave(block, *exc)
         else:  # called by hand, and so was `__enter__`
-            self._leave_now(*exc)
+            self._exit_directly(*exc)
 
-    def _leave_now(self, *exc: Any) -> None:
+    def _exit_directly(self, *exc: Any) -> None:
         block, self._current = self._current, None
         if block is not None:
             _leave(block, *exc)
 
     def __enter__(self) -> Self:
-        block = self._wanted.pop(threading.get_ident(), None)
-        if block is None or not block.is_awaited():
+        block = self._prepared_blocks.pop(threading.get_ident(), None)
+        if block is None or not block.is_running():
             block = self._block()  # whoever enters by hand has not asked for `__exit__` yet
         block.is_begun = True
         self._portal.run(block.enter, block.leave)
         self._current = block
         return self
 
-    __exit__ = leaving(_want)
+    __exit__ = tracked_exit(_prepare_exit)
 
 
 class MessageBlock(WithBlock):
@@ -182,10 +182,10 @@ class MessageBlock(WithBlock):
         self._message = message
 
     async def _settle(self) -> None:
-        if self.has_said:
+        if self.has_exited:
             await self._message.__aexit__(None, self.error)
         else:
-            self._message._return(None)
+            self._message._abandon(None)
 
 
 class OpenedWithBlock(WithBlock):
@@ -215,7 +215,7 @@ class OpenedWithBlock(WithBlock):
             super().drop()
         else:
             self.exits.append(partial(_leave, self))
-            self._tether = self.background.tie(wrapper, super().drop, self.is_in_use)
+            self._cleanup_ref = self.background.on_collected(wrapper, super().drop, self.is_in_use)
 
 
 class OpenedWrapper(SyncWrapper[InnerT]):
@@ -223,27 +223,27 @@ class OpenedWrapper(SyncWrapper[InnerT]):
 
     def _prepare(self) -> None:
         background = self._portal.background()
-        close: Any = self._covered
+        close: Any = self._wrapped
         self._block = OpenedWithBlock(background, self, partial(close.__aexit__, None, None, None))
         self._next_exit = self._block.exits.pop
-        background.watch()
+        background.start_sweeping()
 
     async def _undo_open(self) -> None:
         """Close it again, as the thread that opened it was interrupted."""
         await self._block.leave()
 
-    def _leave_now(self, *exc: Any) -> None:
+    def _exit_directly(self, *exc: Any) -> None:
         _leave(self._block, *exc)
 
     def __enter__(self) -> Self:
         block = self._block
         if not block.exits:
-            block.is_begun = block.is_awaited()  # else somebody only looked at the exit
+            block.is_begun = block.is_running()  # else somebody only looked at the exit
             block.exits.append(partial(_leave, block))  # for another `with`
-            block.background.watch_soon()
+            block.background.start_sweeping_threadsafe()
         return self
 
-    __exit__ = leaving(operator.methodcaller("_next_exit"))
+    __exit__ = tracked_exit(operator.methodcaller("_next_exit"))
 
 
 class OpenableWrapper(EnteredWrapper[InnerT]):
@@ -261,14 +261,14 @@ class OpenableWrapper(EnteredWrapper[InnerT]):
         """End it."""
         inner: Any = self._inner
         if not self._portal.is_closed:
-            self._portal.run(inner.close, is_firm=True)
+            self._portal.run(inner.close, must_finish=True)
 
     def _block(self) -> WithBlock:
         inner: Any = self._inner
         return WithBlock(self._portal.background(), partial(_open, inner), inner.close)
 
 
-class Iteration(OpenableWrapper[Any], Generic[T]):
+class SyncIterator(OpenableWrapper[Any], Generic[T]):
     """A plain iterator over what an asynchronous one gives."""
 
     def _prepare(self) -> None:
@@ -281,7 +281,7 @@ class Iteration(OpenableWrapper[Any], Generic[T]):
     def __next__(self) -> T:
         self._inner  # noqa: B018 - it is used, even if it can't be reached
         try:
-            return self._portal.run(self._next, self._keep)
+            return self._portal.run(self._next, self._keep_undelivered)
         except StopAsyncIteration:
             raise StopIteration from None
 
@@ -294,12 +294,12 @@ class Iteration(OpenableWrapper[Any], Generic[T]):
         """Make of an item what a thread gets; runs in the loop."""
         return cast("T", item)
 
-    def _keep(self, item: T) -> None:
+    def _keep_undelivered(self, item: T) -> None:
         """Keep what an interrupted thread did not get, for its next look."""
         self._undelivered.append(item)
 
 
-class Reading(Iteration[T], Generic[T]):
+class SyncStream(SyncIterator[T], Generic[T]):
     """A plain iterator over a stream."""
 
     resumes = Attribute(int)

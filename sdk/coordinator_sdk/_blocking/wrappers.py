@@ -1,7 +1,7 @@
 """Wrap asynchronous objects for ordinary threads: the same methods without ``await``.
 
 A wrapper holds no state of its own. What is entered with ``with`` is left when the ``with`` has
-ended, whatever an exception out of a signal handler prevented: see `Leaving`.
+ended, whatever an exception out of a signal handler prevented: see `TrackedExit`.
 """
 
 from __future__ import annotations
@@ -47,12 +47,12 @@ class SyncWrapper(Generic[InnerT]):
                     setattr(cls, name, blocking(method))
 
     def __init__(
-        self, portal: Portal, inner: InnerT, again: Callable[[], InnerT] | None = None
+        self, portal: Portal, inner: InnerT, factory: Callable[[], InnerT] | None = None
     ) -> None:
         """Wrap ``inner``; ``again`` makes its like in a forked child."""
         self._portal = portal
-        self._covered = inner
-        self._again = again
+        self._wrapped = inner
+        self._factory = factory
         self._generation = PROCESS.generation
         self._prepare()
 
@@ -67,16 +67,16 @@ class SyncWrapper(Generic[InnerT]):
             ClientClosed: It belongs to the process that this one was forked from.
         """
         if self._generation != PROCESS.generation:
-            self._portal.renew()
-            if self._again is None:
+            self._portal.renew_after_fork()
+            if self._factory is None:
                 raise ClientClosed(
                     f"this {type(self).__name__.lower()} belongs to the process that was forked: "
                     "open one in each process"
                 )
-            self._covered, self._generation = self._again(), PROCESS.generation
-        if isinstance(self._covered, Unused):
-            self._covered._made_at = None
-        return self._covered
+            self._wrapped, self._generation = self._factory(), PROCESS.generation
+        if isinstance(self._wrapped, Unused):
+            self._wrapped._made_at = None
+        return self._wrapped
 
     def _read(self, name: str) -> Any:
         """Read an attribute of the inner object, in the loop while there is one."""
@@ -86,7 +86,7 @@ class SyncWrapper(Generic[InnerT]):
         return self._portal.run_now(partial(getattr, inner, name))
 
     def __repr__(self) -> str:
-        return f"<sync {self._covered!r}>"
+        return f"<sync {self._wrapped!r}>"
 
 
 def bare(value: Any) -> Any:
@@ -94,7 +94,7 @@ def bare(value: Any) -> Any:
     return value._inner if isinstance(value, SyncWrapper) else value
 
 
-def bound(
+def bind_call(
     method: Callable[..., T], wrapper: SyncWrapper[Any], args: Any, kwargs: Any
 ) -> partial[T]:
     """A call of the asynchronous object's own method of that name; wrapped arguments are bared."""
@@ -137,7 +137,7 @@ def without_await(text: str) -> str:
     return text
 
 
-def _like(
+def _mirrors(
     method: Callable[..., Any], result: type[Any] | None = None
 ) -> Callable[[Callable[P, T]], Callable[P, T]]:
     """Decorate what has the name and the arguments of an asynchronous method, and explain it."""
@@ -169,23 +169,23 @@ def explained_by(twin: object) -> Callable[[T], T]:
 
 
 def blocking(
-    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]], *, is_firm: bool = False
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]], *, must_finish: bool = False
 ) -> Callable[Concatenate[Any, P], T]:
     """The same method without ``await``; a firm one is done even if its thread is interrupted."""
 
-    @_like(method)
+    @_mirrors(method)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._portal.run(bound(method, self, args, kwargs), is_firm=is_firm)
+        return self._portal.run(bind_call(method, self, args, kwargs), must_finish=must_finish)
 
     return call
 
 
-def immediate(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
+def in_loop(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
     """The same method, which does not wait, run in the loop."""
 
-    @_like(method)
+    @_mirrors(method)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._portal.run_now(bound(method, self, args, kwargs))
+        return self._portal.run_now(bind_call(method, self, args, kwargs))
 
     return call
 
@@ -193,21 +193,21 @@ def immediate(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[
 def direct(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
     """The same method, which any thread may call, without a way through the loop."""
 
-    @_like(method)
+    @_mirrors(method)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return bound(method, self, args, kwargs)()
+        return bind_call(method, self, args, kwargs)()
 
     return call
 
 
-def making(
+def creating(
     method: Callable[Concatenate[Any, P], Any], wrapper: type[WrapperT]
 ) -> Callable[Concatenate[Any, P], WrapperT]:
     """The same method; what it makes gets a wrapper. Nothing is awaited."""
 
-    @_like(method, wrapper)
+    @_mirrors(method, wrapper)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> WrapperT:
-        make = partial(immediate(method), self, *args, **kwargs)
+        make = partial(in_loop(method), self, *args, **kwargs)
         inner = make()
         if isinstance(inner, Unused):
             made_at(inner, sys._getframe(1), is_sync=True)
@@ -221,9 +221,9 @@ def opening(
 ) -> Callable[Concatenate[Any, P], OpenedT]:
     """The same method; what it makes is opened at once, and gets a wrapper."""
 
-    @_like(method, wrapper)
+    @_mirrors(method, wrapper)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> OpenedT:
-        portal, start = self._portal, bound(method, self, args, kwargs)
+        portal, start = self._portal, bind_call(method, self, args, kwargs)
 
         async def run() -> OpenedT:
             return wrapper(portal, await start())
@@ -233,20 +233,20 @@ def opening(
     return call
 
 
-def ending(
+def closing(
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Any, P], T]:
     """The same method, which ends what was opened, even if its thread is interrupted."""
 
-    @_like(method)
+    @_mirrors(method)
     def call(self: OpenedWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        work = bound(method, self, args, kwargs)
+        work = bind_call(method, self, args, kwargs)
 
         async def run() -> T:
             self._block.forget()
             return await work()
 
-        return self._portal.run(run, is_firm=True)
+        return self._portal.run(run, must_finish=True)
 
     return call
 
@@ -264,9 +264,9 @@ class Attribute(Generic[T]):
     def __get__(self, wrapper: SyncWrapper[Any] | None, owner: type[Any] | None = None) -> T:
         if wrapper is None:  # whoever asks the class, as `help` and mocks do
             return cast("T", self)
-        return self._of(wrapper)
+        return self._value(wrapper)
 
-    def _of(self, wrapper: SyncWrapper[Any]) -> T:
+    def _value(self, wrapper: SyncWrapper[Any]) -> T:
         return cast("T", wrapper._read(self._name))
 
 
@@ -275,7 +275,7 @@ class Signal(SyncWrapper[Any]):
 
     def is_set(self) -> bool:
         """Whether it has happened."""
-        return bool(self._covered.is_set())
+        return bool(self._wrapped.is_set())
 
     def wait(self, timeout: float | None = None) -> bool:
         """Wait until it happens, for ``timeout`` seconds at most; returns whether it has."""
@@ -299,5 +299,5 @@ class SignalAttribute(Attribute[Signal]):
     def __init__(self) -> None:
         super().__init__(Signal)
 
-    def _of(self, wrapper: SyncWrapper[Any]) -> Signal:
+    def _value(self, wrapper: SyncWrapper[Any]) -> Signal:
         return Signal(wrapper._portal, getattr(wrapper._inner, self._name))

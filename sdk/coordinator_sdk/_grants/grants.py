@@ -55,7 +55,7 @@ GRACE_SECONDS = 1.0
 
 FOLLOW_GRANT_AFTER_SECONDS = 0.05
 """How long a grant is held before a member without `GRANTS` is asked to tell how it ends."""
-LABEL_BYTES_MAX = 200
+OWNER_PREFIX_BYTES_MAX = 200
 """Of a name that a number follows: an owner has at most 256 bytes."""
 
 _serial = count(1)
@@ -79,7 +79,7 @@ class Held:
 
     _kind: ClassVar[str]
     _noun: ClassVar[str]
-    _lost_error: ClassVar[type[SessionLost]]
+    _lost_error_type: ClassVar[type[SessionLost]]
 
     def __init__(self, domain: Grants[Any], name: str, owner: str = "") -> None:
         self.name: str = name
@@ -126,7 +126,7 @@ class Held:
             NotHeld: It was not taken, or has been given back.
         """
         if not self.held:
-            raise self._loss() if self.lost.is_set() else self._not_held()
+            raise self._lost_error() if self.lost.is_set() else self._not_held_error()
 
     def guard(self) -> Guard:
         """The proof that it is held, for `KV.put` and other writes.
@@ -135,20 +135,20 @@ class Held:
             NotHeld: It was never taken.
         """
         if not self._token or self._session is None:
-            raise self._not_held()
+            raise self._not_held_error()
         return Guard(
             self._kind, self._namespace, self.name, self._token, self._session.id, self._owner
         )
 
-    def _not_held(self) -> NotHeld:
+    def _not_held_error(self) -> NotHeld:
         return NotHeld(
             f"{self._full_name} is not held by this object; another object is another "
             "owner, and only the one that took it can give it back",
             name=self.name,
         )
 
-    def _loss(self) -> SessionLost:
-        return self._lost_error(
+    def _lost_error(self) -> SessionLost:
+        return self._lost_error_type(
             f"{self._full_name} was lost: {self.reason_lost}",
             name=self.name,
             reason=self.reason_lost,
@@ -179,9 +179,9 @@ class Grant(Held, Unused):
     ) -> None:
         super().__init__(grants, name, owner or "")
         self._timeout = timeout
-        self._wanted_session = session_or_ttl(session, ttl)
-        self._wanted_owner = owner
-        self._label = ""
+        self._session_or_ttl = session_or_ttl(session, ttl)
+        self._given_owner = owner
+        self._owner_prefix = ""
         """What the name of its owner begins with; that of the task if empty."""
         self._serial = next(_serial)
 
@@ -189,9 +189,9 @@ class Grant(Held, Unused):
         self._is_unanswered = False
         self._holds: list[Guard] = []
         """What the body that asks for it holds."""
-        self._barred_by: Grant | None = None
+        self._blocked_by: Grant | None = None
         """What that body holds of the same name, so that this can't be granted."""
-        self._is_token_unsure = False
+        self._is_token_in_doubt = False
         """Whether the cluster may have given it another token, and the answer was lost."""
         self._leave_request: LeaveRequest | None = None
         self._health: HealthCheck | None = None
@@ -200,12 +200,12 @@ class Grant(Held, Unused):
         # The place in the queue, and the stream that tells what becomes of it.
         self._ticket = ""
         self._position = 0
-        self._decision: asyncio.Future[TicketState] | None = None
+        self._outcome: asyncio.Future[TicketState] | None = None
         self._stream: TicketStream | None = None
         self._follow_timer: asyncio.TimerHandle | None = None
 
         # The `async with` or `with` that holds it: a task, or the number of a thread.
-        self._body: object = None
+        self._caller: object = None
         self._task: asyncio.Task[object] | None = None
         self._cancelling = 0
         self._has_cancelled_body = False
@@ -237,51 +237,51 @@ class Grant(Held, Unused):
     def _left_undone(self) -> str:
         return f"{self._full_name} was never asked for: use it in `async with`"
 
-    def _acquire_request(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
+    def _make_acquire(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
         """Make the request that joins the queue, and follows the ticket."""
         raise NotImplementedError
 
-    async def _acquire(self, timeout: float | None = None, body: object = None) -> None:
+    async def _acquire(self, timeout: float | None = None, caller: object = None) -> None:
         """Wait in the queue until it is granted.
 
         Args:
             timeout: Seconds to wait at most; None for what this object was made with.
-            body: Who wants it, as a task or thread; the current task unless given.
+            caller: Who wants it, as a task or thread; the current task unless given.
         """
         self._made_at = None
         timeout = self._timeout if timeout is None else timeout
-        self._refuse_deadlock(timeout, body)
+        self._check_deadlock(timeout, caller)
         if timeout is not None:
             to_milliseconds(timeout, "timeout")
-        self._begin()
+        self._reset()
         deadline = None if timeout is None else now() + timeout
         try:
             if self._health is not None:
-                await self._pass_check(self._health, deadline)
+                await self._wait_until_healthy(self._health, deadline)
             if timeout is None:
-                session, ticket = await self._queue_up(deadline)
+                session, ticket = await self._enqueue(deadline)
             else:
                 async with asyncio.timeout(timeout + GRACE_SECONDS):
-                    session, ticket = await self._queue_up(deadline)
+                    session, ticket = await self._enqueue(deadline)
             if not session.alive:
                 self._stop_following(session)
                 if ticket.state == GRANTED:
-                    self._link.send_and_forget(self._cancel(), NO_TIMEOUT)
+                    self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
                 raise SessionLost(f"the session was lost: {session.reason}")
             if ticket.state != GRANTED:
-                raise self._not_granted(timeout, ticket.reason)
+                raise self._timeout_error(timeout, ticket.reason)
             self._token = ticket.token
             self._state = HELD
             if self._health is not None:
-                self._health.start(self._step_down)
+                self._health.start(self._on_health_change)
         except TimeoutError:
             self._is_unanswered = True
-            raise self._not_granted(timeout, "no answer came") from None
+            raise self._timeout_error(timeout, "no answer came") from None
         finally:
             if self._state == _WAITING:
                 self._state = FREE
 
-    async def _pass_check(self, check: HealthCheck, deadline: float | None) -> None:
+    async def _wait_until_healthy(self, check: HealthCheck, deadline: float | None) -> None:
         """Wait until the health check passes: whoever can't do the work does not ask for it.
 
         Raises:
@@ -304,22 +304,22 @@ class Grant(Held, Unused):
         finally:
             check.stop()
 
-    async def _step_down(self, reason: str) -> None:
+    async def _on_health_change(self, reason: str) -> None:
         """Lose it if its health check fails; the next in the queue has it in the same moment."""
         if reason and self._state == HELD:
             self._lose(f"its health check fails: {reason}")
-            self._link.send_and_forget(self._cancel(), NO_TIMEOUT)
+            self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
 
-    def _refuse_deadlock(self, timeout: float | None, body: object) -> None:
-        taken = self._sessions.bodies.get(body or asyncio.current_task())
-        self._holds, self._barred_by = [], None
+    def _check_deadlock(self, timeout: float | None, caller: object) -> None:
+        taken = self._sessions.bodies.get(caller or asyncio.current_task())
+        self._holds, self._blocked_by = [], None
         if taken is not None:
             held = [grant for grant in taken if grant.held]
-            same = [grant for grant in held if self._is_same(grant)]
-            if self._is_barred_by(same):
+            same = [grant for grant in held if self._overlaps(grant)]
+            if self._is_blocked_by(same):
                 if timeout is None:
-                    raise self._deadlock(same[-1])
-                self._barred_by = same[-1]
+                    raise self._deadlock_error(same[-1])
+                self._blocked_by = same[-1]
             guards = [
                 replace(grant.guard(), name=name)
                 for grant in held
@@ -339,18 +339,18 @@ class Grant(Held, Unused):
         """The names of all that is taken at once."""
         return (self.name,)
 
-    def _is_same(self, other: Grant) -> bool:
+    def _overlaps(self, other: Grant) -> bool:
         """Tell whether this and another one are of the same name, or have one in common."""
         place = other._kind, other._namespace
         return place == (self._kind, self._namespace) and any(
             name in other._names for name in self._names
         )
 
-    def _is_barred_by(self, held: list[Grant]) -> bool:
+    def _is_blocked_by(self, held: list[Grant]) -> bool:
         """Whether this can't be granted while the body around it holds these of the same name."""
         return bool(held)
 
-    def _deadlock(self, holder: Grant) -> WouldDeadlock:
+    def _deadlock_error(self, holder: Grant) -> WouldDeadlock:
         """Make the error for a body that would wait for its own ``holder``."""
         name = next(name for name in self._names if name in holder._names)
         return WouldDeadlock(
@@ -363,48 +363,48 @@ class Grant(Held, Unused):
         """Say what to do instead of waiting for what the body around has as ``holder``."""
         return ""
 
-    def _for_call(self) -> Self:
+    def _with_own_owner(self) -> Self:
         """Let this serve one call of a function: each is an owner, named after the one of all."""
-        label = (self._wanted_owner or "").encode(errors="replace")[:LABEL_BYTES_MAX]
-        self._label, self._wanted_owner = label.decode(errors="ignore"), None
+        prefix = (self._given_owner or "").encode(errors="replace")[:OWNER_PREFIX_BYTES_MAX]
+        self._owner_prefix, self._given_owner = prefix.decode(errors="ignore"), None
         return self
 
-    def _begin(self) -> None:
+    def _reset(self) -> None:
         self._state = _WAITING
         self.lost.clear()
         self.reason_lost = ""
-        self._is_unanswered = self._is_token_unsure = False
+        self._is_unanswered = self._is_token_in_doubt = False
         if self._leave_request is not None:
             self._leave_request.take("")
         self._token = self._position = 0
         self._ticket = f"{random.getrandbits(64):016x}"
-        if self._wanted_owner is None:
+        if self._given_owner is None:
             task = asyncio.current_task()
-            name = self._label or (task.get_name()[:48] if task else "task")
+            name = self._owner_prefix or (task.get_name()[:48] if task else "task")
             self._owner = f"{name}#{self._serial}"
 
-    async def _queue_up(self, deadline: float | None) -> tuple[Session, TicketState]:
+    async def _enqueue(self, deadline: float | None) -> tuple[Session, TicketState]:
         """Join the queue with a session that lives, and wait for the decision."""
         while True:
-            session = self._wanted_session
+            session = self._session_or_ttl
             if isinstance(session, int | float):
                 session = await self._sessions.shared(session)
             self._session = session
             try:
-                return session, await self._wait_for_decision(session, deadline)
+                return session, await self._wait_for_outcome(session, deadline)
             except SessionNotFound as error:
                 session._end(str(error))
-                if session is self._wanted_session:
+                if session is self._session_or_ttl:
                     raise
 
-    async def _wait_for_decision(self, session: Session, deadline: float | None) -> TicketState:
+    async def _wait_for_outcome(self, session: Session, deadline: float | None) -> TicketState:
         def acquire() -> ChangeRequest[TicketState]:
             left = None if deadline is None else max(0.0, deadline - now())
-            return self._acquire_request(
+            return self._make_acquire(
                 session.id, None if left is None else to_milliseconds(left, "timeout")
             )
 
-        self._decision = self._link.loop.create_future()
+        self._outcome = self._link.loop.create_future()
         self._stream = TicketStream(self, acquire)
         session.attach(self)
         try:
@@ -412,27 +412,27 @@ class Grant(Held, Unused):
                 self._link.open(self._stream)
             else:
                 self.session_lost(session.reason or "it has ended")
-            ticket = await self._decision
+            ticket = await self._outcome
         except BaseException as error:
             self._stop_following(session)
             if not isinstance(error, NotApplied) and not self._link.closed:
                 # However long the cluster is away: else it grants what nobody awaits any more.
-                self._link.send_and_forget(self._cancel(), NO_TIMEOUT)
+                self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
             raise
         if ticket.state != GRANTED:
             self._stop_following(session)
         elif self._link.hello is None or GRANTS not in self._link.hello.features:
             self._follow_timer = self._link.loop.call_later(
-                FOLLOW_GRANT_AFTER_SECONDS, self._follow
+                FOLLOW_GRANT_AFTER_SECONDS, self._follow_grant
             )
         return ticket
 
-    def _cancel(self) -> ChangeRequest[Any]:
+    def _make_cancel(self) -> ChangeRequest[Any]:
         return self._cancel_request(self._namespace, self.name, self._ticket)
 
-    def _not_granted(self, timeout: float | None, reason: str) -> AcquireTimeout:
+    def _timeout_error(self, timeout: float | None, reason: str) -> AcquireTimeout:
         why = f" ({reason})" if reason else ""
-        if (holder := self._barred_by) is not None:
+        if (holder := self._blocked_by) is not None:
             common = next(name for name in self._names if name in holder._names)
             what = "it" if len(self._names) == 1 else repr(common)
             why = f": the body around this one holds {what}{self._advice(holder)}"
@@ -445,22 +445,22 @@ class Grant(Held, Unused):
         """Take in what the cluster tells of the ticket."""
         self._position = ticket.position
         if ticket.state == GRANTED and (ticket.reason or self._leave_request):
-            self._hear_leave_request(ticket.reason)
-        if self._decision is not None and not self._decision.done():
+            self._on_leave_request(ticket.reason)
+        if self._outcome is not None and not self._outcome.done():
             if ticket.state != QUEUED:
-                self._decision.set_result(ticket)
+                self._outcome.set_result(ticket)
         elif ticket.state != GRANTED:
             self._lose_soon(ticket.reason or ticket.state)
         elif self._state == HELD:
             self._token = max(self._token, ticket.token)  # A lock has another once it is shared.
 
-    def _hear_leave_request(self, reason: str) -> None:
+    def _on_leave_request(self, reason: str) -> None:
         """Take in why the holder is asked to leave; empty if nobody asks any more."""
 
     def _ticket_failed(self, error: Exception) -> None:
         """The cluster tells no more of the ticket."""
-        if self._decision is not None and not self._decision.done():
-            self._decision.set_exception(error)
+        if self._outcome is not None and not self._outcome.done():
+            self._outcome.set_exception(error)
         elif isinstance(error, NotFound):
             self._lose_soon("the cluster does not know the grant any more")
 
@@ -474,17 +474,17 @@ class Grant(Held, Unused):
     def session_lost(self, reason: str) -> None:
         """Lose it with the session that keeps it, or stop waiting."""
         if self._state == _WAITING:
-            if self._decision is not None and not self._decision.done():
+            if self._outcome is not None and not self._outcome.done():
                 is_closing = self._link.closing
                 error = SessionLost(f"the session was lost: {reason}")
-                self._decision.set_exception(self._link.not_connected() if is_closing else error)
+                self._outcome.set_exception(self._link.not_connected() if is_closing else error)
             return
         session = self._session
         if self._state == HELD and session is not None and not session.is_ended:
-            self._link.send_and_forget(self._release(session))  # before the session goes
+            self._link.send_and_forget(self._make_release(session))  # before the session goes
         self._lose(f"its session was lost: {reason}")
 
-    def _follow(self) -> None:
+    def _follow_grant(self) -> None:
         """Ask how the grant ends: this member has said all that it says by itself."""
         self._follow_timer = None
         if self._state == HELD and self._stream is not None and not self._link.closed:
@@ -509,7 +509,8 @@ class Grant(Held, Unused):
         if self._state != HELD or self._session is None:
             return
         self._stop_following(self._session)
-        self._end_body()  # else it would seem to have what another body takes with this object
+        # Otherwise the caller would seem to hold whatever another one acquires with this object.
+        self._unregister_caller()
         self._state = FREE
         self.reason_lost = reason
         self.lost.set()
@@ -530,44 +531,44 @@ class Grant(Held, Unused):
 
     # ------------------------------------------------------------- giving it back
 
-    def _release(self, session: Session) -> ChangeRequest[Any]:
+    def _make_release(self, session: Session) -> ChangeRequest[Any]:
         return self._release_request(
             self._namespace, self.name, session.id, self._owner, self._token
         )
 
-    async def _give_back(self, *, wait: bool = True) -> bool:
+    async def _release(self, *, wait: bool = True) -> bool:
         """Give it back; returns whether the cluster has confirmed it, or nobody waits for that."""
         self._made_at = None
         session = self._session
         if self._state != HELD or session is None:
-            raise self._loss() if self.lost.is_set() else self._not_held()
+            raise self._lost_error() if self.lost.is_set() else self._not_held_error()
         self._stop_following(session)
-        if not wait and self._wanted_owner is None and not self._is_token_unsure:
-            ReleaseRetry(self._link, self._release(session), lambda: session.alive).send()
+        if not wait and self._given_owner is None and not self._is_token_in_doubt:
+            ReleaseRetry(self._link, self._make_release(session), lambda: session.alive).send()
             self._state, self._token = FREE, 0
             # Who asks again is another owner: the former one may still have it for a moment.
             self._serial = next(_serial)
             return True
         self._state = _RELEASING
         try:
-            return await give_back(self._link, self._release(session), lambda: session.alive)
+            return await give_back(self._link, self._make_release(session), lambda: session.alive)
         except NotHeld as error:
-            if self._is_token_unsure:
-                return await give_back(self._link, self._cancel(), lambda: session.alive)
+            if self._is_token_in_doubt:
+                return await give_back(self._link, self._make_cancel(), lambda: session.alive)
             self.reason_lost = self.reason_lost or str(error)
             self.lost.set()
-            raise self._loss() from error
+            raise self._lost_error() from error
         finally:
             self._state = FREE
             self._token = 0
 
-    async def _give_back_for_certain(self, *, wait: bool = True) -> None:
+    async def _release_or_raise(self, *, wait: bool = True) -> None:
         """Give it back; without ``wait`` whatever the cluster answers.
 
         Raises:
             OutcomeUnknown: No answer came; it is given back as soon as one can.
         """
-        if not await self._give_back(wait=wait):
+        if not await self._release(wait=wait):
             raise OutcomeUnknown(
                 f"{self._full_name}: no answer within {LEAVE_SECONDS:g} s; it is given "
                 "back as soon as the cluster can be reached, or ends with its session",
@@ -576,26 +577,26 @@ class Grant(Held, Unused):
 
     # ------------------------------------------------------------- the body that holds it
 
-    async def _enter(self, body: object) -> None:
+    async def _enter(self, caller: object) -> None:
         """Take it for the length of a ``with`` in a task or thread."""
-        await self._acquire(body=body)
-        self._note_body(body)
+        await self._acquire(caller=caller)
+        self._register_caller(caller)
 
-    def _note_body(self, body: object) -> None:
-        self._body, bodies = body, self._sessions.bodies
-        if body in bodies:
-            bodies[body].append(self)
+    def _register_caller(self, caller: object) -> None:
+        self._caller, bodies = caller, self._sessions.bodies
+        if caller in bodies:
+            bodies[caller].append(self)
         else:
-            bodies[body] = [self]
+            bodies[caller] = [self]
 
-    def _end_body(self) -> None:
-        body, bodies = self._body, self._sessions.bodies
-        self._body = None
-        taken = bodies.get(body, [])
+    def _unregister_caller(self) -> None:
+        caller, bodies = self._caller, self._sessions.bodies
+        self._caller = None
+        taken = bodies.get(caller, [])
         if self in taken:
             taken.remove(self)
         if not taken:
-            bodies.pop(body, None)
+            bodies.pop(caller, None)
 
     async def _leave(self, *_: object) -> None:
         """Give it back at the end of a thread's ``with``, if it is held.
@@ -603,9 +604,9 @@ class Grant(Held, Unused):
         Raises:
             LockLost: It was lost before; likewise `LeadershipLost`.
         """
-        self._end_body()
+        self._unregister_caller()
         if self._token:
-            await self._give_back()
+            await self._release()
 
     async def __aenter__(self) -> Self:
         task = asyncio.current_task()
@@ -617,7 +618,7 @@ class Grant(Held, Unused):
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         task, self._task = self._task, None
-        self._end_body()
+        self._unregister_caller()
         was_cancelled_here, self._has_cancelled_body = self._has_cancelled_body, False
         was_cancelled_outside = (
             was_cancelled_here and task is not None and task.uncancel() > self._cancelling
@@ -625,12 +626,12 @@ class Grant(Held, Unused):
         if self.lost.is_set():
             is_by_loss = was_cancelled_here and not was_cancelled_outside
             if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):
-                raise self._loss() from error
+                raise self._lost_error() from error
             return
         if self._state != HELD:  # given back in the body
             return
         try:
-            await self._give_back()
+            await self._release()
         except CoordinatorError:
             if error is None:
                 raise
@@ -663,7 +664,7 @@ class TicketStream(ClientStream[TicketState]):
     @property
     def awaited(self) -> asyncio.Future[TicketState] | None:
         """The decision, unless the ticket has been granted before."""
-        return None if self._acquire is None else self._grant._decision
+        return None if self._acquire is None else self._grant._outcome
 
     def request(self) -> BaseRequest[Any]:
         if self.mode == CHANGE and self._acquire is not None:
@@ -672,17 +673,17 @@ class TicketStream(ClientStream[TicketState]):
         return grant._ticket_request(grant._namespace, grant.name, grant._ticket, True)
 
     def answered(self, revision: int, value: Any) -> None:
-        self._take(value)
+        self._update(value)
 
     def deliver(self, raw: Raw) -> None:
-        self._take(self.decode(raw))
+        self._update(self.decode(raw))
 
     def set_exception(self, exception: BaseException, /) -> None:
         if isinstance(exception, Exception) and not self.done():
             self.error = exception
             self._grant._ticket_failed(exception)
 
-    def _take(self, ticket: TicketState) -> None:
+    def _update(self, ticket: TicketState) -> None:
         self.ready = True
         if ticket.state == GRANTED:
             self.mode = READ

@@ -50,7 +50,7 @@ class Replaceable(Grant):
             self._leave_request = LeaveRequest()
         return self._leave_request
 
-    def _hear_leave_request(self, reason: str) -> None:
+    def _on_leave_request(self, reason: str) -> None:
         self.asked_to_leave.take(reason)
 
 

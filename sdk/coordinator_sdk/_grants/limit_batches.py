@@ -24,17 +24,17 @@ if TYPE_CHECKING:
 
 SPENDING_SECONDS: Final = 1.0
 """For how long a batch is spent at most; what is left then goes back."""
-TRY_SECONDS: Final = 0.5
+TIMEOUT_SECONDS_MIN: Final = 0.5
 """How long the cluster may take to say whether there is enough."""
-AGAIN_SECONDS: Final = 0.5
+RETRY_SECONDS: Final = 0.5
 """When to ask again after the cluster could not answer."""
 ENDED_MAX: Final = 100
 """How many former batches a request can end."""
-LOOK_SECONDS: Final = 0.05
+OFFLINE_POLL_SECONDS: Final = 0.05
 """How often a process that goes on alone looks whether the next may go on."""
 
 
-class Pace(Struct, frozen=True):
+class LimitRate(Struct, frozen=True):
     """So many units in so long, and how many of them gather: what a program says of a limit."""
 
     rate: int
@@ -65,12 +65,12 @@ class Batch(Grant):
 
     _kind = "limits"
     _noun = "limit"
-    _lost_error = SessionLost
+    _lost_error_type = SessionLost
     _cancel_request = LimitCancel
     _ticket_request = LimitTicket
 
     def __init__(
-        self, limits: RateLimits, name: str, pace: Pace, units: int, ended: list[LimitSettle]
+        self, limits: RateLimits, name: str, pace: LimitRate, units: int, ended: list[LimitSettle]
     ) -> None:
         super().__init__(limits, name, None, DEFAULT_TTL, None, None)
         self.units = self.free = units
@@ -78,9 +78,9 @@ class Batch(Grant):
         self.granted_at = 0.0
         self.timer: asyncio.TimerHandle | None = None
         self._pace = pace
-        self._former = ended
+        self._ended = ended
 
-    def _acquire_request(self, session: int, timeout_ms: int | None) -> LimitTake:
+    def _make_acquire(self, session: int, timeout_ms: int | None) -> LimitTake:
         pace = self._pace
         return LimitTake(
             self._namespace,
@@ -95,13 +95,13 @@ class Batch(Grant):
             timeout_ms,
             follow=True,
             ended=[
-                EndedBatch(former.owner, former.token, former.used)
-                for former in self._former
-                if former.session == session
+                EndedBatch(settle.owner, settle.token, settle.used)
+                for settle in self._ended
+                if settle.session == session
             ],
         )
 
-    def _release(self, session: Session) -> LimitSettle:
+    def _make_release(self, session: Session) -> LimitSettle:
         token, used = self._token, self.units - self.free
         return LimitSettle(self._namespace, self.name, session.id, self._owner, token, used)
 
@@ -110,7 +110,7 @@ class Batch(Grant):
         session = self._session
         if self._state != HELD or session is None:
             return None
-        settle = self._release(session)
+        settle = self._make_release(session)
         self._stop_following(session)
         self._state, self._token = FREE, 0
         return settle
@@ -126,42 +126,44 @@ class Demand(Struct, eq=False):
     answer: asyncio.Future[Batch | None] | None
 
 
-class Spender:
+class BatchPool:
     """Takes batches of one rate limit, and gives them to the tasks of this process in their order.
 
     Args:
         limits: The part of the client that it works for.
         name: Name of the limit.
         pace: What the program says of it.
-        goes_on: Whether to go on as before while the cluster is away.
+        continues_offline: Whether to go on as before while the cluster is away.
     """
 
-    def __init__(self, limits: RateLimits, name: str, pace: Pace, *, goes_on: bool) -> None:
+    def __init__(
+        self, limits: RateLimits, name: str, pace: LimitRate, *, continues_offline: bool
+    ) -> None:
         self._limits = limits
         self._link = limits._link
         self._loop = limits._link.loop  # Timers run out after the client was closed, too.
         self._name = name
-        self._program_pace = pace
+        self._requested_pace = pace
         self._pace = pace
         """What the program says, unless the cluster has told that an operator says otherwise."""
-        self._correcting_seconds = pace.burst_seconds / 2
+        self._refund_seconds = pace.burst_seconds / 2
         """What is in batches can come back, so no more than the burst can be. Half the time in
         which the burst comes back leaves enough for others."""
-        self._goes_on = goes_on
+        self._continues_offline = continues_offline
         self._batch: Batch | None = None
         """The one that is spent."""
         self._last: Batch | None = None
         self._waiting: deque[Demand] = deque()
-        self._asking: asyncio.Task[None] | None = None
+        self._fetch_task: asyncio.Task[None] | None = None
         self._ended: list[LimitSettle] = []
         """What the cluster is to be told of former batches, with the next request or soon."""
-        self._telling: asyncio.Handle | None = None
+        self._report_timer: asyncio.Handle | None = None
         # For a process that goes on alone: how fast, and when the next may go on.
         self._per_second = 0.0
         self._next_at = 0.0
-        self._looking: asyncio.TimerHandle | None = None
+        self._offline_timer: asyncio.TimerHandle | None = None
 
-    def is_of(self, link: ClusterConnection) -> bool:
+    def uses(self, link: ClusterConnection) -> bool:
         """Tell whether it works over a connection; forked processes have another one."""
         return self._link is link
 
@@ -180,14 +182,16 @@ class Spender:
         if batch is not None and not self._waiting and self._spend(batch, units):
             return batch
         answer: asyncio.Future[Batch | None] = self._loop.create_future()
-        wanted = Demand(units, answer)
-        self._waiting.append(wanted)
-        self._ask()
+        demand = Demand(units, answer)
+        self._waiting.append(demand)
+        self._ensure_fetching()
         try:
-            async with asyncio.timeout(None if timeout is None else max(timeout, TRY_SECONDS)):
+            async with asyncio.timeout(
+                None if timeout is None else max(timeout, TIMEOUT_SECONDS_MIN)
+            ):
                 return await answer
         except BaseException as error:
-            self._withdraw(wanted, answer)
+            self._withdraw(demand, answer)
             if isinstance(error, TimeoutError):
                 raise AcquireTimeout(
                     f"limit {self._name!r}: {units} units were not free within {timeout:g} s",
@@ -195,18 +199,18 @@ class Spender:
                 ) from None
             raise
 
-    def give_back(self, batch: Batch | None, units: int, used: int) -> None:
+    def finish_call(self, batch: Batch | None, units: int, used: int) -> None:
         """End a call that took units, and has used fewer of them, or more."""
         if batch is not None:
             batch.calls -= 1
             batch.free += max(0, units - used)
-            self._look_at(batch)
+            self._end_if_done(batch)
         owed = used - units
         while owed > 0:  # Before anybody else of this process takes more.
             self._waiting.appendleft(Demand(min(owed, self._pace.burst), None))
             owed -= self._pace.burst
         if used > units:
-            self._ask()
+            self._ensure_fetching()
 
     def _spend(self, batch: Batch, units: int) -> bool:
         if batch.free < units or not batch.held:
@@ -215,52 +219,54 @@ class Spender:
         batch.calls += 1
         return True
 
-    def _withdraw(self, wanted: Demand, answer: asyncio.Future[Batch | None]) -> None:
+    def _withdraw(self, demand: Demand, answer: asyncio.Future[Batch | None]) -> None:
         """Forget that somebody waits, or take back what it just got."""
-        if wanted in self._waiting:
-            self._waiting.remove(wanted)
-            if not self._waiting and self._asking is not None:
-                self._asking.cancel()
+        if demand in self._waiting:
+            self._waiting.remove(demand)
+            if not self._waiting and self._fetch_task is not None:
+                self._fetch_task.cancel()
         elif answer.done() and not answer.cancelled() and answer.exception() is None:
-            self.give_back(answer.result(), wanted.units, 0)
+            self.finish_call(answer.result(), demand.units, 0)
 
     # ------------------------------------------------------------- what the cluster gives
 
-    def _ask(self) -> None:
+    def _ensure_fetching(self) -> None:
         """See that those who wait get a batch."""
-        if self._asking is None or self._asking.cancelling():
-            work = self._take_batches()
-            self._asking = self._loop.create_task(work, name=f"limit {self._name}")
-        if self._goes_on and self._looking is None:
-            self._looking = self._loop.call_later(LOOK_SECONDS, self._go_on)
+        if self._fetch_task is None or self._fetch_task.cancelling():
+            work = self._fetch_batches()
+            self._fetch_task = self._loop.create_task(work, name=f"limit {self._name}")
+        if self._continues_offline and self._offline_timer is None:
+            self._offline_timer = self._loop.call_later(OFFLINE_POLL_SECONDS, self._serve_offline)
 
-    async def _take_batches(self) -> None:
+    async def _fetch_batches(self) -> None:
         """Take one batch after the other, as long as somebody waits."""
         try:
             while self._waiting:
                 if self._batch is not None:
                     self._stop_spending(self._batch)
                 ended, self._ended = self._ended[:ENDED_MAX], self._ended[ENDED_MAX:]
-                batch = Batch(self._limits, self._name, self._program_pace, self._size(), ended)
+                batch = Batch(
+                    self._limits, self._name, self._requested_pace, self._next_batch_size(), ended
+                )
                 try:
                     await batch._acquire()
                 except BaseException as error:
                     self._ended += ended  # Nobody knows whether the cluster has heard of them.
-                    self._tell()
+                    self._report_ended()
                     if not isinstance(error, CoordinatorError):
                         raise
                     await self._handle_refusal(error, batch.units)
                 else:
                     self._begin(batch)
         finally:
-            if self._asking is asyncio.current_task():
-                self._asking = None
+            if self._fetch_task is asyncio.current_task():
+                self._fetch_task = None
 
-    def _size(self) -> int:
+    def _next_batch_size(self) -> int:
         """Give how many units to ask for: for those who wait, and as many as came lately."""
         first, last = self._waiting[0].units, self._last
         most = max(first, min(self._pace.burst // 2, math.ceil(self._pace.per_second)))
-        units = sum(wanted.units for wanted in islice(self._waiting, most))
+        units = sum(demand.units for demand in islice(self._waiting, most))
         if last is not None and now() - last.granted_at < 2 * SPENDING_SECONDS:
             units += last.units - last.free
         return min(units, most)
@@ -276,36 +282,36 @@ class Spender:
         self._next_at = batch.granted_at = at
         self._batch = self._last = batch
         while self._waiting:
-            wanted = self._waiting[0]
-            if wanted.answer is None or not wanted.answer.done():
-                if not self._spend(batch, wanted.units):
+            demand = self._waiting[0]
+            if demand.answer is None or not demand.answer.done():
+                if not self._spend(batch, demand.units):
                     break
-                if wanted.answer is None:
+                if demand.answer is None:
                     batch.calls -= 1
                 else:
-                    wanted.answer.set_result(batch)
+                    demand.answer.set_result(batch)
             self._waiting.popleft()
-        seconds = min(SPENDING_SECONDS, self._correcting_seconds)
+        seconds = min(SPENDING_SECONDS, self._refund_seconds)
         batch.timer = self._loop.call_later(seconds, self._stop_spending, batch)
-        self._look_at(batch)
+        self._end_if_done(batch)
 
     async def _handle_refusal(self, error: CoordinatorError, units: int) -> None:
         """Wait until it is worth asking again; those who can never be served get the error."""
         if isinstance(error, LimitDiffers) and error.details.get("burst", units) < units:
             # An operator has made the limit smaller than the program says.
-            facts = error.details
-            self._pace = pace = Pace(facts["rate"], facts["per_ms"], facts["burst"])
-            self._refuse(error, [each for each in self._waiting if each.units > pace.burst])
+            details = error.details
+            self._pace = pace = LimitRate(details["rate"], details["per_ms"], details["burst"])
+            self._fail(error, [each for each in self._waiting if each.units > pace.burst])
         elif self._link.closed or not may_ask_again(error):
-            self._refuse(error, list(self._waiting))
+            self._fail(error, list(self._waiting))
         else:
-            await asyncio.sleep(AGAIN_SECONDS)
+            await asyncio.sleep(RETRY_SECONDS)
 
-    def _refuse(self, error: CoordinatorError, refused: list[Demand]) -> None:
-        for wanted in refused:
-            self._waiting.remove(wanted)
-            if wanted.answer is not None and not wanted.answer.done():
-                wanted.answer.set_exception(error)
+    def _fail(self, error: CoordinatorError, refused: list[Demand]) -> None:
+        for demand in refused:
+            self._waiting.remove(demand)
+            if demand.answer is not None and not demand.answer.done():
+                demand.answer.set_exception(error)
 
     # ------------------------------------------------------------- what the cluster gets back
 
@@ -314,11 +320,11 @@ class Spender:
         self._batch = None
         if batch.timer is not None:
             batch.timer.cancel()
-        seconds = batch.granted_at + self._correcting_seconds - now()
+        seconds = batch.granted_at + self._refund_seconds - now()
         batch.timer = self._loop.call_later(seconds, self._end, batch)
-        self._look_at(batch)
+        self._end_if_done(batch)
 
-    def _look_at(self, batch: Batch) -> None:
+    def _end_if_done(self, batch: Batch) -> None:
         """End a batch of which nobody has or can get anything any more."""
         if not batch.calls and (batch is not self._batch or not batch.free):
             self._end(batch)
@@ -333,38 +339,38 @@ class Spender:
         if settle is None:
             return
         self._ended.append(settle)
-        if self._telling is not None and batch.free:
-            self._telling.cancel()
-            self._telling = None
-        if self._telling is None:
+        if self._report_timer is not None and batch.free:
+            self._report_timer.cancel()
+            self._report_timer = None
+        if self._report_timer is None:
             seconds = 0 if batch.free else SPENDING_SECONDS
-            self._telling = self._loop.call_later(seconds, self._tell)
+            self._report_timer = self._loop.call_later(seconds, self._report_ended)
 
-    def give_all_back(self) -> None:
+    def flush(self) -> None:
         """End the batch that is spent, unless calls have some of it, and tell the cluster now."""
         if self._batch is not None:
             self._stop_spending(self._batch)
-        if self._telling is not None:
-            self._telling.cancel()
-        self._tell()
+        if self._report_timer is not None:
+            self._report_timer.cancel()
+        self._report_ended()
 
-    def _tell(self) -> None:
-        ended, self._ended, self._telling = self._ended, [], None
+    def _report_ended(self) -> None:
+        ended, self._ended, self._report_timer = self._ended, [], None
         for settle in ended:
             self._link.send_and_forget(settle, NO_TIMEOUT)
 
     # ------------------------------------------------------------- while the cluster is away
 
-    def _go_on(self) -> None:
+    def _serve_offline(self) -> None:
         """Let tasks go on as fast as before, if the cluster is away."""
-        self._looking = None
+        self._offline_timer = None
         if not self._waiting:
             return
         if not self._link.connected or self._link.leaderless is not None:
             at = now()
             while self._waiting and self._per_second and self._next_at <= at:
-                wanted = self._waiting.popleft()
-                self._next_at = max(self._next_at, at - 1) + wanted.units / self._per_second
-                if wanted.answer is not None and not wanted.answer.done():
-                    wanted.answer.set_result(None)
-        self._looking = self._loop.call_later(LOOK_SECONDS, self._go_on)
+                demand = self._waiting.popleft()
+                self._next_at = max(self._next_at, at - 1) + demand.units / self._per_second
+                if demand.answer is not None and not demand.answer.done():
+                    demand.answer.set_result(None)
+        self._offline_timer = self._loop.call_later(OFFLINE_POLL_SECONDS, self._serve_offline)

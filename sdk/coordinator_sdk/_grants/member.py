@@ -64,7 +64,7 @@ class GroupMember(Grant):
 
     _kind = "groups"
     _noun = "place in group"
-    _lost_error = MembershipLost
+    _lost_error_type = MembershipLost
     _release_request = GroupLeave
     _cancel_request = GroupRemove
     _ticket_request = GroupTicket
@@ -76,14 +76,14 @@ class GroupMember(Grant):
         super().__init__(*arguments)
         self.rank = self.size = self.generation = 0
         self.changed: asyncio.Event = asyncio.Event()
-        self._passed = 0
+        self._barriers_passed = 0
         self._is_at_barrier = False
-        self._news = GroupState(0)
-        self._states: CallbackStream[GroupState] | None = None
-        self._failure: Exception | None = None
+        self._group_state = GroupState(0)
+        self._state_stream: CallbackStream[GroupState] | None = None
+        self._stream_error: Exception | None = None
         self._arrival: GroupArrive | None = None
-        self._refusal: BaseException | None = None
-        self._waiting: list[asyncio.Future[None]] = []
+        self._arrival_error: BaseException | None = None
+        self._waiters: list[asyncio.Future[None]] = []
 
     def check(self) -> None:
         """Make sure that the members are the same; costs nothing but a look at the clock.
@@ -95,7 +95,7 @@ class GroupMember(Grant):
         """
         super().check()
         if self.changed.is_set():
-            raise self._other_members()
+            raise self._changed_error()
 
     async def barrier(self, name: str = "", *, timeout: float | None = None) -> None:
         """Wait until all members have come here.
@@ -130,7 +130,7 @@ class GroupMember(Grant):
         self._is_at_barrier = True
         try:
             async with asyncio.timeout(timeout):
-                await self._pass(name)
+                await self._pass_barrier(name)
         except TimeoutError:
             raise AcquireTimeout(
                 f"barrier {name!r} of group {self.name!r}: not all {self.size} members have come "
@@ -165,13 +165,13 @@ class GroupMember(Grant):
         super().check()
         try:
             async with asyncio.timeout(timeout):
-                await self._take_part()
+                await self._wait_for_rank()
         except TimeoutError:
-            raise self._not_whole(timeout) from None
+            raise self._incomplete_error(timeout) from None
 
     # ------------------------------------------------------------- joining
 
-    def _acquire_request(self, session: int, timeout_ms: int | None) -> GroupJoin:
+    def _make_acquire(self, session: int, timeout_ms: int | None) -> GroupJoin:
         return GroupJoin(
             self._namespace,
             self.name,
@@ -184,43 +184,45 @@ class GroupMember(Grant):
             parts=self._parts,
         )
 
-    def _release(self, session: Session) -> ChangeRequest[Any]:
-        return super()._release(session) if self._token else self._cancel()  # In reserve.
+    def _make_release(self, session: Session) -> ChangeRequest[Any]:
+        return super()._make_release(session) if self._token else self._make_cancel()  # In reserve.
 
-    def _is_barred_by(self, held: list[Grant]) -> bool:
+    def _is_blocked_by(self, held: list[Grant]) -> bool:
         return False
 
-    async def _acquire(self, timeout: float | None = None, body: object = None) -> None:
+    async def _acquire(self, timeout: float | None = None, caller: object = None) -> None:
         """Join, and wait until the group is whole."""
         timeout = self._timeout if timeout is None else timeout
         deadline = deadline_after(timeout)
-        await super()._acquire(timeout, body)
-        self._news, self._failure = GroupState(0), None
+        await super()._acquire(timeout, caller)
+        self._group_state, self._stream_error = GroupState(0), None
         follow = GroupFollow(self._namespace, self.name, self._ticket)
-        self._states = CallbackStream(follow, self._take_in, self._fail)
-        self._link.open(self._states, NO_TIMEOUT)
+        self._state_stream = CallbackStream(follow, self._on_state, self._on_stream_error)
+        self._link.open(self._state_stream, NO_TIMEOUT)
         try:
             async with asyncio.timeout(seconds_until(deadline)):
-                await self._take_part()
+                await self._wait_for_rank()
         except BaseException as error:
             if self._state == HELD and self._session is not None:
                 self._stop_following(self._session)
-                self._link.send_and_forget(self._cancel(), NO_TIMEOUT)
+                self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
                 self._state, self._token = FREE, 0
             if isinstance(error, TimeoutError):
-                raise self._not_whole(timeout) from None
+                raise self._incomplete_error(timeout) from None
             raise
 
-    async def _take_part(self) -> None:
-        await self._until(lambda: self._news.generation > 0 and self._news.rank != RESERVE)
-        news = self._news
-        if news.generation != self.generation:
-            self._passed = 0  # No barrier of it has passed without this member.
-        self.rank, self.size, self.generation = news.rank, news.members, news.generation
-        self._token = news.token
+    async def _wait_for_rank(self) -> None:
+        await self._wait_until(
+            lambda: self._group_state.generation > 0 and self._group_state.rank != RESERVE
+        )
+        state = self._group_state
+        if state.generation != self.generation:
+            self._barriers_passed = 0  # No barrier of it has passed without this member.
+        self.rank, self.size, self.generation = state.rank, state.members, state.generation
+        self._token = state.token
         self.changed.clear()
 
-    def _not_whole(self, timeout: float | None) -> AcquireTimeout:
+    def _incomplete_error(self, timeout: float | None) -> AcquireTimeout:
         return AcquireTimeout(
             f"group {self.name!r} did not have {self._wanted_size or 'any'} members within "
             f"{timeout:g} s; `coordctl group show` tells who is there",
@@ -229,8 +231,8 @@ class GroupMember(Grant):
 
     # ------------------------------------------------------------- the barrier
 
-    async def _pass(self, name: str) -> None:
-        session, generation, number = self._session, self.generation, self._passed + 1
+    async def _pass_barrier(self, name: str) -> None:
+        session, generation, number = self._session, self.generation, self._barriers_passed + 1
         assert session is not None
         former = self._arrival
         if (
@@ -244,46 +246,50 @@ class GroupMember(Grant):
                 name=self.name,
                 barrier=former.barrier,
             )
-        self._refusal = None
+        self._arrival_error = None
         self._arrival = GroupArrive(
             self._namespace, self.name, session.id, self._owner, generation, number, name
         )
-        self._arrive(self._arrival)
+        self._send_arrival(self._arrival)
 
         def has_passed() -> bool:
-            news = self._news
-            return news.passed_generation == generation and news.passed >= number
+            state = self._group_state
+            return state.passed_generation == generation and state.passed >= number
 
-        await self._until(
-            lambda: has_passed() or self._news.generation != generation or bool(self._refusal)
+        await self._wait_until(
+            lambda: (
+                has_passed()
+                or self._group_state.generation != generation
+                or bool(self._arrival_error)
+            )
         )
         if has_passed():
-            self._passed = number
-        elif self._refusal is not None:
-            raise self._refusal
+            self._barriers_passed = number
+        elif self._arrival_error is not None:
+            raise self._arrival_error
         else:
-            raise self._other_members()
+            raise self._changed_error()
 
-    def _arrive(self, arrival: GroupArrive) -> None:
+    def _send_arrival(self, arrival: GroupArrive) -> None:
         """Tell the cluster, even if nobody waits for the answer any more."""
 
         def answered(answer: asyncio.Future[GroupState]) -> None:
             error = None if answer.cancelled() else answer.exception()
             if error is None:
-                self._take_in(answer.result())
+                self._on_state(answer.result())
             elif self._arrival is not arrival or isinstance(error, GenerationChanged):
                 return  # the stream tells of the change
             elif isinstance(error, OutcomeUnknown) and self.held:
-                self._arrive(arrival)  # arriving twice counts once
+                self._send_arrival(arrival)  # arriving twice counts once
             elif isinstance(error, NotHeld):
                 self._lose(str(error))
             else:
-                self._refusal, self._arrival = error, None
+                self._arrival_error, self._arrival = error, None
                 self._wake()
 
         self._link.firm_call(arrival, NO_TIMEOUT).add_done_callback(answered)
 
-    def _other_members(self) -> GenerationChanged:
+    def _changed_error(self) -> GenerationChanged:
         return GenerationChanged(
             f"the members of group {self.name!r} are not those of generation {self.generation} any "
             "more: `regroup` goes on with those there are",
@@ -292,48 +298,48 @@ class GroupMember(Grant):
 
     # ------------------------------------------------------------- what becomes of the group
 
-    def _take_in(self, state: GroupState) -> None:
+    def _on_state(self, state: GroupState) -> None:
         """Take in how the group stands, unless something newer is known."""
-        if state.revision >= self._news.revision:
-            self._news = state
+        if state.revision >= self._group_state.revision:
+            self._group_state = state
             if self.generation and state.generation != self.generation:
                 self.changed.set()
             self._wake()
 
-    def _fail(self, error: Exception) -> None:
+    def _on_stream_error(self, error: Exception) -> None:
         """The cluster tells no more of the group."""
         if isinstance(error, NotHeld):
             self._lose(error.details.get("reason") or str(error))
         else:
-            self._failure = error
+            self._stream_error = error
             self._wake()
 
-    async def _until(self, is_so: Callable[[], bool]) -> None:
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until something holds that news of the group can change.
 
         Raises:
             MembershipLost: This member was lost meanwhile.
         """
-        while not is_so():
+        while not condition():
             if self.lost.is_set():
-                raise self._loss()
-            if self._failure is not None:
-                raise self._failure
-            change = self._link.loop.create_future()
-            self._waiting.append(change)
-            await change
+                raise self._lost_error()
+            if self._stream_error is not None:
+                raise self._stream_error
+            waiter = self._link.loop.create_future()
+            self._waiters.append(waiter)
+            await waiter
 
     def _wake(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        for change in waiting:
-            if not change.done():
-                change.set_result(None)
+        waiters, self._waiters = self._waiters, []
+        for waiter in waiters:
+            if not waiter.done():
+                waiter.set_result(None)
 
     def _stop_following(self, session: Session) -> None:
         super()._stop_following(session)
-        if self._states is not None:
-            self._link.close_stream(self._states)
-            self._states = None
+        if self._state_stream is not None:
+            self._link.close_stream(self._state_stream)
+            self._state_stream = None
 
     def _lose(self, reason: str) -> None:
         super()._lose(reason)

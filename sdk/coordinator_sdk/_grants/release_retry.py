@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from .._connection.connection import ClusterConnection
     from ..protocol.requests import ChangeRequest
 
-AGAIN_SECONDS = 0.5
+RETRY_SECONDS = 0.5
 
 
 async def give_back(
-    link: ClusterConnection, body: ChangeRequest[Any], is_wanted: Callable[[], bool]
+    link: ClusterConnection, request: ChangeRequest[Any], is_wanted: Callable[[], bool]
 ) -> bool:
     """Send a release, and wait a moment for its answer.
 
@@ -32,16 +32,16 @@ async def give_back(
         CoordinatorError: The cluster refuses it for good.
     """
     try:
-        await link.firm_call(body, LEAVE_SECONDS)
+        await link.firm_call(request, LEAVE_SECONDS)
     except CoordinatorError as error:
-        if not _may_pass(error):
+        if not _is_transient(error):
             raise
-        ReleaseRetry(link, body, is_wanted).send()
+        ReleaseRetry(link, request, is_wanted).send()
         return False
     return True
 
 
-def _may_pass(error: BaseException) -> bool:
+def _is_transient(error: BaseException) -> bool:
     if isinstance(error, OutcomeUnknown | ClientClosed):
         return True
     return isinstance(error, CoordinatorError) and error.retryable
@@ -51,15 +51,15 @@ class ReleaseRetry(Sink):
     """Sends a release again and again, until it is answered or not wanted any more."""
 
     def __init__(
-        self, link: ClusterConnection, body: ChangeRequest[Any], is_wanted: Callable[[], bool]
+        self, link: ClusterConnection, request: ChangeRequest[Any], is_wanted: Callable[[], bool]
     ) -> None:
-        self._link, self._body, self._is_wanted = link, body, is_wanted
+        self._link, self._request, self._is_wanted = link, request, is_wanted
 
     def send(self) -> None:
         """Send it (again)."""
         if self._is_wanted() and not self._link.closed:
-            self._link.submit(call_for(self._body, self, NO_TIMEOUT))
+            self._link.submit(call_for(self._request, self, NO_TIMEOUT))
 
     def set_exception(self, exception: BaseException, /) -> None:
-        if _may_pass(exception) and not self._link.closed:
-            self._link.loop.call_later(AGAIN_SECONDS, self.send)
+        if _is_transient(exception) and not self._link.closed:
+            self._link.loop.call_later(RETRY_SECONDS, self.send)
