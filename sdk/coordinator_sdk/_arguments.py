@@ -1,4 +1,4 @@
-"""Arguments as callers give them: what is not acceptable is refused by name, before it is sent."""
+"""Convert and validate the arguments of public methods; errors name the argument."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .errors import InvalidRequest
 from .protocol.kv import FROM_KEY, Guard, prefix_end
 
 CLOCK_SKEW_SECONDS = 60
-"""A time that another host has read from its clock may be that far in the future."""
+"""How far in the future a time may be that another host has read from its clock."""
 
 Bytes = str | bytes | bytearray | memoryview
 """Text is encoded as UTF-8."""
@@ -22,11 +22,11 @@ class Guarding(Protocol):
     """Something held that can guard a write, such as a lock or a leadership."""
 
     def guard(self) -> Guard:
-        """Proof of ownership, for the server to check before it writes."""
+        """Return the proof of ownership that the server checks before it writes."""
 
 
 def to_bytes(value: Bytes, name: str) -> bytes:
-    """Turn what a caller gave into bytes.
+    """Convert text or a bytes-like object to bytes.
 
     Raises:
         InvalidRequest: It is neither text nor bytes.
@@ -46,7 +46,7 @@ def to_bytes(value: Bytes, name: str) -> bytes:
 def key_range(
     key: Bytes | None, prefix: Bytes | None, range_end: Bytes | None
 ) -> tuple[bytes, bytes]:
-    """Turn a key, a prefix or a pair of bounds into the bounds of a range.
+    """Convert a key, a prefix or a pair of bounds to the bounds of a range.
 
     Returns:
         The first key, and the end; an empty end means one key.
@@ -66,10 +66,10 @@ def key_range(
 
 
 def to_guard(guard: Guarding | Guard | None) -> Guard | None:
-    """Turn what is held into the proof that travels with a write.
+    """Convert something held, such as a lock, to the guard that is sent with a write.
 
     Raises:
-        InvalidRequest: It is nothing that can be held.
+        InvalidRequest: It cannot guard a write.
     """
     if guard is None or isinstance(guard, Guard):
         return guard
@@ -89,7 +89,7 @@ class Identified(Protocol):
 
 
 def lease_id(lease: int | Identified) -> int:
-    """The id of a lease given as such or by its id.
+    """Return the id of a lease that is given as an object or as an id.
 
     Raises:
         InvalidRequest: It is neither.
@@ -103,7 +103,7 @@ def lease_id(lease: int | Identified) -> int:
 
 
 def to_milliseconds(seconds: float, name: str) -> int:
-    """Turn seconds into whole milliseconds.
+    """Convert seconds to whole milliseconds; a positive time becomes at least 1.
 
     Raises:
         InvalidRequest: It is not a number of seconds from 0 to ten years.
@@ -116,10 +116,10 @@ def to_milliseconds(seconds: float, name: str) -> int:
 
 
 def since_ms(since: datetime | timedelta) -> int:
-    """Turn a time that has passed, or how long ago it was, into Unix milliseconds.
+    """Convert a past time, or a duration before now, to Unix milliseconds.
 
     Raises:
-        InvalidRequest: It is neither, or is still to come.
+        InvalidRequest: It is neither, or lies in the future.
     """
     if isinstance(since, timedelta):
         past_ms = round((time.time() - since.total_seconds()) * 1000)
@@ -136,10 +136,10 @@ def since_ms(since: datetime | timedelta) -> int:
 
 
 def texts(values: Any, name: str) -> list[str]:
-    """Take several texts.
+    """Convert an iterable of strings to a list.
 
     Raises:
-        InvalidRequest: It is a single text, or nothing that has several.
+        InvalidRequest: It is a single string, or not iterable.
     """
     if isinstance(values, str):
         raise InvalidRequest(
@@ -151,7 +151,7 @@ def texts(values: Any, name: str) -> list[str]:
 
 
 def facts(values: Any, name: str) -> dict[str, str]:
-    """Take facts, text to text; as a mapping, or in pairs.
+    """Convert headers or metadata, given as a mapping or as pairs, to a dict.
 
     Raises:
         InvalidRequest: It is neither.
@@ -168,7 +168,7 @@ def facts(values: Any, name: str) -> dict[str, str]:
 
 
 def check_whole(value: Any, name: str) -> None:
-    """See that something is a whole number from 0 up, such as a revision.
+    """Check that a value is a non-negative integer, such as a revision.
 
     Raises:
         InvalidRequest: It is not.
@@ -178,17 +178,17 @@ def check_whole(value: Any, name: str) -> None:
 
 
 def check_ttl(ttl: Any) -> None:
-    """See that a TTL is one.
+    """Check that a TTL is a positive number of seconds.
 
     Raises:
-        InvalidRequest: It is no number of seconds above 0.
+        InvalidRequest: It is not.
     """
     if to_milliseconds(ttl, "ttl") <= 0:
         raise InvalidRequest("ttl: must be more than 0 seconds", field="ttl")
 
 
 def check_seconds(value: Any, name: str) -> None:
-    """See that something is a positive number.
+    """Check that a value is a positive number of seconds.
 
     Raises:
         InvalidRequest: It is not.
@@ -198,7 +198,7 @@ def check_seconds(value: Any, name: str) -> None:
 
 
 def check_timeout(timeout: Any, name: str = "timeout") -> None:
-    """See that a timeout is a number of seconds, or None for none.
+    """Check that a timeout is a number of seconds, or None.
 
     Raises:
         InvalidRequest: It is neither.

@@ -1,4 +1,4 @@
-"""Where a backup goes: a file that appears once it is whole, or a pipe, a device, a descriptor."""
+"""Open the target of a backup: a file that is replaced atomically, a pipe, or a device."""
 
 from __future__ import annotations
 
@@ -15,32 +15,32 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 PIECE_BYTES: Final = 4096
-"""A pipe that takes anything takes as much without blocking."""
+"""A pipe that is writable accepts this many bytes without blocking."""
 POLL_SECONDS: Final = 0.1
 LINKS_MAX: Final = 40
 _DESCRIPTOR: Final = re.compile(r"/(?:dev|proc/(?:self|[0-9]+))/fd/([0-9]+)")
 
 
 class BackupSink(Protocol):
-    """Takes bytes."""
+    """A binary file, or anything else with ``write``."""
 
     def write(self, data: bytes, /) -> object:
-        """Take all of them."""
+        """Write all of the data."""
 
 
 class GivenUp(Exception):
-    """Whoever wanted the backup wants it no more."""
+    """The backup was stopped while it waited for a reader."""
 
 
 @contextlib.contextmanager
 def opened(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -> Iterator[BackupSink]:
-    """Open a target for a backup; on success it is whole and durable.
+    """Open the target of a backup; a file is complete and durable once the body succeeds.
 
-    A regular file is replaced, through links the one that they lead to. All else is written to.
+    A regular file is replaced, after following symbolic links. Anything else is written directly.
 
     Args:
         target: The path.
-        is_stopped: Whether to give up waiting for a reader.
+        is_stopped: Returns whether to give up waiting for a reader.
 
     Raises:
         OSError: It can't be written.
@@ -84,7 +84,7 @@ class _SharedDescriptor:
 
 
 def _open_stream(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -> int | None:
-    """Open what is no regular file; None for one, and for what does not exist."""
+    """Open a pipe, device or descriptor; return None for a regular or missing file."""
     descriptor = descriptor_of(target)
     if descriptor is not None:
         return os.dup(descriptor)
@@ -95,7 +95,7 @@ def _open_stream(target: str | os.PathLike[str], is_stopped: Callable[[], bool])
     if stat.S_ISREG(mode):
         return None
     while True:
-        try:  # Without a reader, opening a pipe would block for ever.
+        try:  # Without a reader, opening a pipe would block forever.
             opened_descriptor = os.open(target, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         except OSError as error:
             if error.errno != errno.ENXIO or not stat.S_ISFIFO(mode):
@@ -109,7 +109,7 @@ def _open_stream(target: str | os.PathLike[str], is_stopped: Callable[[], bool])
 
 
 def descriptor_of(target: str | os.PathLike[str]) -> int | None:
-    """Tell which open descriptor a path such as /dev/stdout stands for; None for none."""
+    """Return the open descriptor that a path such as /dev/stdout refers to, or None."""
     path = os.path.abspath(target)
     for _ in range(LINKS_MAX):
         if match := _DESCRIPTOR.fullmatch(path):
@@ -121,7 +121,7 @@ def descriptor_of(target: str | os.PathLike[str]) -> int | None:
 
 
 def _rename(part: str, path: str) -> None:
-    """Give a complete file its name; one that is mounted there by itself is written over."""
+    """Move a complete file into place; a target that is a mount point is overwritten instead."""
     try:
         os.replace(part, path)
     except OSError as error:

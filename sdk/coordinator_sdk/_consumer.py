@@ -49,16 +49,16 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator_sdk")
 
 PREFETCH_SECONDS = 0.1
-"""A consumer takes as many messages ahead as its readers handle in this time."""
+"""A consumer prefetches as many messages as its readers handle in this time."""
 ANY_TOPIC_EVERY = 4
-"""Each time after so many requests in a row, a consumer asks for messages of any topic."""
+"""One in this many consecutive fetches asks for any topic, not just those reported as ready."""
 GAPS_KEPT = 100
 GAPS_LOGGED_EVERY = 60.0
-"""Who is too slow for retention all the time need not read it all the time."""
+"""Seconds between warnings, so that a group that always lags retention does not flood the log."""
 
 
 class _ReadyStream(ClientStream[MessagesReady]):
-    """Tells when there are messages to take, once for each credit."""
+    """Notifies the consumer when messages are ready, once for each credit."""
 
     def __init__(self, consumer: Consumer) -> None:
         super().__init__()
@@ -82,14 +82,16 @@ class _ReadyStream(ClientStream[MessagesReady]):
 
 
 class Consumer(Unused):
-    """The messages that this member of a consumer group gets; made by `Topics.consume`.
+    """An iterator over the messages of one member of a consumer group; created by `Topics.consume`.
 
-    Any number of tasks may read it, in ``async for``, at the same time. It goes on by itself after
-    a broken connection and a lost session. At the end of ``async with`` it gives back what it has.
+    Any number of tasks may read it concurrently with ``async for``. It recovers automatically from
+    a broken connection or a lost session. At the end of ``async with`` it returns its unsettled
+    messages to the group.
 
     Attributes:
-        group: The consumer group.
-        gaps: The last messages that retention removed before the group had handled them.
+        group: Name of the consumer group.
+        gaps: The most recent ranges of messages that retention removed before the group had handled
+            them.
     """
 
     def __init__(
@@ -106,7 +108,7 @@ class Consumer(Unused):
         self._namespace = settings.namespace
         self._settings = settings
         self._ack_within = 0.0
-        """That of the group, once it is joined; so are its tries."""
+        """The group's setting, known after joining; likewise `_tries`."""
         self._tries = 0
         self._ttl = ttl
         self._session: Session | None = None
@@ -114,9 +116,9 @@ class Consumer(Unused):
         self._ready: deque[ReceivedMessage] = deque()
         self._readers: deque[asyncio.Future[None]] = deque()
         self._batches: dict[ReceivedBatch, None] = {}
-        """Those with messages that are not settled."""
+        """The batches that have unsettled messages."""
         self._pending: set[asyncio.Future[Any]] = set()
-        """What `close` waits for."""
+        """Requests in flight, which `close` waits for."""
         self._opening = asyncio.Lock()
         self._joining: asyncio.Task[None] | None = None
         self._topics: list[str] = []
@@ -124,9 +126,9 @@ class Consumer(Unused):
         self._taken_in_row = 0
         self._gaps_logged_at = -GAPS_LOGGED_EVERY
         self._backoffs = 0
-        """How often in a row the cluster had no time to give messages."""
+        """Consecutive fetches that the cluster refused as overloaded."""
         self._is_busy = False
-        """Whether it asks for messages, or for a session."""
+        """Whether it is fetching messages, backing off, or opening a session."""
         self._is_closed = False
         self._error: Exception | None = None
         self._handled = 0
@@ -136,10 +138,10 @@ class Consumer(Unused):
         return f"the consumer of {self.group!r} was never opened: use it in `async with`"
 
     async def open(self) -> Self:
-        """Make the group if there is none, and join it.
+        """Join the group, creating it if necessary.
 
         Raises:
-            CoordinatorError: It cannot be made.
+            CoordinatorError: The group cannot be created or joined.
         """
         if not self._is_closed:
             await self._open()
@@ -148,7 +150,7 @@ class Consumer(Unused):
         return self
 
     async def _open(self) -> None:
-        """Open it, unless another task has done so, or has closed it."""
+        """Join the group, unless another task has already opened or closed this consumer."""
         self._made_at = None
         async with self._opening:
             if self._stream is None and not self._is_closed:
@@ -162,10 +164,10 @@ class Consumer(Unused):
                     self._link.open(self._stream, NO_TIMEOUT)
 
     async def close(self) -> None:
-        """Leave the group; what this member has and has not settled goes to others at once.
+        """Leave the group; this member's unsettled messages go to the others at once.
 
-        Bodies that still run are cancelled, with `MessageLost`. Only the one that calls this keeps
-        its message to its end.
+        Bodies that are still running are cancelled with `MessageLost`, except the one that calls
+        this, which keeps its message until it ends.
         """
         self._made_at = None
         if self._is_closed:
@@ -188,18 +190,18 @@ class Consumer(Unused):
     async def handle(
         self, function: Callable[[ReceivedMessage], Awaitable[object]], *, workers: int = 1
     ) -> None:
-        """Call a function with each message, for as long as the caller is not cancelled.
+        """Call a function with each message, until the caller is cancelled.
 
-        The function runs in the ``async with`` of its message. If it raises, the error is logged,
-        the message goes back to the group, and the next one is handled. The next one also begins
-        while a message that brings nothing with it is being acknowledged.
+        The function runs inside the ``async with`` of its message. If it raises, the error is
+        logged, the message returns to the group, and the next one is handled. If a message has no
+        writes attached, the next one starts without waiting for the acknowledgement.
 
         Args:
             function: An asynchronous function that takes a `ReceivedMessage`.
-            workers: How many messages are handled at the same time.
+            workers: Number of messages handled concurrently.
 
         Raises:
-            NotFound: Somebody has removed the group.
+            NotFound: The group was removed.
             InvalidRequest: The function is not asynchronous.
         """
         check_workers(workers)
@@ -208,7 +210,7 @@ class Consumer(Unused):
             async with asyncio.TaskGroup() as group:
                 for _ in range(workers):
                     group.create_task(self._handle_all(function))
-        except ExceptionGroup as errors:  # All have the same.
+        except ExceptionGroup as errors:  # All workers fail for the same reason.
             raise errors.exceptions[0] from None
 
     async def _handle_all(self, function: Callable[[ReceivedMessage], Awaitable[object]]) -> None:
@@ -221,12 +223,12 @@ class Consumer(Unused):
                 task = asyncio.current_task()
                 if task is None or task.cancelling():
                     raise
-                self._log(message, error)  # of something that the function waited for
+                self._log(message, error)  # something that the function awaited was cancelled
             except Exception as error:
                 self._log(message, error)
 
     def _log_failed_ack(self, message: ReceivedMessage, answer: asyncio.Future[None]) -> None:
-        """Log that a message for whose acknowledgement nobody has waited comes again."""
+        """Log the failure of an acknowledgement that nobody waited for."""
         if not answer.cancelled() and (error := answer.exception()) is not None:
             self._log(message, error)
 
@@ -267,7 +269,7 @@ class Consumer(Unused):
         raise StopAsyncIteration
 
     def _cancel_reader(self, reader: asyncio.Future[None]) -> None:
-        """A reader waits no more: what it was woken for goes to the next one, or back."""
+        """Remove a reader; a message meant for it goes to the next reader, or to the group."""
         if reader in self._readers:
             self._readers.remove(reader)
         elif self._readers:
@@ -281,21 +283,21 @@ class Consumer(Unused):
     async def __aexit__(self, *exc: object) -> None:
         await self.close()
 
-    # ------------------------------------------------------------- its session
+    # ------------------------------------------------------------- the session
 
     @property
     def _title(self) -> str:
         return f"the messages of consumer group {self.group!r}" if self._batches else ""
 
     def session_lost(self, reason: str) -> None:
-        """Lose all messages with the session, and go on with another one."""
+        """Handle the loss of the session: lose all messages, and continue with a new session."""
         self._session = None
         for batch in list(self._batches):
             batch.lose(reason)
         self._advance()
 
     async def _join(self) -> None:
-        """Get a session, unless it has one or is closed meanwhile."""
+        """Attach to a session, unless it has one or is closed meanwhile."""
         while self._session is None and not self._is_closed:
             session = await self._sessions.shared(self._ttl)
             if session.alive and not self._is_closed:
@@ -303,7 +305,7 @@ class Consumer(Unused):
                 self._session = session
 
     async def _rejoin(self) -> None:
-        """Get another session, however long the cluster is away."""
+        """Attach to a new session, retrying however long the cluster is unreachable."""
         attempt = 0
         while self._session is None and not self._is_closed:
             try:
@@ -319,18 +321,18 @@ class Consumer(Unused):
         self._advance()
 
     def _detach_session(self) -> None:
-        """Let go of the session, unless a body still has a message on it."""
+        """Detach from the session, unless a body still holds a message under it."""
         if self._session is not None and not self._batches:
             self._session.detach(self)
             self._session = None
 
-    # ------------------------------------------------------------- taking messages
+    # ------------------------------------------------------------- fetching messages
 
     def _advance(self) -> None:
-        """See to it that those who wait get messages."""
+        """Take the next step for waiting readers: get a session, fetch, or ask to be notified."""
         if self._is_busy or self._is_closed or not self._readers or self._stream is None:
             return
-        if self._link.closing or self._link.closed:  # which tells those who wait
+        if self._link.closing or self._link.closed:  # closing notifies the readers
             return
         if self._session is None:
             self._is_busy = True
@@ -353,7 +355,7 @@ class Consumer(Unused):
         self._handled, self._handled_since = 0, moment
         limit = min(TAKE_MAX, max(waiting, int(per_second * PREFETCH_SECONDS)))
         self._taken_in_row += 1
-        # While these have more and more, others may have got some.
+        # Busy topics must not starve others that have got messages meanwhile.
         topics = self._topics if self._taken_in_row % ANY_TOPIC_EVERY else []
         body = MessageTake(
             self._namespace, self.group, session.id, limit, topics, min(waiting, limit)
@@ -390,7 +392,7 @@ class Consumer(Unused):
         self._advance()
 
     def _record_gaps(self, gaps: list[TopicGap]) -> None:
-        """Keep what retention has taken away, and log it now and then."""
+        """Record the messages that retention removed, and log them at a limited rate."""
         self.gaps.extend(gaps)
         if gaps and now() >= self._gaps_logged_at + GAPS_LOGGED_EVERY:
             self._gaps_logged_at = now()
@@ -403,7 +405,7 @@ class Consumer(Unused):
             )
 
     def _back_off(self, error: Exhausted) -> None:
-        """Ask again after a while, as the cluster has too much to do at the moment."""
+        """Pause before the next fetch, because the cluster is overloaded."""
         self._backoffs += 1
         if self._backoffs == 1:
             _log.warning("consumer group %r: no messages for now: %s", self.group, error)
@@ -416,7 +418,7 @@ class Consumer(Unused):
         self._advance()
 
     def _receive(self, batch: ReceivedBatch, begun: int, taken: MessagesTaken) -> None:
-        """Take in messages; those that nobody waits for any more go back at once."""
+        """Buffer fetched messages; those that no reader waits for any more are returned at once."""
         batch.token = taken.token
         waiting = sum(not reader.done() for reader in self._readers)
         if batch.is_lost or self._session is not batch.session or not batch.session.alive:
@@ -443,7 +445,10 @@ class Consumer(Unused):
         self._wake(len(self._ready))
 
     def _begin_ahead(self, batch: ReceivedBatch, count: int) -> list[int]:
-        """Give the numbers of messages with which those who have just settled some go on."""
+        """Mark up to ``count`` buffered messages as begun, and return their numbers.
+
+        They are next for the readers that are just settling a message, so one request reports both.
+        """
         numbers = []
         for message in list(self._ready)[:count]:
             if message._batch is batch and not message._is_begun:
@@ -452,41 +457,41 @@ class Consumer(Unused):
         return numbers
 
     def _track_request(self, answer: asyncio.Future[Any]) -> asyncio.Future[Any]:
-        """Have `close` wait for an answer."""
+        """Make `close` wait for the answer to a request."""
         self._pending.add(answer)
         answer.add_done_callback(self._pending.discard)
         answer.add_done_callback(note_failure)
         return answer
 
     def _forget(self, batch: ReceivedBatch) -> None:
-        """Forget a batch of which nothing is left."""
+        """Forget a batch that has no unsettled messages left."""
         self._batches.pop(batch, None)
         if self._is_closed:
             self._detach_session()
 
     def _on_batch_lost(self, batch: ReceivedBatch) -> None:
-        """Forget a batch that was lost."""
+        """Drop a lost batch and its buffered messages."""
         self._ready = deque(message for message in self._ready if message._batch is not batch)
         self._forget(batch)
 
     def _fail_readers(self, error: Exception) -> None:
-        """Tell those who wait; whoever reads later tries again."""
+        """Fail the readers that are waiting now; a later read tries again."""
         while self._readers:
             reader = self._readers.popleft()
             if not reader.done():
                 reader.set_exception(error)
-                note_failure(reader)  # Its task may be cancelled before it looks.
+                note_failure(reader)  # Its task may be cancelled before it sees the error.
 
     def _end(self, error: Exception) -> None:
-        """Tell those who wait, and whoever reads later, that nothing more will come."""
+        """Fail the waiting readers, and all later reads."""
         self._error = error
-        if isinstance(error, NotFound):  # The group was removed, with all that its members had.
+        if isinstance(error, NotFound):  # The group was removed, and its members' messages with it.
             for batch in list(self._batches):
                 batch.lose(str(error))
         self._wake()
 
     def _wake(self, count: int | None = None) -> None:
-        """Have so many of those who wait look again; all by default."""
+        """Wake up to ``count`` waiting readers; all by default."""
         for _ in range(len(self._readers) if count is None else min(count, len(self._readers))):
             reader = self._readers.popleft()
             if not reader.done():

@@ -1,4 +1,4 @@
-"""Locks, permits and budgets as decorators: each call of a function runs inside of a ``with``."""
+"""Locks, permits and budgets as decorators: each call of the function runs inside a ``with``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 
 
 def remembers_factory(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
-    """Let what a method makes make its like: each call of a decorated function needs its own."""
+    """Give a method's result a ``_factory`` that creates another object like it.
+
+    Each call of a function that is decorated with a lock needs a lock object of its own.
+    """
 
     @functools.wraps(method)
     def make(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -31,7 +34,7 @@ def remembers_factory(method: Callable[Concatenate[Any, P], T]) -> Callable[Conc
 
 
 def returns_early_error(function: object, title: str, statement: str) -> InvalidRequest:
-    """Make the error of a function whose work goes on after it has returned."""
+    """Build the error for decorating a function whose work continues after it returns."""
     return InvalidRequest(
         f"{title}: {function!r} returns before its work is done: write `{statement}` into its body"
     )
@@ -42,7 +45,7 @@ def wrap_in_async_with(
     function: Callable[P, Awaitable[T]],
     title: str,
 ) -> Callable[P, Coroutine[Any, Any, T]]:
-    """Make a function whose calls run inside of what ``enter`` gives.
+    """Wrap an asynchronous function so that each call runs in ``async with enter()``.
 
     Raises:
         InvalidRequest: The function is not asynchronous.
@@ -66,7 +69,7 @@ def wrap_in_async_with(
 def wrap_in_with(
     enter: Callable[[], AbstractContextManager[object]], function: FunctionT, title: str
 ) -> FunctionT:
-    """The same for ordinary functions.
+    """Wrap an ordinary function so that each call runs in ``with enter()``.
 
     Raises:
         InvalidRequest: The function returns before its work is done.
@@ -81,7 +84,7 @@ def wrap_in_with(
     def call(*args: Any, **kwargs: Any) -> Any:
         with enter():
             answer = function(*args, **kwargs)
-            if inspect.iscoroutine(answer):  # as of a lambda: nothing is done yet
+            if inspect.iscoroutine(answer):  # say from a lambda: the work has not run yet
                 answer.close()
                 raise returns_early_error(function, title, "with")
             return answer

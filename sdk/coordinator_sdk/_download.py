@@ -1,4 +1,4 @@
-"""A backup on its way from a member into a file: plain HTTP, in a thread, checked to the last bit.
+"""Download a backup from a member over plain HTTP, in a thread, and verify its checksum.
 
 A file appears under its name only once it is complete, checked and durable.
 """
@@ -31,10 +31,10 @@ CHUNK_BYTES = 256 << 10
 DIGEST_BYTES = 32
 CONNECT_SECONDS = 30.0
 READ_TIMEOUT_SECONDS = 600.0
-"""How long a member may say nothing: it makes the whole backup before it sends any of it."""
+"""Generous, because the member makes the whole backup before it sends the first byte."""
 
 Progress = Callable[[int, int], None]
-"""Takes the bytes that have come, and those there will be."""
+"""Called with the bytes received and the total."""
 
 
 class SnapshotInfo(Struct, frozen=True):
@@ -42,7 +42,7 @@ class SnapshotInfo(Struct, frozen=True):
 
     Attributes:
         size_bytes: Size of the file.
-        sha256: Its digest, in hexadecimal digits; the file ends with it.
+        sha256: Its digest in hexadecimal; the file ends with this digest.
         revision: The revision it holds.
     """
 
@@ -56,7 +56,7 @@ class Download:
 
     Args:
         link: The client's connection; its current endpoint, TLS settings and credential are used.
-        progress: Told of every piece, in the thread of `run`.
+        progress: Called after every chunk, in the thread of `run`.
     """
 
     def __init__(self, link: ClusterConnection, progress: Progress | None) -> None:
@@ -69,19 +69,19 @@ class Download:
         self._connection = HTTPConnection(endpoint.host, endpoint.port)
 
     def stop(self) -> None:
-        """Let `run` end soon, with an error."""
+        """Make `run` fail soon."""
         self._is_stopped.set()
         with contextlib.suppress(OSError):
             if self._connection.sock is not None:
                 self._connection.sock.shutdown(2)
 
     def run(self, target: str | os.PathLike[str] | BinaryIO) -> SnapshotInfo:
-        """Transfer, check, and store.
+        """Download, verify and store the backup.
 
         Raises:
             ConnectFailed: The member can't be reached, or the connection broke.
             ClusterMismatch: It belongs to another cluster.
-            ClientError: What came is not what was sent.
+            ClientError: The backup arrived damaged.
             CoordinatorError: The member refused.
             OSError: The file can't be written.
         """
@@ -109,7 +109,7 @@ class Download:
         return SnapshotInfo(size, digest, int(response.headers["coordinator-snapshot-revision"]))
 
     def _connect(self) -> socket.socket:
-        """Connect as everything else does, to whichever address of the host answers."""
+        """Connect like the rest of the client, to whichever address of the host answers."""
 
         async def connected() -> socket.socket:
             async with asyncio.timeout(CONNECT_SECONDS):
@@ -123,7 +123,7 @@ class Download:
 
     @contextlib.contextmanager
     def _network_errors(self) -> Iterator[None]:
-        """Errors in here are those of the network."""
+        """Convert socket and HTTP errors in the body to `ConnectFailed`."""
         try:
             yield
         except (OSError, HTTPException) as error:
@@ -144,7 +144,7 @@ class Download:
             )
 
     def _receive(self, response: HTTPResponse, file: BackupSink, size: int) -> str:
-        """Write what comes; returns the digest, if it is that of what came before it."""
+        """Copy the response to the file, verify its trailing digest, and return that digest."""
         digest = hashlib.sha256()
         tail = b""
         received = 0

@@ -1,4 +1,4 @@
-"""Functions that handle the messages of consumer groups while their client is connected."""
+"""`Topics.handler`: functions that consume messages while their client is connected."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _log = logging.getLogger("coordinator_sdk")
 
 
 class HandlerCalls(ServingPart):
-    """How `Client.topics` has functions handle messages."""
+    """Provides ``handler`` for `Client.topics`."""
 
     def handler(
         self,
@@ -42,7 +42,7 @@ class HandlerCalls(ServingPart):
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
     ) -> Callable[[FunctionT], FunctionT]:
-        """Have a function handle the messages of a consumer group while the client is connected.
+        """Register a function to handle a consumer group's messages while the client is connected.
 
         Example::
 
@@ -50,13 +50,13 @@ class HandlerCalls(ServingPart):
             async def bill(message):
                 message.put(f"bills/{message.sequence}", b"...")
 
-        It works as `Consumer.handle` does. Should the group be removed, or the cluster refuse this
-        client, that is logged, and the function is called no more.
+        It works like `Consumer.handle`. If the group is removed, or the cluster refuses this
+        client, the error is logged and the function is no longer called.
 
         Args:
             pattern: Name or pattern of the topics.
             group: Name of the group.
-            workers: How many messages are handled at the same time.
+            workers: Number of messages handled concurrently.
             ack_within: See `Topics.consume`.
             tries: See `Topics.consume`.
             start: See `Topics.consume`.
@@ -67,11 +67,11 @@ class HandlerCalls(ServingPart):
             hold: See `Topics.consume`.
 
         Returns:
-            A decorator, which gives the function back as it is. The function is asynchronous, and
-            takes a `ReceivedMessage`.
+            A decorator that returns the function unchanged. The function is asynchronous, and takes
+            a `ReceivedMessage`.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
         check_workers(workers)
         settings = group_settings(

@@ -1,4 +1,4 @@
-"""The changes of keys, as a watch yields them, and their stream."""
+"""The events that a watch yields, and the stream that receives them."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ class Event(kv.Event, array_like=True, gc=False):
 
     Attributes:
         type: 0 for put, 1 for delete; see `is_put` and `is_delete`.
-        kv: The record after a put; for a delete its key, and the revision of the deletion
-            as ``mod_revision``.
-        prev_kv: The record before, if the watch asks for it and history still has it.
+        kv: The record after a put. For a delete, only the key, with the revision of the deletion as
+            ``mod_revision``.
+        prev_kv: The previous record, if the watch asks for it and it has not been compacted.
     """
 
     @property
     def synthetic(self) -> bool:
-        """Whether it stands for changes that could not be seen one by one (a resync)."""
+        """Whether a resync made it up, in place of changes that were compacted."""
         return False
 
     @property
@@ -60,7 +60,7 @@ class Event(kv.Event, array_like=True, gc=False):
 
 
 class SyntheticEvent(Event, array_like=True, gc=False):
-    """The difference of one key between what the reader saw and a later state."""
+    """The difference in one key between the state that the reader last saw and a later one."""
 
     @property
     def synthetic(self) -> bool:
@@ -82,9 +82,9 @@ class EventStream(ClientStream[Event]):
     """The changes of a key or range.
 
     Attributes:
-        next_revision: The first revision not yet received; 0 until the server said where
+        next_revision: The first revision not yet received; 0 until the server has reported where
             the watch begins.
-        noticed: The revision of the last progress notice; 0 before the first.
+        progress_revision: The revision of the last progress notice; 0 before the first.
     """
 
     read = staticmethod(_WATCH_ITEM)

@@ -1,4 +1,4 @@
-"""Follows the pages in which long lists are answered."""
+"""Fetch a paginated list."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ PAGE_ITEMS = 1000
 async def whole_list(
     link: ClusterConnection, request: RepeatableRequest[Any], field: str
 ) -> list[Any]:
-    """Ask for a list page by page, and give all of it.
+    """Request a list page by page, and return all its items.
 
-    What comes or goes meanwhile may be missing or there; the rest is there once. The past does not
-    change, so a list of it comes in one answer, of one revision.
+    Items that are added or removed meanwhile may or may not be included; all others appear once. A
+    list at a past revision is fetched in a single answer.
 
     Args:
-        link: Whom to ask.
+        link: The connection to use.
         request: The request, without ``limit`` and ``page``.
-        field: The field of the answers that has the list.
+        field: The field of the answer that holds the items.
     """
     is_paged = not getattr(request, "revision", 0)
     answer = await link.call(replace(request, limit=PAGE_ITEMS) if is_paged else request)

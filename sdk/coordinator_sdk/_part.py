@@ -1,4 +1,4 @@
-"""What the parts of a client have in common, such as `Client.kv` and `Client.locks`."""
+"""Base classes of the parts of a client, such as `Client.kv` and `Client.locks`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class ClientPart:
-    """A part of a client; in another process or event loop it gets the client's new connection."""
+    """A part of a client; the client replaces its connection after a fork or in a new loop."""
 
     def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
         self._link = link
@@ -55,10 +55,10 @@ class ServingPart(ClientPart):
 
 
 class LazyPart:
-    """A part of a client that is made when it is first used; only then its module is loaded.
+    """Creates a part of a client, and imports its module, on first use.
 
     Args:
-        module: Where it lives, in this package.
+        module: The module's name, relative to this package.
         kind: The name of its class.
     """
 

@@ -1,4 +1,4 @@
-"""Messages as callers give them to be published."""
+"""Validate the messages that callers publish, and convert them for the protocol."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 __all__ = ["NewMessage"]
 
 DELAY_MS_MAX: Final = 366 * 86_400_000
-"""What the cluster accepts."""
+"""The longest delay that the cluster accepts."""
 
 
 class NewMessage:
@@ -49,10 +49,10 @@ def to_draft(
     delay: float,
     at: datetime | None,
 ) -> MessageDraft:
-    """Turn what a caller gave into a message.
+    """Validate the arguments of `Topics.publish`, and build a message from them.
 
     Raises:
-        InvalidRequest: One of the arguments is not acceptable.
+        InvalidRequest: An argument is invalid.
     """
     if not isinstance(id, str):
         raise InvalidRequest(f"id: expected text, got {id!r}", field="id")
@@ -79,7 +79,7 @@ def to_draft(
 
 
 def _unix_ms(at: datetime) -> int:
-    """Turn a time into Unix milliseconds, 1 at least."""
+    """Convert a timezone-aware time to Unix milliseconds, at least 1."""
     try:
         has_zone = at.utcoffset() is not None
     except AttributeError:
@@ -92,10 +92,10 @@ def _unix_ms(at: datetime) -> int:
 
 
 def to_drafts(messages: Iterable[Any]) -> list[MessageDraft]:
-    """Turn what a caller gave into messages.
+    """Validate and convert the messages of `Topics.publish_many`.
 
     Raises:
-        InvalidRequest: One of them is none, or there are too many.
+        InvalidRequest: One of them is invalid, or there are none or too many.
     """
     drafts = []
     for number, message in enumerate(messages):

@@ -1,4 +1,4 @@
-"""Reading a stream: an asynchronous iterator that closes itself."""
+"""The base of the SDK's asynchronous iterators over streams."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ ItemT = TypeVar("ItemT")
 
 
 class Reader(Unused, Generic[T]):
-    """What a stream brings, for ``async for``.
+    """Iterates over the items of a stream, with ``async for``.
 
-    The stream is opened by the first step of the iteration, or by ``async with``, which also
-    waits until the server has confirmed it: what happens after that is not missed. It is
-    closed at the end of ``async with``, by `close`, or when the iterator is dropped.
+    The first iteration opens the stream. So does ``async with``, which also waits for the server's
+    confirmation, so that nothing after that point is missed. The stream is closed at the end of
+    ``async with``, by `close`, or when the iterator is garbage collected.
     """
 
     def __init__(self, link: ClusterConnection, stream: ClientStream[Any]) -> None:
@@ -34,17 +34,17 @@ class Reader(Unused, Generic[T]):
 
     @property
     def resumes(self) -> int:
-        """How often the stream was opened again after a broken connection."""
+        """How often the stream was reopened after a broken connection."""
         return self._stream.resumes
 
     @property
     def stands_still(self) -> bool:
-        """Whether nothing can come now: there is no connection, or the member has no leader."""
+        """Whether the stream is stalled: there is no connection, or the member has no leader."""
         return not self._link.connected or self._link.leaderless is not None
 
     @property
     def closed(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the stream has ended."""
         return self._stream.done()
 
     async def open(self) -> Self:
@@ -82,7 +82,7 @@ class Reader(Unused, Generic[T]):
             self._link.open(self._stream)
 
     def _new_waiter(self) -> asyncio.Future[None]:
-        """What is done when the stream has something to say; ``wake`` has to be taken back then."""
+        """Return a future for the stream's next update; the caller must then reset ``wake``."""
         stream = self._stream
         if stream.wake is not None:
             raise ClientClosed("the iterator is being read by another task already")
@@ -91,7 +91,7 @@ class Reader(Unused, Generic[T]):
         return waiter
 
     async def _next(self) -> Any:
-        """The next item of the stream."""
+        """Return the next item, waiting for it if necessary."""
         stream = self._stream
         if not self._opened:
             self._begin()

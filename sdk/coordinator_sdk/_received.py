@@ -1,4 +1,4 @@
-"""A message that a member of a consumer group has, and what becomes of it."""
+"""Messages that a consumer has received, and how they are acknowledged, returned or lost."""
 
 from __future__ import annotations
 
@@ -39,18 +39,18 @@ if TYPE_CHECKING:
 __all__ = ["ReceivedBatch", "ReceivedMessage"]
 
 NO_ROOM_DELAY_MS = 1000
-"""When a message comes again that has found no room for what it brings."""
+"""Redelivery delay of a message whose writes were refused for lack of room."""
 DELAY_MS_MAX = 31 * 86_400_000
 REASON_BYTES_MAX = 1024
-"""What the cluster accepts. It is checked here as well, since a request that is refused carries
-what became of other messages too."""
+"""The cluster's limits. They are checked here as well, because a rejected request would also lose
+the outcomes of the other messages in it."""
 
 
 def check_reason(reason: str) -> None:
-    """Check why a message is given back.
+    """Validate the reason for returning a message.
 
     Raises:
-        InvalidRequest: It is no text, or too long.
+        InvalidRequest: It is not text, or too long.
     """
     if not isinstance(reason, str):
         raise InvalidRequest(f"reason: expected text, got {reason!r}", field="reason")
@@ -59,21 +59,21 @@ def check_reason(reason: str) -> None:
 
 
 class ReceivedMessage:
-    """A message that this member of a consumer group has, and nobody else.
+    """A message that this member of a consumer group holds exclusively.
 
-    Use it in ``async with``: at the end the message is acknowledged, together with what `put`,
-    `delete` and `publish` have added to it. If the body raises, it goes back to the group, and
-    comes again. If it is lost meanwhile, the body is cancelled, and `MessageLost` is raised.
+    Use it in ``async with``: on exit the message is acknowledged, atomically with the writes
+    attached by `put`, `delete` and `publish`. If the body raises, the message returns to the group
+    and is redelivered. If it is lost meanwhile, the body is cancelled and `MessageLost` is raised.
 
     Attributes:
         topic: The topic that it was published to.
         sequence: Its number in the topic.
-        payload: What was published.
-        headers: Facts about it.
+        payload: Its content.
+        headers: Its metadata.
         published_ms: When it was published, by the cluster's clock.
-        tries: How often a member of the group has begun with it before.
-        token: Its fencing token: when the same message comes again, it has a higher one.
-        lost: Set when it is this member's no more, before it was settled.
+        tries: How often members of the group have started on it before.
+        token: Its fencing token; a redelivery of the same message has a higher one.
+        lost: Set if this member loses it before it is settled.
     """
 
     def __init__(self, consumer: Consumer, batch: ReceivedBatch, delivery: Delivery) -> None:
@@ -94,9 +94,9 @@ class ReceivedMessage:
         self._is_begun = False
         self._is_settled = False
         self._is_ack_awaited = True
-        """Whether the end of the body waits for the acknowledgement, also if that is all."""
+        """Whether the body's end waits for the acknowledgement even without attached writes."""
         self._is_dead_letter = False
-        """Whether its body has failed, and nobody tries it again."""
+        """Whether its body failed on the last allowed try."""
         self._writes: dict[bytes, Put | Delete] = {}
         self._publishes: list[TopicPublish] = []
         self._task: asyncio.Task[Any] | None = None
@@ -105,25 +105,25 @@ class ReceivedMessage:
 
     @property
     def lost(self) -> asyncio.Event:
-        """Set when it is this member's no more, before it was settled."""
-        if self._lost is None:  # Hardly anybody asks for it.
+        """Set if this member loses the message before it is settled."""
+        if self._lost is None:  # Created lazily, as few callers use it.
             self._lost = asyncio.Event()
             if self._is_lost:
                 self._lost.set()
         return self._lost
 
-    # ------------------------------------------------------------- what it brings with it
+    # ------------------------------------------------------------- attached writes
 
     def put(self, key: Bytes, value: Bytes, *, guard: Guarding | Guard | None = None) -> None:
-        """Write a key in the revision that acknowledges the message, or not at all.
+        """Write a key atomically with the acknowledgement of this message.
 
-        What was said last about a key counts.
+        The last `put` or `delete` of a key wins.
         """
         put = Put(to_bytes(key, "key"), to_bytes(value, "value"), guard=to_guard(guard))
         self._writes[put.key] = put
 
     def delete(self, key: Bytes, *, guard: Guarding | Guard | None = None) -> None:
-        """Delete a key in the revision that acknowledges the message, or not at all."""
+        """Delete a key atomically with the acknowledgement of this message."""
         delete = Delete(to_bytes(key, "key"), guard=to_guard(guard))
         self._writes[delete.key] = delete
 
@@ -138,7 +138,7 @@ class ReceivedMessage:
         delay: float = 0,
         at: datetime | None = None,
     ) -> None:
-        """Publish a message in the revision that acknowledges this one, or not at all.
+        """Publish a message atomically with the acknowledgement of this one.
 
         The arguments are those of `Topics.publish`.
         """
@@ -157,14 +157,14 @@ class ReceivedMessage:
             )
         )
 
-    # ------------------------------------------------------------- settling it
+    # ------------------------------------------------------------- settling
 
     async def ack(self) -> None:
-        """Acknowledge it, with what it brings; ``async with`` does so at its end.
+        """Acknowledge the message and apply its writes; ``async with`` does this on exit.
 
         Raises:
-            MessageLost: It went back to the group before; nothing that it brings was written.
-            GuardFailed: Something that it brings is guarded by what is not held any more.
+            MessageLost: It had already returned to the group; none of its writes were applied.
+            GuardFailed: The guard of one of its writes is no longer held.
         """
         self._check_unsettled()
         try:
@@ -178,7 +178,7 @@ class ReceivedMessage:
             raise self._lost_error() from error
 
     async def _complete(self) -> None:
-        """Acknowledge it with what it brings; if that is refused, it stays this member's."""
+        """Acknowledge it with its writes; if they are refused, this member keeps the message."""
         batch = self._batch
         body = MessageComplete(
             self._consumer._namespace,
@@ -194,7 +194,7 @@ class ReceivedMessage:
         try:
             await asyncio.shield(batch.complete(self, body))
         except asyncio.CancelledError:
-            # Should it be refused, nobody is left who would give it back.
+            # If the request is refused, no caller is left to return the message.
             back = GivenBack(self._number, is_unused=True)
             batch.report(back=[back])
             raise
@@ -206,14 +206,14 @@ class ReceivedMessage:
             raise
 
     async def retry(self, *, delay: float = 0, reason: str = "") -> None:
-        """Give it back, to come again; it counts as a try.
+        """Return the message to the group for redelivery; this counts as a try.
 
         Args:
-            delay: Seconds after which it comes again, at the earliest.
-            reason: Why; people read it beside a dead letter.
+            delay: Minimum seconds before it is redelivered.
+            reason: Explanation, shown if it becomes a dead letter.
 
         Raises:
-            MessageLost: It went back to the group before.
+            MessageLost: It had already returned to the group.
             InvalidRequest: The delay is longer than 31 days, or the reason than 1,024 bytes.
         """
         delay_ms = to_milliseconds(delay, "delay")
@@ -222,22 +222,22 @@ class ReceivedMessage:
         await self._give_back(GivenBack(self._number, reason, delay_ms))
 
     async def reject(self, reason: str) -> None:
-        """Make it a dead letter, which nobody tries again until somebody replays it.
+        """Make the message a dead letter; it is not tried again unless it is replayed.
 
         Args:
-            reason: Why; people read it beside the dead letter.
+            reason: Explanation, shown with the dead letter.
 
         Raises:
-            MessageLost: It went back to the group before.
+            MessageLost: It had already returned to the group.
             InvalidRequest: The reason is longer than 1,024 bytes.
         """
         await self._give_back(GivenBack(self._number, reason, is_dead=True))
 
     async def extend(self) -> None:
-        """Say that it is still being handled: from now on it has its full time again.
+        """Report that the message is still being handled, which restarts its ``ack_within``.
 
         Raises:
-            MessageLost: It went back to the group before.
+            MessageLost: It had already returned to the group.
         """
         self._check_unsettled()
         await self._await_settle(self._batch.settle())
@@ -296,19 +296,19 @@ class ReceivedMessage:
             raise
 
     def _has_failed(self, error: BaseException, task: asyncio.Task[Any] | None) -> bool:
-        """Tell whether the body has failed; else it was stopped."""
-        if isinstance(error, asyncio.CancelledError):  # Perhaps only of something it waited for.
+        """Return whether the body failed, as opposed to being stopped from outside."""
+        if isinstance(error, asyncio.CancelledError):  # Perhaps only something it awaited.
             return task is not None and task.cancelling() <= self._cancelling
         return isinstance(error, Exception)
 
     def _abandon(self, error: BaseException | None, *, has_failed: bool = False) -> None:
-        """Give it back after its body has failed or was stopped, without waiting for the answer."""
+        """Return it to the group after its body failed or was stopped; does not wait."""
         if self._is_settled or self._is_lost:
             return
         self._is_settled = True
         back = GivenBack(self._number, is_unused=True)
         if has_failed and isinstance(error, Exhausted):
-            # That passes, and is no fault of the message: it would soon have used up its tries.
+            # A transient error that is not the message's fault must not use up its tries.
             back = GivenBack(self._number, delay_ms=NO_ROOM_DELAY_MS, is_unused=True)
         elif has_failed and error is not None:
             reason = text_of(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
@@ -317,7 +317,7 @@ class ReceivedMessage:
         self._batch.report(back=[back])
 
     def _lose(self, reason: str) -> None:
-        """Cancel the body, as the message is this member's no more."""
+        """Mark the message as lost, and cancel its body."""
         if self._is_lost:
             return
         self._is_lost, self._reason_lost = True, reason
@@ -344,33 +344,33 @@ class ReceivedMessage:
 
 
 class ReceivedBatch:
-    """Messages that were taken together; what becomes of them in one turn leaves in one request."""
+    """Messages fetched together; their outcomes of one turn of the loop go in one request."""
 
     def __init__(self, consumer: Consumer, session: Session) -> None:
         self.consumer = consumer
         self.session = session
         self.token = 0
         self.messages: dict[int, ReceivedMessage] = {}
-        """Those that are not settled."""
+        """The unsettled messages, by number."""
         self.is_lost: bool = False
         self.reason_lost: str = ""
         self._next_request: MessageSettle | None = None
         self._awaited = 0
-        """How many of the messages that leave next have somebody who waits for the answer."""
+        """How many messages in the next request have a caller waiting for the answer."""
         self._answer: asyncio.Future[None]
         self._timer: asyncio.TimerHandle | None = None
         self._ack_within_s = 0.0
-        """Seconds after which it runs out."""
+        """The duration of the running timer."""
 
     def start_timer(self) -> None:
-        """Measure the time that the cluster gives the batch, anew with each request about it."""
+        """Start or restart the ``ack_within`` timer, as the cluster does on each request."""
         if self._timer is not None:
             self._timer.cancel()
         self._ack_within_s = self.consumer._ack_within
         self._timer = self.consumer._link.loop.call_later(self._ack_within_s, self._expire)
 
     def update_ack_within(self, ack_within_ms: int) -> None:
-        """Note how long the cluster really waits: another member may have changed the group."""
+        """Adopt the cluster's ``ack_within``, which another member may have changed."""
         within, timer = ack_within_ms / 1000, self._timer
         if not within or within == self._ack_within_s:
             return
@@ -389,7 +389,7 @@ class ReceivedBatch:
     def settle(
         self, *, done: list[int] | None = None, back: list[GivenBack] | None = None
     ) -> asyncio.Future[None]:
-        """Tell the cluster what has become of messages, and wait for its answer."""
+        """Like `report`, for a caller that waits; the request survives its cancellation."""
         self._awaited += len(done or ()) + len(back or ())
         return asyncio.shield(self.report(done=done, back=back))
 
@@ -400,7 +400,7 @@ class ReceivedBatch:
         done: list[int] | None = None,
         back: list[GivenBack] | None = None,
     ) -> asyncio.Future[None]:
-        """Tell the cluster what has become of messages; the answer serves all of this turn."""
+        """Add outcomes to this turn's request, and return the future of its shared answer."""
         if self._next_request is None:
             consumer, loop = self.consumer, self.consumer._link.loop
             self._next_request = MessageSettle(
@@ -418,7 +418,7 @@ class ReceivedBatch:
         return self._answer
 
     def forget(self, message: ReceivedMessage) -> None:
-        """Take out a message that is settled, or about which a request is on its way."""
+        """Remove a message that is settled, or whose settlement is in flight."""
         if self.messages.pop(message._number, None) is not None:
             self.consumer._handled += 1
         if not self.messages:
@@ -426,7 +426,7 @@ class ReceivedBatch:
             self.consumer._forget(self)
 
     def stop_timer(self) -> None:
-        """Measure no more how long the batch takes, as nothing of it is left to be handled."""
+        """Stop the ``ack_within`` timer."""
         if self._timer is not None:
             self._timer.cancel()
 
@@ -445,7 +445,7 @@ class ReceivedBatch:
             self.update_ack_within(call.result().ack_within_ms)
 
     def keep(self, message: ReceivedMessage) -> None:
-        """Put a message back whose request was refused, unless the batch has been lost since."""
+        """Put back a message whose acknowledgement was refused, unless the batch is lost by now."""
         if self.is_lost:
             message._lose(self.reason_lost)
             return
@@ -454,7 +454,7 @@ class ReceivedBatch:
         self.start_timer()
 
     def leave(self, reason: str, spared: asyncio.Task[Any] | None) -> None:
-        """Give back what is not settled, but for what a task handles; other bodies lose theirs."""
+        """Return all unsettled messages and cancel their bodies, except those of ``spared``."""
         back = []
         for message in list(self.messages.values()):
             if message._task is None or message._task is not spared:
@@ -473,7 +473,7 @@ class ReceivedBatch:
             self.start_timer()
         try:
             call = self.consumer._link.firm_call(body, self.consumer._ack_within)
-        except ClientClosed as error:  # in this very turn of the loop
+        except ClientClosed as error:  # closed in this turn of the loop
             answer.set_exception(error)
             return
         call.add_done_callback(partial(self._on_answer, answer))
@@ -491,7 +491,7 @@ class ReceivedBatch:
             answer.set_result(None)
 
     def lose(self, reason: str) -> None:
-        """Give up all messages of the batch, as they are this member's no more."""
+        """Mark the batch and all its unsettled messages as lost."""
         self.is_lost, self.reason_lost = True, reason
         self.stop_timer()
         messages, self.messages = list(self.messages.values()), {}

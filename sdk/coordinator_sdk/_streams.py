@@ -24,10 +24,10 @@ class MessageStream(ClientStream[topics.TopicMessage]):
 
     Attributes:
         positions: The last sequence received, by topic.
-        seen_revision: Up to here everything that is wanted was received, if messages are selected
-            by their headers: sequences do not tell then.
-        gaps: Whether to go on after messages were lost to retention; an error otherwise.
-        on_gap: Called with each such gap when going on.
+        seen_revision: With a header filter, the revision up to which all matching messages were
+            received; the sequences alone do not show that.
+        gaps: Whether to continue after retention has removed messages, instead of failing.
+        on_gap: Called with each gap that is skipped.
     """
 
     def __init__(
@@ -64,7 +64,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
                 if message.sequence > positions.get(message.topic, 0):
                     positions[message.topic] = message.sequence
                     if headers and not headers.items() <= message.headers.items():
-                        self.owed += 1  # An older member sends all of them.
+                        self.owed += 1  # An older member does not filter.
                         continue
                     items.append(message)
                 else:
@@ -79,7 +79,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self._establish()
 
     def _on_ready(self, ready: topics.TopicReady) -> None:
-        """From here on nothing may be missed, whatever happens to the connection."""
+        """Pin a relative start to a revision, so that a reconnect misses nothing."""
         is_in_future = self._start == topics.TIME and self._position > ready.clock_ms
         if self._start == topics.LATEST or is_in_future:
             self._start, self._position = topics.REVISION, ready.revision
@@ -87,14 +87,14 @@ class MessageStream(ClientStream[topics.TopicMessage]):
             self._position = ready.revision
 
     def _advance_seen(self, item: topics.TopicMessages) -> None:
-        """Note how far a selection has come; others of the last revision may still follow."""
+        """Advance `seen_revision`; more messages of the item's own revision may still follow."""
         seen = item.revision - 1 if item.messages else item.revision
         # Until the last message of each topic has come, an older one may follow a newer one.
         if self._start != topics.LAST or seen >= self._position:
             self.seen_revision = max(seen, self.seen_revision)
 
     def _handle_gap(self, gap: topics.TopicGap) -> None:
-        # Also downwards: a topic that was deleted and made anew may begin below what was seen.
+        # This may move backwards: a deleted and recreated topic can restart below what was seen.
         self.positions[gap.topic] = gap.first_sequence - 1
         if not self.gaps:
             self.set_exception(
@@ -122,7 +122,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
 
 
 def _describe_gap(gap: topics.TopicGap) -> str:
-    """Tell people what is missing."""
+    """Return the error message for a gap."""
     last, seen = gap.first_sequence - 1, gap.after_sequence
     if seen > last:
         return (
@@ -136,15 +136,15 @@ def _describe_gap(gap: topics.TopicGap) -> str:
 
 
 class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
-    """The instances of a service, whole and in order, after every change.
+    """Yields the complete, sorted list of a service's instances after every change.
 
-    After a broken connection it begins with the current state again, and only says so if
-    that differs from what its reader has.
+    After a broken connection it starts from the current state again, and yields that only if it
+    differs from the last list.
 
     Args:
-        namespace: Where the service is.
-        service: Its name; empty for all of them.
-        statuses: Those wanted; ``*`` for any.
+        namespace: Namespace of the service.
+        service: Name of the service; empty for all services.
+        statuses: The statuses to include; ``*`` for any.
     """
 
     credit = 64
@@ -155,7 +155,7 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
         self._statuses = frozenset(statuses)
         self._has_snapshot = False
         self._instances: list[services.Instance] = []
-        """By service and name."""
+        """Sorted by service and instance name."""
 
     def request(self) -> BaseRequest[Any]:
         return services.ServiceWatch(self._namespace, self._service, credit=self.room())
@@ -181,7 +181,7 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
         return instance.status in self._statuses or "*" in self._statuses
 
     def _upsert(self, instance: services.Instance) -> bool:
-        """Take in an instance as it is now; tells whether the list has changed."""
+        """Apply the new state of an instance, and return whether the list changed."""
         key, instances = _sort_key(instance), self._instances
         if not self._is_wanted(instance):
             return self._remove(key)
@@ -207,7 +207,7 @@ def _sort_key(instance: services.Instance) -> tuple[str, str]:
 
 
 class ServiceStream(ClientStream[services.ServiceChange]):
-    """The changes of the instances of a service behind a revision.
+    """The changes of a service's instances after a revision.
 
     Attributes:
         service: Name of the service.
@@ -259,6 +259,6 @@ class LeaderStream(ClientStream[elections.ElectionChange]):
 
     def survives(self, error: CoordinatorError) -> bool:
         if isinstance(error, Compacted) and self._seen:
-            self._seen = 0  # history is gone: go on with the current state
+            self._seen = 0  # compacted: continue from the current state
             return True
         return False

@@ -1,7 +1,7 @@
-"""Warn of what was made to be awaited or entered, and was dropped without that.
+"""Warn about objects that are dropped without being awaited or entered.
 
-``client.locks.lock("a")`` alone on a line takes no lock, as a coroutine that nobody awaits does
-nothing. Python warns about the coroutine, this about the rest.
+``client.locks.lock("a")`` alone on a line acquires no lock, just as a coroutine that is never
+awaited does nothing. Python warns about coroutines; this module warns about the SDK's objects.
 """
 
 from __future__ import annotations
@@ -17,22 +17,22 @@ UnusedT = TypeVar("UnusedT", bound="Unused")
 
 
 class Unused:
-    """What does nothing until it is awaited, entered or iterated over."""
+    """Base of objects that do nothing until they are awaited, entered or iterated over."""
 
     _may_be_kept: ClassVar[bool] = True
-    """Whether a program may make it for later, and then not need it. Then it only warns if it is
-    dropped in the line that made it."""
+    """Whether it is legitimate to create one for later and never use it. If so, it warns only when
+    it is dropped in the line that created it."""
 
     _made_at: tuple[CodeType, int, dict[str, Any], bool] | None = None
-    """The code that made it, line and globals, and whether that does without ``await``. None once
-    it has been used."""
+    """Where it was created: code, line, globals, and whether through the synchronous client. None
+    once it has been used."""
 
-    # The modules may be gone when the last objects go.
+    # Bound here, because modules may be torn down before the last objects are.
     _warn = staticmethod(warnings.warn_explicit)
     _is_finalizing = staticmethod(sys.is_finalizing)
 
     def _left_undone(self) -> str:
-        """Say what nobody has done, and what to do."""
+        """Return the text of the warning: what was not done, and how to do it."""
         raise NotImplementedError
 
     def __del__(self) -> None:
@@ -50,7 +50,7 @@ class Unused:
 
 
 def _is_executing(code: CodeType, line: int) -> bool:
-    """Tell whether this thread is at a line, be it in a call."""
+    """Return whether this thread is executing a line, or a call made from it."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None:
         if frame.f_code is code:
@@ -60,7 +60,7 @@ def _is_executing(code: CodeType, line: int) -> bool:
 
 
 def made_here(thing: UnusedT) -> UnusedT:
-    """Give what a method has made for its caller, and note where that is."""
+    """Record the user's line that created an object, for its warning, and return the object."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and frame.f_globals.get("__package__") == __package__:
         frame = frame.f_back
@@ -68,7 +68,7 @@ def made_here(thing: UnusedT) -> UnusedT:
 
 
 def made_at(thing: UnusedT, frame: FrameType | None, *, is_sync: bool) -> UnusedT:
-    """Note which code has made something, and whether it is code without ``await``."""
+    """Record the frame that created an object, and whether it uses the synchronous client."""
     if frame is not None:
         thing._made_at = frame.f_code, frame.f_lineno, frame.f_globals, is_sync
     return thing

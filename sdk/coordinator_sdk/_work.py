@@ -1,4 +1,4 @@
-"""Functions that do the work of a job: which are accepted, and how they are called."""
+"""Validate and call the functions that users pass in: jobs, schedules, handlers, callbacks."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ ERROR_CHARACTERS_MAX = 1000
 
 
 class Work:
-    """A function that does the work of a job.
+    """The validated function of a job or a schedule.
 
     Args:
-        function: What the user gave.
-        is_async: Whether it has to be asynchronous; else it must not be.
+        function: The user's function.
+        is_async: Whether it must be asynchronous; otherwise it must not be.
 
     Attributes:
-        name: What people know it by.
+        name: Its qualified name, for messages.
 
     Raises:
-        InvalidRequest: It cannot do the work, and why.
+        InvalidRequest: The function is unsuitable; the error says why.
     """
 
     def __init__(self, function: Any, *, is_async: bool) -> None:
@@ -59,22 +59,22 @@ class Work:
         )
 
     def call(self, run: object) -> Any:
-        """Call it, with the run if it wants that.
+        """Call the function, passing the run if it requires an argument.
 
         Raises:
-            InvalidRequest: It has to be awaited, and nobody does that.
+            InvalidRequest: A function that must be synchronous returned a coroutine.
         """
         answer = self._function(run) if self._takes_run else self._function()
-        if not self._is_async and inspect.iscoroutine(answer):  # as of a lambda: nothing is done
+        if not self._is_async and inspect.iscoroutine(answer):  # say from a lambda
             answer.close()
             raise self._asynchronous_error()
         return answer
 
     async def start(self, run: object) -> Any:
-        """Call it, and await what it gives.
+        """Call the function, and await its result.
 
         Raises:
-            InvalidRequest: That cannot be awaited.
+            InvalidRequest: The result is not awaitable.
         """
         awaitable = self.call(run)
         if not isinstance(awaitable, Awaitable):
@@ -88,12 +88,13 @@ class Work:
 async def call_in_thread(
     function: Callable[[], object], name: str, *, is_daemon: bool | None = None
 ) -> None:
-    """Call a function in a thread of its own: the event loop has few, and needs them for names.
+    """Call a function in a new thread; the loop's small executor is needed for DNS lookups.
 
-    The end of the process does not wait for a daemon.
+    With ``is_daemon``, the process does not wait for the thread when it exits.
 
     Raises:
-        RuntimeError: It raised what would end the event loop, or confuse it.
+        RuntimeError: Replaces an exception that would stop or confuse the event loop, such as
+            `SystemExit`.
     """
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[None] = loop.create_future()
@@ -115,7 +116,7 @@ async def call_in_thread(
                 error = RuntimeError(f"it ended with {exited!r}")
         except Exception as raised:
             error = raised
-            if isinstance(raised, StopIteration):  # no future takes it
+            if isinstance(raised, StopIteration):  # a future cannot hold it
                 error = RuntimeError(f"it raised {raised!r}")
                 error.__cause__ = raised
         except BaseException as raised:
@@ -129,9 +130,9 @@ async def call_in_thread(
 
 
 async def start_function(function: Callable[[], object], name: str) -> object:
-    """Call a program's function; one that is not asynchronous runs in a thread called ``name``.
+    """Call a user's function; one that is not asynchronous runs in a thread called ``name``.
 
-    What it gives may still have to be awaited, also if it ran in a thread: so it is with a lambda.
+    The result may be awaitable even if the function ran in a thread, as that of a lambda can be.
     """
     if is_coroutine_function(function):
         return function()
@@ -141,16 +142,16 @@ async def start_function(function: Callable[[], object], name: str) -> object:
 
 
 async def call_function(function: Callable[[], object], name: str) -> object:
-    """Call a program's function as `start_function` does, and await what it gives."""
+    """Call a user's function as `start_function` does, and await the result if necessary."""
     answer = await start_function(function, name)
     return await answer if isinstance(answer, Awaitable) else answer
 
 
 def check_function(function: object, *, is_async: bool) -> None:
-    """Check that a function can handle messages.
+    """Check that a handler is callable, and asynchronous or not as required.
 
     Raises:
-        InvalidRequest: It is none, or would have to be called in another way.
+        InvalidRequest: It is not.
     """
     if not callable(function):
         raise InvalidRequest(f"function: expected a function, got {function!r}", field="function")
@@ -168,10 +169,10 @@ def check_function(function: object, *, is_async: bool) -> None:
 
 
 def check_workers(workers: int) -> None:
-    """Check how many messages are to be handled at the same time.
+    """Check that the number of workers is a positive integer.
 
     Raises:
-        InvalidRequest: It is no number of workers.
+        InvalidRequest: It is not.
     """
     check_whole(workers, "workers")
     if workers < 1:
@@ -179,7 +180,7 @@ def check_workers(workers: int) -> None:
 
 
 def text_of(error: BaseException) -> str:
-    """Say why some work has failed, as the cluster keeps it for people."""
+    """Format an exception as short, printable text for the cluster to store."""
     text = f"{type(error).__name__}: {error}"[:ERROR_CHARACTERS_MAX]
     return "".join(c if c.isprintable() or c in "\t\n" else "?" for c in text)
 
@@ -195,7 +196,7 @@ def _without_partials(function: Any) -> Any:
 
 
 def _unwrap(function: Any) -> Any:
-    """Take off what `functools` and decorators have put around a function."""
+    """Strip `functools.partial` and decorators from a function."""
     return inspect.unwrap(_without_partials(function))
 
 
@@ -207,22 +208,22 @@ def _name_of(function: Any) -> str:
 
 
 def is_coroutine_function(function: Any) -> bool:
-    """Tell whether calling a function gives a coroutine for certain."""
+    """Return whether calling a function certainly returns a coroutine."""
     function = _without_partials(function)
-    call = getattr(type(function), "__call__", None)  # noqa: B004 - looked at, not asked for
+    call = getattr(type(function), "__call__", None)  # noqa: B004 - inspected, not a test for callability
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(call)
 
 
 def wraps_coroutine_function(function: Any) -> bool:
-    """Tell whether a function is asynchronous, or a decorator has made it of one that is.
+    """Return whether a function is asynchronous, or is a decorated one that was.
 
-    Then it may be either: a decorator can await what it was given, or wait for it.
+    A decorated function may be either: the decorator can await the original, or block on it.
     """
     return is_coroutine_function(function) or is_coroutine_function(_unwrap(function))
 
 
 def may_be_async(function: Any) -> bool:
-    """Tell whether calling a function may give a coroutine: of a lambda nobody knows."""
+    """Return whether calling a function may return a coroutine, as any lambda may."""
     return (
         wraps_coroutine_function(function)
         or getattr(_unwrap(function), "__name__", "") == "<lambda>"
@@ -230,10 +231,10 @@ def may_be_async(function: Any) -> bool:
 
 
 def _takes_run(function: Callable[..., Any], name: str) -> bool:
-    """Tell whether a function needs one argument, the run."""
+    """Return whether a function requires one argument, the run."""
     try:
         signature = inspect.signature(function)
-    except (TypeError, ValueError):  # a function that is not written in Python may not tell
+    except (TypeError, ValueError):  # a built-in function may have no signature
         return False
     for arguments in ((), (None,)):
         try:
@@ -248,7 +249,7 @@ def _takes_run(function: Callable[..., Any], name: str) -> bool:
 
 
 class _EnclosingJobs:
-    """The jobs that the running code does the work of, so that none waits for itself."""
+    """Tracks which jobs the running code belongs to, so that no job waits for itself."""
 
     def __init__(self) -> None:
         self._jobs: ContextVar[frozenset[tuple[str, str, object]]] = ContextVar(
@@ -258,21 +259,21 @@ class _EnclosingJobs:
 
     @contextmanager
     def enter(self, namespace: str, name: str) -> Iterator[None]:
-        """Count what is called and started in the body as work of a job."""
+        """Mark the body, and the tasks that it starts, as the work of a job."""
         job = (namespace, name, object())
         token = self._jobs.set(self._jobs.get() | {job})
         self._live.add(job)
         try:
             yield
         finally:
-            self._live.discard(job)  # What the work has left behind may ask for its outcome.
+            self._live.discard(job)  # Tasks that outlive the work may ask for its outcome.
             self._jobs.reset(token)
 
     def check_deadlock(self, namespace: str, name: str) -> None:
-        """Refuse a job that would wait for itself.
+        """Check that the running code is not the work of this job.
 
         Raises:
-            WouldDeadlock: The code that asks belongs to it.
+            WouldDeadlock: It is, so the job would wait for itself.
         """
         if any(job[:2] == (namespace, name) for job in self._jobs.get() & self._live):
             raise WouldDeadlock(

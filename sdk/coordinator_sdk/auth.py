@@ -1,4 +1,4 @@
-"""Who may do what: users, roles, permissions and API keys."""
+"""Access control: users, roles, permissions and API keys."""
 
 from __future__ import annotations
 
@@ -61,8 +61,8 @@ ACCESS = {"read": Access.READ, "write": Access.WRITE, "readwrite": Access.READWR
 class Auth(ClientPart):
     """Users, roles, permissions and API keys; `Client.auth`.
 
-    Once authentication is on, all of it needs the permission ``auth:admin``, except that users may
-    ask about themselves and make and revoke their own API keys.
+    Once authentication is on, these calls need the permission ``auth:admin``, except that users may
+    read their own records, and create and revoke their own API keys.
     """
 
     # ------------------------------------------------------------- on and off
@@ -71,7 +71,7 @@ class Auth(ClientPart):
         """Create the user and the role ``root`` and turn authentication on, in one step.
 
         Args:
-            password: Of the user ``root``; a new one if there is one already.
+            password: The password of ``root``; it replaces the old one if the user exists.
 
         Returns:
             The revision of users and roles.
@@ -92,24 +92,24 @@ class Auth(ClientPart):
         return await self._change(AuthEnable())
 
     async def disable(self) -> int:
-        """Turn authentication off: everybody may do everything again."""
+        """Turn authentication off: every client may do everything again."""
         return await self._change(AuthDisable())
 
     async def status(self) -> AuthStatusResult:
-        """Tell whether authentication is on, and the revision of users and roles."""
+        """Return whether authentication is on, and the revision of users and roles."""
         return await self._link.call(AuthStatus())
 
     async def whoami(self) -> Identity:
-        """Tell whom the cluster takes this client for; a user without a name is nobody."""
+        """Return this client's identity as the cluster sees it; an empty user means anonymous."""
         return await self._link.call(WhoAmI())
 
     async def token(self) -> str:
-        """Give the bearer token or API key that this client goes by, for requests over HTTP.
+        """Return this client's bearer token or API key, for use in HTTP requests.
 
-        `whoami` tells when it expires.
+        `whoami` reports when it expires.
 
         Raises:
-            Conflict: It goes by none: it has no credential, or authentication is off.
+            Conflict: It has none: the client has no credential, or authentication is off.
         """
         if not (token := self._link.prover.token):
             raise Conflict(AUTH_NOT_ENABLED)
@@ -125,42 +125,43 @@ class Auth(ClientPart):
         no_password: bool = False,
         certificate_names: Sequence[str] = (),
     ) -> int:
-        """Add a user, which has no roles yet.
+        """Add a user without any roles.
 
         Args:
             user: Its name.
             password: Its password.
-            no_password: Whether it has none, and comes with a certificate or an API key only.
-            certificate_names: Names in client certificates that stand for it, beside its own.
+            no_password: Whether it has no password, and authenticates only by certificate or API
+                key.
+            certificate_names: Names in client certificates that identify it, besides its own name.
 
         Raises:
-            AlreadyExists: There is one of that name.
-            InvalidRequest: A name or the password is not acceptable.
+            AlreadyExists: The user already exists.
+            InvalidRequest: A name or the password is invalid.
         """
         return await self._change(
             UserAdd(user, password, no_password, texts(certificate_names, "certificate_names"))
         )
 
     async def delete_user(self, user: str) -> int:
-        """Delete a user and its API keys. What it has open ends within seconds.
+        """Delete a user and its API keys. What it has open, such as streams, ends within seconds.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such user.
             Conflict: It is ``root``, and authentication is on.
         """
         return await self._change(UserDelete(user))
 
     async def change_password(self, user: str, password: str) -> int:
-        """Change a password. Tokens of the user count no more; its API keys do.
+        """Change a password. The user's tokens become invalid; its API keys stay valid.
 
         Raises:
             NotFound: There is no such user.
-            InvalidRequest: The password is not acceptable.
+            InvalidRequest: The password is invalid.
         """
         return await self._change(UserChangePassword(user, password))
 
     async def set_certificate_names(self, user: str, names: Sequence[str]) -> int:
-        """Set the names in client certificates that stand for a user, beside its own.
+        """Set the names in client certificates that identify a user, besides its own name.
 
         Raises:
             NotFound: There is no such user.
@@ -168,7 +169,7 @@ class Auth(ClientPart):
         return await self._change(UserSetCertificates(user, texts(names, "names")))
 
     async def grant_role(self, user: str, role: str) -> int:
-        """Give a user a role; nothing happens if it has it.
+        """Give a user a role; does nothing if it already has it.
 
         Raises:
             NotFound: There is no such user, or no such role.
@@ -176,7 +177,7 @@ class Auth(ClientPart):
         return await self._change(UserGrantRole(user, role))
 
     async def revoke_role(self, user: str, role: str) -> int:
-        """Take a role from a user. What it has open and may not have ends within seconds.
+        """Revoke a user's role. Open streams that are no longer permitted end within seconds.
 
         Raises:
             NotFound: There is no such user.
@@ -188,7 +189,7 @@ class Auth(ClientPart):
         """Read a user.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such user.
         """
         return await self._link.call(UserGet(user))
 
@@ -199,18 +200,18 @@ class Auth(ClientPart):
     # ------------------------------------------------------------- roles
 
     async def add_role(self, role: str) -> int:
-        """Add a role, which allows nothing yet.
+        """Add a role without any permissions.
 
         Raises:
-            AlreadyExists: There is one of that name.
+            AlreadyExists: The role already exists.
         """
         return await self._change(RoleAdd(role))
 
     async def delete_role(self, role: str) -> int:
-        """Delete a role; whoever has it loses it.
+        """Delete a role, and revoke it from all users.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such role.
         """
         return await self._change(RoleDelete(role))
 
@@ -223,18 +224,18 @@ class Auth(ClientPart):
         prefix: Bytes | None = None,
         range_end: Bytes | None = None,
     ) -> int:
-        r"""Let a role read or write keys. A right on the very same keys is replaced.
+        r"""Let a role read or write keys; this replaces a permission on exactly the same keys.
 
         Args:
             role: The role.
             access: ``read``, ``write`` or ``readwrite``.
             key: One key, or the first of a range.
-            prefix: In its place: all keys that begin so; empty for all there are.
-            range_end: The end of the range, which is not in it; ``b"\0"`` for no end.
+            prefix: Instead of ``key``: all keys with this prefix; empty for all keys.
+            range_end: The exclusive end of the range; ``b"\0"`` for no end.
 
         Raises:
             NotFound: There is no such role.
-            InvalidRequest: The access or the keys are not acceptable.
+            InvalidRequest: The access or the keys are invalid.
         """
         if access not in ACCESS:
             raise InvalidRequest(f"access: is {', '.join(ACCESS)}; not {access!r}", field="access")
@@ -249,46 +250,46 @@ class Auth(ClientPart):
         prefix: Bytes | None = None,
         range_end: Bytes | None = None,
     ) -> int:
-        """Take the right on exactly these keys from a role; see `allow_keys`.
+        """Revoke a role's permission on exactly these keys; see `allow_keys`.
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no right on exactly these keys.
+            Conflict: It has no permission on exactly these keys.
         """
         right = KeyPermission(Access.READ, *key_range(key, prefix, range_end))
         return await self._change(RoleRevoke(role, right))
 
     async def allow(self, role: str, action: str, namespace: str = "*", name: str = "*") -> int:
-        """Let a role do something besides reading and writing keys.
+        """Let a role perform an action other than reading and writing keys.
 
         Args:
             role: The role.
-            action: Such as ``lock:acquire``, or ``lock:*`` for all that begin so.
-            namespace: Where; with ``*`` at its end all that begin so.
-            name: The lock, service, topic or election; with ``*`` at its end likewise.
+            action: Such as ``lock:acquire``, or ``lock:*`` for all actions with that prefix.
+            namespace: The namespace; a trailing ``*`` matches any suffix.
+            name: The lock, service, topic or election; a trailing ``*`` matches any suffix.
 
         Raises:
             NotFound: There is no such role.
-            InvalidRequest: There is no such action, or ``*`` stands elsewhere.
+            InvalidRequest: There is no such action, or a ``*`` is not at the end.
         """
         right = DomainPermission(action, namespace, name)
         return await self._change(RoleGrant(role, None, right))
 
     async def disallow(self, role: str, action: str, namespace: str = "*", name: str = "*") -> int:
-        """Take exactly this right from a role; see `allow`.
+        """Revoke exactly this permission from a role; see `allow`.
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no right of exactly these words.
+            Conflict: It has no permission with exactly these arguments.
         """
         right = DomainPermission(action, namespace, name)
         return await self._change(RoleRevoke(role, None, right))
 
     async def role(self, role: str) -> RoleInfo:
-        """Read a role and what it allows.
+        """Read a role and its permissions.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such role.
         """
         return await self._link.call(RoleGet(role))
 
@@ -301,44 +302,44 @@ class Auth(ClientPart):
     async def create_key(
         self, user: str, *, role: str = "", ttl: float | None = None, label: str = ""
     ) -> ApiKeyCreateResult:
-        """Make an API key that stands for a user.
+        """Create an API key for a user.
 
         Args:
-            user: Whom it stands for.
-            role: The one role of the user that it is limited to; all of them unless given.
-            ttl: Seconds until it is void; None for never.
-            label: For people.
+            user: The user that the key authenticates as.
+            role: Limit the key to this one of the user's roles; by default it has all of them.
+            ttl: Seconds until it expires; None for never.
+            label: A description for people.
 
         Returns:
-            The key; its ``secret`` is what `ApiKey` takes. Nobody can read that again.
+            The key. Pass its ``secret`` to `ApiKey`; the secret cannot be read again.
 
         Raises:
             NotFound: There is no such user, or it does not have that role.
-            InvalidRequest: The time or the label is not acceptable.
+            InvalidRequest: The TTL or the label is invalid.
         """
         if ttl is not None and not ttl > 0:
             raise InvalidRequest("ttl: must be positive, or None", field="ttl")
         expires_ms = 0
-        if ttl is not None:  # by the cluster's clock; this one may be wrong
+        if ttl is not None:  # use the cluster's clock, as the local one may be wrong
             clock_ms = (await self.whoami()).clock_ms or time.time() * 1000
             expires_ms = round(clock_ms + ttl * 1000)
-        secret = secrets.token_urlsafe(SECRET_BYTES)  # chosen here: a retry makes the same key
+        secret = secrets.token_urlsafe(SECRET_BYTES)  # chosen here, so a retry makes the same key
         body = ApiKeyCreate(user, role, expires_ms, label, secret)
         return await self._link.call(body)
 
     async def revoke_key(self, key: int) -> int:
-        """Make an API key void at once.
+        """Revoke an API key, with immediate effect.
 
         Args:
             key: Its id.
 
         Raises:
-            NotFound: There is none of that id.
+            NotFound: There is no key with this id.
         """
         return await self._change(ApiKeyRevoke(key))
 
     async def keys(self, user: str = "") -> list[ApiKeyInfo]:
-        """List the API keys of a user, or of all users; their secrets are known to nobody."""
+        """List the API keys of a user, or of all users, without their secrets."""
         return (await self._link.call(ApiKeyList(user))).keys
 
     async def _change(self, body: ChangeRequest[AuthResult]) -> int:

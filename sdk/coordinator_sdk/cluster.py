@@ -1,4 +1,4 @@
-"""The cluster: its members and how they stand."""
+"""Inspect and administer the cluster: members, history, alarms and backups."""
 
 from __future__ import annotations
 
@@ -81,11 +81,11 @@ __all__ = [
 
 @dataclass(frozen=True)
 class MetricHistory:
-    """How figures of a member went.
+    """The recent samples of a member's metrics.
 
     Attributes:
-        times: The moments of the samples, in seconds of Unix time.
-        metrics: The value at each of them, by the name of the figure; None where there was none.
+        times: The times of the samples, in Unix seconds.
+        metrics: The value at each time, by metric name; None where there was no value.
     """
 
     times: list[float]
@@ -97,11 +97,11 @@ class Cluster(ClientPart):
 
     @property
     def header(self) -> Header:
-        """What the last frame of the member at hand said: cluster, member, term and revision."""
+        """The header of the connected member's last frame: cluster, member, term and revision."""
         return self._link.conversation.header
 
     async def status(self) -> ClusterStatusResult:
-        """How the member at hand stands."""
+        """Read the status of the connected member."""
         return await self._link.call(ClusterStatus())
 
     async def members(self) -> list[MemberInfo]:
@@ -118,23 +118,23 @@ class Cluster(ClientPart):
         limit: int = 0,
         before: int = 0,
     ) -> BlameResult:
-        """Ask who changed a key, or what belongs to a lock, a service, a topic or an election.
+        """Find out who changed a key, a lock, a service, a topic or an election.
 
         Args:
             key: The key, unless ``domain`` is given.
             domain: ``locks``, ``services``, ``topics``, ``elections``, ``discovery``, or ``auth``
                 for users, roles and API keys.
-            name: The name in that domain; of a user, a role or a key.
+            name: The name within that domain; for ``auth``, of a user, a role or an API key.
             namespace: Its namespace.
-            limit: The newest so many changes; 0 for as many as one answer may hold.
-            before: Only changes of revisions below this one; 0 for all.
+            limit: Maximum number of changes; 0 for as many as fit in one answer.
+            before: Only changes below this revision; 0 for all.
 
         Returns:
-            The changes that the history reaches back to, the newest first.
+            The changes that are still in the history, newest first.
 
         Raises:
             InvalidRequest: Neither a key nor a domain is given, or both.
-            PermissionDenied: The caller may not know.
+            PermissionDenied: The caller may not read this history.
         """
         raw = key.encode() if isinstance(key, str) else key
         body = Blame(raw, domain, namespace, name, limit, before)
@@ -149,22 +149,22 @@ class Cluster(ClientPart):
         limit: int = 0,
         before: int = 0,
     ) -> GrantHistoryResult:
-        """Ask who held something, for how long, and how that ended.
+        """Find out who held a lock or another grant, for how long, and how each grant ended.
 
         Args:
             domain: ``locks``, ``semaphores``, ``elections``, ``groups``, ``jobs`` or
                 ``schedules``.
             name: The name in that domain.
             namespace: Its namespace.
-            limit: The newest so many grants; 0 for as many as one answer may hold.
+            limit: Maximum number of grants; 0 for as many as fit in one answer.
             before: Only grants with a fencing token below this one; 0 for all.
 
         Returns:
-            The grants that the history reaches back to, the newest first.
+            The grants that are still in the history, newest first.
 
         Raises:
-            InvalidRequest: Nobody can hold anything in that domain.
-            PermissionDenied: The caller may not know.
+            InvalidRequest: The domain has no grants.
+            PermissionDenied: The caller may not read this history.
         """
         body = GrantHistory(domain, name, namespace, limit, before)
         return await self._link.call(body)
@@ -172,31 +172,30 @@ class Cluster(ClientPart):
     async def search(
         self, text: str, *, namespace: str = "default", limit: int = 20
     ) -> SearchResult:
-        """Find names of services, locks, topics, sessions, keys and all else.
+        """Search the names of services, locks, topics, sessions, keys and everything else.
 
         Args:
-            text: A part of the name, in any letter case.
-            namespace: Where services, locks and so on are looked for.
-            limit: How many names to give.
+            text: A part of the name; case-insensitive.
+            namespace: The namespace to search for services, locks and the like.
+            limit: Maximum number of names.
 
         Returns:
             The names that the caller may see, the best match first.
 
         Raises:
-            InvalidRequest: There is no text.
+            InvalidRequest: The text is empty.
         """
         return await self._link.call(NameSearch(text, namespace, limit))
 
     async def waits(self, *, namespace: str = "default", limit: int = 50) -> WaitListResult:
-        """Tell who waits for whom, over all locks and semaphores.
+        """Report who waits for whom, across all locks and semaphores.
 
         Args:
-            namespace: Where.
-            limit: How many locks and semaphores to give.
+            namespace: The namespace to report on.
+            limit: Maximum number of locks and semaphores.
 
         Returns:
-            Locks and semaphores with their holders and the first of those who wait, the longest
-            wait first.
+            Locks and semaphores with their holders and first waiters, longest wait first.
 
         Raises:
             InvalidRequest: The limit is too high.
@@ -204,33 +203,33 @@ class Cluster(ClientPart):
         return await self._link.call(WaitList(namespace, limit))
 
     async def findings(self) -> list[ClusterFinding]:
-        """Ask what is wrong now, and what to do about it; answered without a leader, too.
+        """Report the current problems and their remedies; this also works without a leader.
 
         Returns:
-            The worst first; nothing if all is well, as far as the member at hand knows.
+            The findings, worst first; empty if the connected member knows of no problem.
         """
         return (await self._link.call(ClusterFindings())).findings
 
     async def events(self, *, after: int = 0) -> ClusterEventsResult:
-        """Ask what happened in the last hour, as the member at hand saw it.
+        """Read the events of the last hour, as the connected member saw them.
 
         Args:
-            after: Only events with a higher id, to go on behind those of an earlier answer.
+            after: Only events with a higher id, to continue after an earlier answer.
 
         Returns:
-            The events, the oldest first, and since when the member has looked.
+            The events, oldest first, and the time since which the member has recorded them.
         """
         return await self._link.call(ClusterEvents(after))
 
     async def metrics(self, names: Sequence[str] = (), *, after: float = 0) -> MetricHistory:
-        """Ask how figures of the member at hand went in the last hour.
+        """Read the connected member's metrics of the last hour.
 
         Args:
-            names: Which, such as ``coordinator_connections``; all that it keeps unless given.
-            after: Only samples that were taken later, in seconds of Unix time.
+            names: The metrics, such as ``coordinator_connections``; by default all that it keeps.
+            after: Only samples taken after this time, in Unix seconds.
 
         Raises:
-            InvalidRequest: One of the names is not kept; the error tells which are.
+            InvalidRequest: One of the metrics is not kept; the error lists those that are.
         """
         body = ClusterMetrics(texts(names, "names"), round(after * 1000))
         answer = await self._link.call(body)
@@ -252,26 +251,25 @@ class Cluster(ClientPart):
 
         Args:
             peer_urls: Where the other members reach it, such as ``http://10.0.0.4:2380``.
-            name: What people call it until it tells its own name.
-            learner: Whether it gets everything without counting for quorums, until it is
-                promoted. A voter counts at once, even while it is not there yet.
-            promote_when_ready: Whether a learner becomes a voter by itself once it has caught
-                up.
+            name: Its display name until it publishes its own.
+            learner: Whether it replicates the log without counting for quorums until it is
+                promoted. A voter counts at once, even before it has started.
+            promote_when_ready: Whether a learner is promoted automatically once it has caught up.
 
         Returns:
             The new member, and all members after the change.
 
         Raises:
-            InvalidRequest: A URL is none.
-            AlreadyExists: A member is reached there already.
-            Conflict: There are too many learners, or too few of the members have come.
+            InvalidRequest: A URL is invalid.
+            AlreadyExists: Another member has one of the URLs.
+            Conflict: There are too many learners, or too few members have started.
             Unavailable: Not all voters can be reached.
         """
         body = MemberAdd(texts(peer_urls, "peer_urls"), name, learner, promote_when_ready)
         return await self._link.call(body)
 
     async def remove_member(self, member: int) -> MemberChangeResult:
-        """Remove a member for good; it stops by itself. The leader hands leadership over first.
+        """Remove a member permanently; it stops by itself. A leader hands over leadership first.
 
         Args:
             member: Its id.
@@ -281,13 +279,13 @@ class Cluster(ClientPart):
 
         Raises:
             NotFound: There is no such member.
-            Conflict: Too few of those that are left have come.
-            Unavailable: Those that are left would have no quorum at the moment.
+            Conflict: Too few of the remaining members have started.
+            Unavailable: The remaining members would have no quorum at the moment.
         """
         return await self._link.call(MemberRemove(member))
 
     async def promote_member(self, member: int) -> MemberChangeResult:
-        """Make a voter of a learner.
+        """Promote a learner to a voter.
 
         Args:
             member: Its id.
@@ -297,57 +295,57 @@ class Cluster(ClientPart):
 
         Raises:
             NotFound: There is no such member.
-            Conflict: It is no learner, or has not caught up yet.
+            Conflict: It is not a learner, or has not caught up yet.
         """
         return await self._link.call(MemberPromote(member))
 
     async def update_member(self, member: int, peer_urls: Sequence[str]) -> MemberChangeResult:
-        """Change where the other members reach a member.
+        """Change the peer URLs of a member.
 
         Args:
             member: Its id.
-            peer_urls: All its peer URLs from now on.
+            peer_urls: The complete new list of its peer URLs.
 
         Returns:
             The member, and all members after the change.
 
         Raises:
-            InvalidRequest: A URL is none.
+            InvalidRequest: A URL is invalid.
             NotFound: There is no such member.
-            AlreadyExists: Another member is reached there.
+            AlreadyExists: Another member has one of the URLs.
         """
         return await self._link.call(MemberUpdate(member, texts(peer_urls, "peer_urls")))
 
     async def move_leader(self, to: int = 0) -> LeaderMoveResult:
-        """Hand leadership over.
+        """Transfer the leadership of the cluster to another member.
 
         Args:
-            to: Id of the voter that is to lead; 0 for the one that is the most up to date.
+            to: Id of the voter that should lead; 0 for the most up-to-date one.
 
         Returns:
-            Who led before, and who leads now.
+            The previous leader and the new one.
 
         Raises:
-            Conflict: ``to`` is no voter.
-            Unavailable: Nobody takes over, or it took too long.
+            Conflict: ``to`` is not a voter.
+            Unavailable: No member took over, or it took too long.
         """
         if to:
             return await self._link.call(LeaderMove(to))
-        return await self._link.call_once(LeaderMove())  # A second one would move it once more.
+        return await self._link.call_once(LeaderMove())  # A resend would move it again.
 
     async def alarms(self) -> list[Alarm]:
         """List the alarms that are raised, each with its member."""
         return (await self._link.call(AlarmList())).alarms
 
     async def disarm(self, member: int = 0, alarm: str = "") -> list[Alarm]:
-        """End alarms. One whose cause is still there is raised again.
+        """Clear alarms. An alarm whose cause persists is raised again.
 
         Args:
-            member: Whose; 0 for all members.
+            member: Id of the member; 0 for all members.
             alarm: ``NOSPACE`` or ``CORRUPT``; empty for both.
 
         Returns:
-            The alarms that were ended.
+            The alarms that were cleared.
 
         Raises:
             InvalidRequest: There is no such alarm.
@@ -355,43 +353,43 @@ class Cluster(ClientPart):
         return (await self._link.call(AlarmDisarm(member, alarm))).alarms
 
     async def hash_keys(self, revision: int = 0) -> HashKeysResult:
-        """Hash everything that was live at a revision, on the member at hand.
+        """Hash everything that was live at a revision, on the connected member.
 
-        Members that hold the same have the same hash at the same revision.
+        Members with the same data have the same hash at the same revision.
 
         Args:
             revision: The revision; 0 for the newest that the member has.
 
         Raises:
-            FutureRevision: The member has not come so far.
-            Compacted: The history there is gone.
+            FutureRevision: The member has not reached the revision yet.
+            Compacted: The revision has been compacted.
         """
         return await self._link.call(HashKeys(revision))
 
     async def defragment(self) -> int:
-        """Have the member at hand give back the disk space that its database does not use.
+        """Make the connected member release the disk space that its database does not use.
 
-        Members do so by themselves, but for what the next writes will want. This one goes on
+        Members do this automatically, but keep some space for the next writes. The member keeps
         serving meanwhile.
 
         Returns:
-            How many bytes smaller the file of the database is.
+            The number of bytes by which the database file shrank.
 
         Raises:
-            NoSpace: There is not even room for the little that this takes.
-            Unavailable: A snapshot takes the place of the database.
+            NoSpace: The disk lacks even the little space that this needs.
+            Unavailable: A snapshot is replacing the database.
         """
         return (await self._link.call(Defragment())).freed_bytes
 
     async def revision_at(self, moment: float = 0) -> RevisionAtResult:
-        """Tell which revision was the newest at a moment, for reads of the past.
+        """Return the revision that was the latest at a given time, for reading the past.
 
         Args:
             moment: Unix time in seconds; 0 for now.
 
         Returns:
-            The revision, 0 if the history does not reach back so far; when it happened; and what
-            time it is at the member at hand.
+            The revision (0 if the history does not reach back that far), its time, and the
+            connected member's current time.
         """
         body = RevisionAt(round(moment * 1000))
         return await self._link.call(body)
@@ -399,17 +397,16 @@ class Cluster(ClientPart):
     async def snapshot(
         self, target: str | os.PathLike[str] | BinaryIO, *, on_progress: Progress | None = None
     ) -> SnapshotInfo:
-        """Back up everything into one file: a SQLite database that proves itself unaltered.
+        """Back up the whole state into one file: a SQLite database with a checksum.
 
-        It comes from the member at hand and holds every change acknowledged before the call. No
-        time limit holds for it.
+        The backup comes from the connected member, and contains every change acknowledged before
+        the call. No timeout applies.
 
         Args:
-            target: The file; it appears under its name once it is complete and checked, in place
-                of a former one. What is a pipe, a device or /dev/stdout is written to as it comes,
-                and so is an open binary file: those are right only if this returns.
-            on_progress: Takes the bytes that have come and those there will be; called from a
-                thread.
+            target: The file. It appears under its name, replacing an existing one, only once it is
+                complete and verified. A pipe, a device, /dev/stdout or an open binary file is
+                written as the data arrives, and is valid only if this call returns.
+            on_progress: Called from another thread with the bytes received and the total.
 
         Returns:
             Size, digest and revision of the backup.
@@ -417,9 +414,9 @@ class Cluster(ClientPart):
         Raises:
             ConnectFailed: The member can't be reached, or the connection broke.
             ClusterMismatch: It belongs to another cluster.
-            ClientError: What came is damaged.
+            ClientError: The backup arrived damaged.
             NoSpace: The disk of the member is full.
-            Exhausted: Another backup is being made there.
+            Exhausted: The member is already making another backup.
             OSError: The file can't be written.
         """
         download = Download(self._link, on_progress)
@@ -430,7 +427,7 @@ class Cluster(ClientPart):
             raise
 
     async def ping(self) -> float:
-        """Wait for a sign of life of the member at hand; returns the seconds it took."""
+        """Ping the connected member, and return the round-trip time in seconds."""
         begun = now()
         await self._link.call(Ping())
         return now() - begun

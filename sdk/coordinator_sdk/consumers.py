@@ -1,4 +1,4 @@
-"""Consumer groups: workers that share the messages of topics, each of which one of them handles."""
+"""Consumer groups: workers that share the messages of topics, one worker for each message."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ __all__ = ["Consumers", "Consumer", "ReceivedMessage"]
 LETTERS_PER_REQUEST = 100
 ACK_WITHIN_MS = (1000, 86_400_000)
 TRIES = (1, 1000)
-"""What the cluster accepts, from and to."""
+"""The ranges that the cluster accepts, inclusive."""
 
 
 def start_position(start: str, since: datetime | timedelta | None) -> tuple[str, int]:
-    """Give where a consumer group begins, as the cluster takes it: a word, and a time for `TIME`.
+    """Convert ``start`` and ``since`` to the protocol's start mode and, for `TIME`, its time.
 
     Raises:
-        InvalidRequest: It names the argument that is not acceptable.
+        InvalidRequest: One of them is invalid.
     """
     if start not in (EARLIEST, LATEST):
         raise InvalidRequest(f"start: is {EARLIEST!r} or {LATEST!r}", field="start")
@@ -73,10 +73,10 @@ def group_settings(
     hold: bool | None,
     ttl: float = DEFAULT_TTL,
 ) -> ConsumerGroupSet:
-    """Give how a consumer group is to work, as the cluster takes it.
+    """Validate the settings of a consumer group, and build the request that sets them.
 
     Raises:
-        InvalidRequest: It names the argument that is not acceptable.
+        InvalidRequest: An argument is invalid; the error names it.
     """
     check_ttl(ttl)
     ack_within_ms = None if ack_within is None else to_milliseconds(ack_within, "ack_within")
@@ -100,7 +100,7 @@ def group_settings(
 
 
 class Consumers(Grants[ConsumerGroupInfo]):
-    """Consumer groups; `Client.consumers`. Their members come with `Topics.consume`."""
+    """Administer consumer groups; `Client.consumers`. Members join with `Topics.consume`."""
 
     _kind = "groups"
     _get_request = ConsumerGroupGet
@@ -119,18 +119,18 @@ class Consumers(Grants[ConsumerGroupInfo]):
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
     ) -> ConsumerGroupSetResult:
-        """Make a group before it has members, or change how it works.
+        """Create a group before it has members, or change its settings.
 
         Example::
 
             await client.consumers.set("billing", "orders.>", start="latest")
             await client.consumers.set("billing", hold=False)
 
-        What is left out stays as the group has it. Its members follow at once.
+        Omitted settings keep their values. Changes apply to the members at once.
 
         Args:
             name: Name of the group.
-            pattern: Name or pattern of its topics; a new group needs it.
+            pattern: Name or pattern of its topics; required for a new group.
             ack_within: See `Topics.consume`.
             tries: See `Topics.consume`.
             start: See `Topics.consume`.
@@ -140,11 +140,11 @@ class Consumers(Grants[ConsumerGroupInfo]):
             hold: See `Topics.consume`.
 
         Returns:
-            What has changed of a group that there was, in words.
+            The settings, with a description of what changed if the group already existed.
 
         Raises:
             NotFound: There is no such group, and no pattern for a new one.
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
         settings = group_settings(
             self._namespace,
@@ -161,7 +161,7 @@ class Consumers(Grants[ConsumerGroupInfo]):
         return await self._link.call(settings)
 
     async def positions(self, name: str) -> list[ConsumerPosition]:
-        """Read how far a group has come with each topic that it has messages of.
+        """Read a group's progress in each topic that it has messages from.
 
         Args:
             name: Name of the group.
@@ -173,7 +173,7 @@ class Consumers(Grants[ConsumerGroupInfo]):
         return await whole_list(self._link, request, "positions")
 
     async def dead_letters(self, name: str) -> list[DeadLetter]:
-        """Read the messages that nobody of a group could handle, with the reasons.
+        """List a group's dead letters: the messages that could not be handled, with the reasons.
 
         Args:
             name: Name of the group.
@@ -185,14 +185,14 @@ class Consumers(Grants[ConsumerGroupInfo]):
         return await whole_list(self._link, request, "letters")
 
     async def replay(self, name: str, letters: Iterable[str] | None = None) -> int:
-        """Have dead letters handled again.
+        """Deliver dead letters again.
 
         Args:
             name: Name of the group.
-            letters: Their ids; None for all that there are.
+            letters: Their ids; None for all.
 
         Returns:
-            How many there were.
+            The number of dead letters replayed.
 
         Raises:
             NotFound: There is no such group.
@@ -200,14 +200,14 @@ class Consumers(Grants[ConsumerGroupInfo]):
         return await self._change_letters(DeadLetterReplay, name, letters)
 
     async def drop(self, name: str, letters: Iterable[str] | None = None) -> int:
-        """Forget dead letters.
+        """Discard dead letters.
 
         Args:
             name: Name of the group.
-            letters: Their ids; None for all that there are.
+            letters: Their ids; None for all.
 
         Returns:
-            How many there were.
+            The number of dead letters discarded.
 
         Raises:
             NotFound: There is no such group.
@@ -235,21 +235,21 @@ class Consumers(Grants[ConsumerGroupInfo]):
         start: Literal["earliest", "latest"] = "earliest",
         since: datetime | timedelta | None = None,
     ) -> ConsumerGroupResult:
-        """Have a group handle messages again that it is through with, or pass over what it lacks.
+        """Move a group's position: back to handle messages again, or forward to skip a backlog.
 
         Example::
 
             await client.consumers.rewind("billing", since=timedelta(hours=1))
 
-        Its members go on. What they have at this moment counts no more: others may get it
-        meanwhile, and what it brings with it is refused.
+        Its members keep running, but the messages that they hold become void: others may get them
+        meanwhile, and the writes attached to them are refused.
 
         Args:
             name: Name of the group.
-            start: Where it goes on: ``earliest`` for all messages that there are, ``latest`` for
-                those to come.
-            since: It goes on with what was published at this time, or so long ago, in place of
-                ``start``.
+            start: Where to continue: ``earliest`` for all retained messages, ``latest`` for future
+                ones.
+            since: Instead of ``start``: continue with the messages published at this time, or this
+                long ago.
 
         Raises:
             NotFound: There is no such group.

@@ -1,4 +1,4 @@
-"""Discovery: tokens under which the members of a cluster to be find each other."""
+"""Discovery: tokens by which the members of a new cluster find each other."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ __all__ = ["Discovery", "split_url"]
 
 
 def split_url(url: str) -> tuple[str, str, str]:
-    """Take the URL of a token apart.
+    """Split a discovery URL into endpoint, namespace and token.
 
     Args:
         url: Such as ``http://127.0.0.1:2379/v1/discovery/<token>``, or a token alone.
 
     Returns:
-        The endpoint, empty for a token alone; the namespace, empty if the URL names none; the
+        The endpoint (empty for a bare token), the namespace (empty if the URL names none), and the
         token.
 
     Raises:
-        InvalidRequest: It is no such URL.
+        InvalidRequest: It is not a discovery URL.
     """
     if "/" not in url:
         return "", "", url
@@ -47,14 +47,13 @@ class Discovery(ClientPart):
     """Discovery; `Client.discovery`."""
 
     async def new(self, size: int = 3) -> str:
-        """Make a token for a cluster to be; it lives for a day.
+        """Create a token for a new cluster; it is valid for a day.
 
         Args:
-            size: How many members the cluster begins with, from 1 to 9.
+            size: The initial number of members, from 1 to 9.
 
         Returns:
-            The token's URL, at the endpoint in use: what ``coordinator serve --discovery``
-            takes.
+            The token's URL at the current endpoint, for ``coordinator serve --discovery``.
         """
         body = DiscoveryNew(self._namespace, size, secrets.token_hex(16))
         discovery = await self._link.call(body)
@@ -64,11 +63,11 @@ class Discovery(ClientPart):
         return f"{url}?namespace={quote(self._namespace, safe='')}"
 
     async def get(self, token: str, *, revision: int = 0) -> DiscoveryInfo:
-        """Read a token: how many it waits for, and who has come.
+        """Read a token: the expected number of members, and those that have registered.
 
         Args:
             token: The token, or its URL.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
 
         Raises:
             NotFound: There is no such token.
@@ -81,7 +80,7 @@ class Discovery(ClientPart):
     async def register(
         self, token: str, member: int, name: str, peer_urls: Sequence[str]
     ) -> DiscoveryInfo:
-        """Come as a member of the cluster to be; ``coordinator serve`` does it by itself.
+        """Register a member of the new cluster; ``coordinator serve`` does this automatically.
 
         Args:
             token: The token, or its URL.
@@ -90,12 +89,12 @@ class Discovery(ClientPart):
             peer_urls: Where the other members reach it.
 
         Returns:
-            The token, with who has come.
+            The token, with the members registered so far.
 
         Raises:
             NotFound: There is no such token.
             Gone: It has expired.
-            AlreadyExists: Another member has come with this name, or one of these URLs.
+            AlreadyExists: Another member has registered with this name, or one of these URLs.
             Conflict: The cluster is complete.
         """
         _, namespace, token = split_url(token)

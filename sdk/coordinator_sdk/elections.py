@@ -34,20 +34,20 @@ __all__ = ["ElectionWatch", "Elections", "Leadership"]
 
 
 class Leadership(Replaceable):
-    """A term of leadership; made by `Elections.lead`.
+    """A term of leadership; created by `Elections.lead`.
 
-    Use it in ``async with``: the process stands for election at the start, leads in the body, and
-    resigns at the end. The other candidates wait, and the first of them leads when the term ends.
-    The leader proclaims a value, such as its address, which everybody can read and observe.
+    Use it in ``async with``: the process campaigns on entry, leads in the body, and resigns on
+    exit. The other candidates wait, and the first of them takes over when the term ends. The leader
+    proclaims a value, such as its address, which any client can read and observe.
 
-    A term can end while the leader works, for the same reasons as a `Lock` can be lost. Then
-    `lost` is set, the body is cancelled, and ``async with`` raises `LeadershipLost`. Pass
-    ``guard=term`` to writes that only the leader may make.
+    Leadership can be lost for the same reasons as a `Lock`. Then `lost` is set, the body is
+    cancelled, and ``async with`` raises `LeadershipLost`. Pass ``guard=term`` to writes that only
+    the leader may make.
 
-    An operator who wants another leader, say for a deployment, asks this one to leave: see
-    `asked_to_leave`, and `Elections.hand_over`.
+    An operator who wants another leader, say for a deployment, can ask this one to leave: see
+    `asked_to_leave` and `Elections.hand_over`.
 
-    For work that ends soon, and that everybody does in turn, take a `Lock`.
+    For short work that all processes do in turn, use a `Lock` instead.
     """
 
     _kind = "elections"
@@ -60,18 +60,18 @@ class Leadership(Replaceable):
 
     @property
     def value(self) -> bytes:
-        """What this candidate proclaims."""
+        """The value that this candidate proclaims."""
         return self._value
 
     async def campaign(self, timeout: float | None = None) -> Self:
         """Stand for election, and wait until elected.
 
         Args:
-            timeout: Seconds to wait at most; 0 to try once. None for what `Elections.lead`
-                was given.
+            timeout: Maximum seconds to wait; 0 to try once. None uses the timeout passed to
+                `Elections.lead`.
 
         Returns:
-            The term itself.
+            This object, now leading.
 
         Raises:
             AcquireTimeout: Not elected in time; the candidacy is withdrawn.
@@ -81,7 +81,7 @@ class Leadership(Replaceable):
         return self
 
     async def proclaim(self, value: Bytes) -> ElectionResult:
-        """Change what the leader proclaims, without a new election.
+        """Change the leader's value without a new election.
 
         Raises:
             LeadershipLost: This term has ended.
@@ -103,13 +103,13 @@ class Leadership(Replaceable):
         return result
 
     async def resign(self) -> None:
-        """Give leadership up; the next candidate leads in the same moment.
+        """Give up leadership; the next candidate takes over in the same revision.
 
         Raises:
-            LeadershipLost: It was lost before.
-            NotHeld: It is not held by this object.
-            OutcomeUnknown: No answer came within 5 s. It is given up as soon as the cluster can
-                be reached, or ends with its session.
+            LeadershipLost: Leadership had already been lost.
+            NotHeld: This object is not the leader.
+            OutcomeUnknown: No answer came within 5 s. The term ends as soon as the cluster is
+                reachable again, or when its session ends.
         """
         await self._release_or_raise()
 
@@ -128,7 +128,7 @@ class Leadership(Replaceable):
 
 
 class ElectionWatch(Reader[ElectionChange]):
-    """The changes of leadership of an election; made by `Elections.observe`."""
+    """An iterator over the changes of an election's leader; created by `Elections.observe`."""
 
 
 class Elections(HandsOver[ElectionInfo]):
@@ -152,7 +152,7 @@ class Elections(HandsOver[ElectionInfo]):
         every: float = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> Leadership:
-        """Stand for election; nothing is sent yet.
+        """Stand for election; nothing is sent until the campaign starts.
 
         Example::
 
@@ -162,15 +162,15 @@ class Elections(HandsOver[ElectionInfo]):
 
         Args:
             name: Name of the election.
-            value: What to proclaim once elected.
-            timeout: Seconds to wait at most; None to wait for ever, 0 to try once.
-            ttl: Seconds after which the cluster replaces a leader that is gone.
-            owner: Name of the candidate within the session; one for each object unless given.
-            session: The session that keeps it; the shared one of ``ttl`` unless given.
-            check: Tells whether this process can do the work, as in `Services.register`. It stands
-                once that passes, and loses the leadership when it fails.
-            every: Seconds from one check to the next.
-            failures: How many checks of the leader in a row have to fail.
+            value: The value to proclaim once elected.
+            timeout: Maximum seconds to wait; None to wait forever, 0 to try once.
+            ttl: Seconds after which the cluster replaces an unresponsive leader.
+            owner: Name of the candidate within the session; by default unique to this object.
+            session: The session that holds it; by default the client's shared session for ``ttl``.
+            check: A health check, as in `Services.register`. The campaign starts only once the
+                check passes, and leadership is lost when it fails.
+            every: Seconds between health checks.
+            failures: Number of consecutive failed checks after which the leader steps down.
 
         Returns:
             The term, not yet begun: use it in ``async with``, or call `Leadership.campaign`.
@@ -181,15 +181,15 @@ class Elections(HandsOver[ElectionInfo]):
         return made_here(term)
 
     def observe(self, name: str, *, start_revision: int = 0) -> ElectionWatch:
-        """Follow every change of leadership, the current state first.
+        """Follow every change of leadership, starting with the current state.
 
         Args:
             name: Name of the election.
-            start_revision: Report what happened after it; 0 begins with the current state.
+            start_revision: Report the changes after this revision; 0 starts with the current state.
 
         Returns:
-            An asynchronous iterator of changes. Should history be gone after a long outage,
-            it goes on with the state of then.
+            An asynchronous iterator of changes. If history was compacted during a long outage, it
+            continues from the current state.
         """
         stream = LeaderStream(self._namespace, name, start_revision)
         return made_here(ElectionWatch(self._link, stream))

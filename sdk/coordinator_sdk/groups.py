@@ -1,4 +1,4 @@
-"""Groups: members with ranks that wait for each other, and learn when one of them is lost."""
+"""Groups: ranked members that meet at barriers, and are notified when one of them is lost."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Groups(Grants[GroupInfo]):
         reason: str = "",
         session: OpenSession | None = None,
     ) -> GroupMember:
-        """Make a member of a group; nothing is sent yet.
+        """Create a member of a group; nothing is sent until it joins.
 
         Example::
 
@@ -57,21 +57,21 @@ class Groups(Grants[GroupInfo]):
 
         Args:
             name: Name of the group.
-            size: How many members it is for. Nobody begins before there are so many, and whoever is
-                too many takes the place of the next one that goes. All programs have to say the
-                same, or `LimitDiffers` is raised. 0 for any number: then every member that comes or
-                goes begins a generation.
-            timeout: Seconds to wait at most until the group is whole; None waits for ever.
-            ttl: Seconds after which the cluster takes a member out whose process is gone.
-            owner: Name of the member within the session; one for each object unless given.
-            reason: What it joins for, shown to operators.
-            session: The session that keeps it; the shared one of ``ttl`` unless given.
+            size: Number of members. None of them starts before the group is complete; extra members
+                wait in reserve to replace those that leave. All programs must pass the same value,
+                or `LimitDiffers` is raised. With 0 the group has any size, and every join or leave
+                starts a new generation.
+            timeout: Maximum seconds to wait until the group is complete; None to wait forever.
+            ttl: Seconds after which the cluster removes an unresponsive member.
+            owner: Name of the member within the session; by default unique to this object.
+            reason: Why it joins; shown to operators.
+            session: The session that holds it; by default the client's shared session for ``ttl``.
 
         Returns:
             The member, which has not joined yet: use it in ``async with``.
 
         Raises:
-            InvalidRequest: There can't be so many members.
+            InvalidRequest: ``size`` is out of range.
         """
         check_size(size)
         member = GroupMember(self, name, timeout, ttl, owner, session)
@@ -79,7 +79,7 @@ class Groups(Grants[GroupInfo]):
         return made_here(member)
 
     def share(self, name: str, parts: int, *, ttl: float = DEFAULT_TTL, reason: str = "") -> Share:
-        """Divide numbered parts between all processes that ask for a share.
+        """Divide numbered parts, such as shards, among all processes that call this.
 
         Example::
 
@@ -90,26 +90,28 @@ class Groups(Grants[GroupInfo]):
                             await work_on(number, guard=part)
                         await asyncio.sleep(1)
 
-        Each step gives the whole set of parts that are this process's now. When a process comes,
-        goes or is lost, a few of them move. Work on a part that is not in the next set has to end
-        before the loop asks for the one after that: only then its next owner gets it. So a part
-        never has two owners, and one whose owner is lost is free when its session has ended.
+        Each iteration yields the complete set of parts that this process now owns. When a process
+        joins, leaves or is lost, a few parts move. Stop working on a part that is missing from a
+        set before you ask for the next set, because that is when the part is released to its new
+        owner. So a part never has two owners. The parts of a lost process become free when its
+        session ends.
 
         Args:
-            name: What is shared. Each part is a lock named ``shards/0``, ``shards/1`` and so on.
-            parts: How many there are. All programs have to say the same, or the first step raises
-                `LimitDiffers`.
-            ttl: Seconds after which the cluster takes parts from a process that is gone.
-            reason: What they are taken for, shown to operators.
+            name: Name of the share. Each part is a lock, named ``shards/0``, ``shards/1`` and so
+                on.
+            parts: Number of parts. All programs must pass the same value, or the first iteration
+                raises `LimitDiffers`.
+            ttl: Seconds after which the cluster releases the parts of an unresponsive process.
+            reason: Why the parts are needed; shown to operators.
 
         Raises:
-            InvalidRequest: There can't be so many parts.
+            InvalidRequest: ``parts`` is out of range.
         """
         check_parts(parts or -1)
         return made_here(Share(self, name, parts, ttl, reason))
 
     def latch(self, name: str, parties: int | Iterable[str]) -> Latch:
-        """Make a gate that opens when all have arrived, and then stays open; nothing is sent yet.
+        """Create a latch, a gate that opens for good once all parties arrive; nothing is sent yet.
 
         Example::
 
@@ -118,26 +120,26 @@ class Groups(Grants[GroupInfo]):
             await warm.wait()  # all three are
 
         Args:
-            name: Name of the latch. One that has opened stays open until `Latches.reset`, so give
-                each occasion a name of its own, such as ``warm/2026-12``.
-            parties: How many have to arrive; or their names, which tells who is missing. All
-                programs have to say the same, or `LimitDiffers` is raised.
+            name: Name of the latch. It stays open until `Latches.reset`, so use a new name for each
+                occasion, such as ``warm/2026-12``.
+            parties: The number of parties, or their names, so that you can see who is missing. All
+                programs must pass the same value, or `LimitDiffers` is raised.
 
         Raises:
-            InvalidRequest: There can't be so many.
+            InvalidRequest: ``parties`` is invalid.
         """
         return Latch(self, name, parties)
 
     async def remove(self, name: str, ticket: str, reason: str) -> GroupResult:
-        """Take a member out of its group, such as one that hangs; it is told at once.
+        """Remove a member, such as one that hangs, from its group; it is notified at once.
 
         Args:
             name: Name of the group.
-            ticket: The member's ticket, as `get` tells it.
-            reason: Why, for the member and for the record.
+            ticket: The member's ticket, as returned by `get`.
+            reason: Explanation for the member and for the history.
 
         Raises:
-            NotFound: That ticket is not that of a member.
+            NotFound: No member has this ticket.
         """
         change = await self._link.call(GroupRemove(self._namespace, name, ticket, reason))
         if not change.changed:

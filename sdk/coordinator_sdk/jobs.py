@@ -1,4 +1,4 @@
-"""Jobs: work that one process of many does, once, while the others wait for its outcome."""
+"""Jobs: work that one of many processes does once, while the others wait for its outcome."""
 
 from __future__ import annotations
 
@@ -53,17 +53,17 @@ if TYPE_CHECKING:
 __all__ = ["Jobs", "Run"]
 
 GRACE_SECONDS = 1.0
-"""How much longer than its timeout a call waits for an answer that is under way."""
+"""How long a call waits beyond its timeout for an answer that is in flight."""
 NAMES_KEPT = 1024
-"""Of how many jobs a client remembers which function they run."""
+"""Number of jobs for which a client remembers the function, to detect a reused name."""
 
 
 class Run(Held):
-    """A run of a job, as the function that does the work gets it.
+    """A run of a job; passed to the function that does the work.
 
-    Pass ``guard=run`` to writes that belong to the job: the cluster refuses them once another
-    process has taken the job over. The run is lost if the process stands still or is cut off for
-    longer than the TTL. An asynchronous function is cancelled then.
+    Pass ``guard=run`` to the job's writes: the cluster refuses them once another process has taken
+    the job over. The run is lost if the process is paused or disconnected for longer than the TTL;
+    an asynchronous function is then cancelled.
     """
 
     reason_lost: str
@@ -83,10 +83,10 @@ class Run(Held):
         self._outcome: bytes = b"null"
 
     def check(self) -> None:
-        """Make sure that the run was not lost; costs nothing but a look at the clock.
+        """Raise if the run was lost; this only reads the clock, and sends nothing.
 
         Raises:
-            JobLost: It was lost, or has ended.
+            JobLost: The run was lost, or has ended.
         """
         if not self.held:
             raise self._lost_error()
@@ -94,14 +94,14 @@ class Run(Held):
     def _not_held_error(self) -> NotHeld:
         return NotHeld(f"job {self.name!r} is not run by this process", name=self.name)
 
-    # ------------------------------------------------------------- beginning it
+    # ------------------------------------------------------------- starting
 
     async def _begin(self) -> None:
-        """Run the job, or wait until somebody else has.
+        """Become the job's runner, or wait for the outcome of another process's run.
 
         Raises:
-            AcquireTimeout: It still runs elsewhere.
-            JobFailed: It failed elsewhere.
+            AcquireTimeout: The job is still running elsewhere.
+            JobFailed: The job failed elsewhere.
         """
         self._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
         self._link = self._jobs._link
@@ -125,7 +125,7 @@ class Run(Held):
         self._adopt_outcome(job.last)
 
     async def _start(self) -> JobInfo:
-        """Ask for the job; gives how it stands."""
+        """Ask to run the job, and return its state; the token is set if this process runs it."""
         while True:
             session = self._session = await self._sessions.shared(self._ttl)
             start = JobStart(self._namespace, self.name, session.id, self._owner, self._work)
@@ -136,7 +136,7 @@ class Run(Held):
                 continue
             except NoSpace:
                 job = await self._follow(0)
-                if job.state != DONE:  # what is done needs no space
+                if job.state != DONE:  # reading a finished job needs no space
                     raise
                 return job
             except BaseException as error:
@@ -152,10 +152,10 @@ class Run(Held):
             return answer.job
 
     async def _wait_for_runner(self, runner: JobRunner, deadline: float | None) -> JobInfo:
-        """Wait until a run that goes on elsewhere has ended.
+        """Wait until another process's run has ended.
 
         Returns:
-            How the job stands then; without a last run if that one has left nothing.
+            The job's state; its ``last`` is None if that run left no outcome.
         """
         try:
             async with asyncio.timeout(seconds_until(deadline)):
@@ -168,7 +168,7 @@ class Run(Held):
             ) from None
 
     async def _follow(self, token: int) -> JobInfo:
-        """Follow the job until the run with a token has ended; gives how it stands then."""
+        """Wait until the run with this token has ended, and return the job's state."""
 
         def has_ended(job: JobInfo) -> bool:
             return job.state != RUNNING or job.runner is None or job.runner.token != token
@@ -179,7 +179,7 @@ class Run(Held):
         return job
 
     def _adopt_outcome(self, last: JobRun) -> None:
-        """Take over how the job ended elsewhere."""
+        """Take over the outcome of another process's run, or raise if it failed."""
         if last.state != DONE:
             raise JobFailed(
                 f"job {self.name!r} failed on {last.host} ({last.application}, process {last.pid}):"
@@ -189,10 +189,10 @@ class Run(Held):
             )
         self._outcome = last.outcome
 
-    # ------------------------------------------------------------- ending it
+    # ------------------------------------------------------------- finishing
 
     def _succeed(self, value: Any) -> None:
-        """Have what the work returned kept as the outcome."""
+        """Record the work's return value as the outcome, for `_leave` to send."""
         try:
             outcome = json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
             if len(outcome) > OUTCOME_BYTES_MAX:
@@ -212,7 +212,7 @@ class Run(Held):
         self._finish_request = self._make_finish(outcome, None)
 
     def _fail(self, error: Exception) -> None:
-        """Have the run kept as failed, with the text of an exception."""
+        """Record the exception as the run's failure, for `_leave` to send."""
         self._finish_request = self._make_finish(b"null", text_of(error))
 
     def _make_finish(self, outcome: bytes, error: str | None) -> JobFinish:
@@ -222,10 +222,10 @@ class Run(Held):
         )
 
     async def _leave(self, *_: object) -> None:
-        """End the run: with what came of it, or else so that somebody else runs the job.
+        """End the run: send its outcome, or abandon it so that another process runs the job.
 
         Raises:
-            JobLost: It was lost before.
+            JobLost: The run had already been lost.
         """
         session = self._session
         if not self._token or session is None:
@@ -240,7 +240,7 @@ class Run(Held):
             self._token = 0
 
     async def _send_finish(self, request: JobFinish) -> None:
-        """Have the cluster keep the outcome; goes on for as long as the run lives."""
+        """Store the outcome in the cluster, retrying until that succeeds or the run is lost."""
         lost: asyncio.Future[Any] = asyncio.ensure_future(self.lost.wait())
         try:
             while not self.lost.is_set():
@@ -256,7 +256,7 @@ class Run(Held):
                     self.reason_lost = self.reason_lost or str(error)
                     self.lost.set()
                 except OutcomeUnknown:
-                    continue  # asking again with the same token changes nothing
+                    continue  # resending with the same token is idempotent
                 except CoordinatorError:
                     self._abandon()
                     raise
@@ -265,17 +265,17 @@ class Run(Held):
         raise self._lost_error()
 
     def _abandon(self) -> None:
-        """Let somebody else run the job, however long the cluster is away."""
+        """Let another process run the job; retried however long the cluster is unreachable."""
         if self._session is not None:
             abandon = JobAbandon(
                 self._namespace, self.name, self._session.id, self._owner, self._token
             )
             self._link.send_and_forget(abandon, NO_TIMEOUT)
 
-    # ------------------------------------------------------------- losing it
+    # ------------------------------------------------------------- losing
 
     def session_lost(self, reason: str) -> None:
-        """Lose the run with its session, and cancel the work."""
+        """Handle the loss of the session: lose the run, and cancel the work."""
         if self.lost.is_set():
             return
         self.reason_lost = reason
@@ -294,7 +294,7 @@ class Run(Held):
     # ------------------------------------------------------------- the work
 
     async def _perform(self, work: Work) -> None:
-        """Do the work in a task of its own, which a loss cancels."""
+        """Run the work in its own task, which is cancelled if the run is lost."""
         caller = asyncio.current_task()
         assert caller is not None
         cancelling = caller.cancelling()
@@ -341,7 +341,7 @@ class Jobs(Grants[JobInfo]):
         timeout: float | None = None,
         ttl: float = DEFAULT_TTL,
     ) -> Any:
-        """Have one process of all run a job, and give its outcome to everybody who asks.
+        """Run a job in one of many processes, and return its outcome to every caller.
 
         Example::
 
@@ -351,32 +351,33 @@ class Jobs(Grants[JobInfo]):
 
             result = await client.jobs.once("schema-2026-12", migrate, timeout=600)
 
-        Whoever asks first does the work. The others wait, and get what it returned. Once the job
-        is done nobody runs it again: later calls get the outcome at once, until somebody removes
-        it with `forget`. So give each version of the work a name of its own.
+        The first caller does the work; the others wait and get its return value. Once the job is
+        done it never runs again: later calls get the stored outcome at once, until it is removed
+        with `forget`. So give each version of the work its own name.
 
-        If the work raises, its process gets the exception, those who wait get `JobFailed` with its
-        text, and the next call runs the job again. If the process ends or is cut off, or its call
-        is cancelled, one of those who wait runs the job instead. So work that is interrupted is
-        done once more: it should begin where the first try has stopped.
+        If the work raises, its own caller gets the exception, the waiting callers get `JobFailed`
+        with its text, and the next call runs the job again. If the running process dies or is
+        disconnected, or its call is cancelled, a waiting caller takes over. Interrupted work
+        therefore runs again, and should be able to resume where it stopped.
 
         Args:
             name: Name of the job.
             work: An asynchronous function. It is called without arguments, or with the `Run` if it
-                needs one.
-            timeout: Seconds to wait at most while somebody else runs the job; 0 does not wait, None
-                waits for ever. It does not limit the work of this process.
-            ttl: Seconds after which the job is taken from a process that is gone.
+                requires one.
+            timeout: Maximum seconds to wait while another process runs the job; 0 does not wait,
+                None waits forever. It does not limit the work in this process.
+            ttl: Seconds after which the cluster takes the job from an unresponsive process.
 
         Returns:
-            What the work returned, as JSON gives it back: a tuple becomes a list.
+            The work's return value after a round trip through JSON: a tuple becomes a list.
 
         Raises:
-            JobFailed: It failed in another process, or its outcome cannot be kept.
-            AcquireTimeout: It still runs in another process.
-            JobLost: This process was cut off while it ran the job.
-            WouldDeadlock: The work itself asks for the job that it belongs to.
-            InvalidRequest: ``work`` is no asynchronous function, or another one than before.
+            JobFailed: The job failed in another process, or its outcome cannot be stored.
+            AcquireTimeout: The job is still running in another process.
+            JobLost: This process was disconnected while it ran the job.
+            WouldDeadlock: The work asks for its own job.
+            InvalidRequest: ``work`` is not a function of the right kind, or this client has used
+                the name with another function.
         """
         function = Work(work, is_async=True)
         enclosing_jobs.check_deadlock(self._namespace, name)
@@ -393,10 +394,10 @@ class Jobs(Grants[JobInfo]):
         return json.loads(run._outcome)
 
     def _run(self, name: str, work: str, timeout: float | None, ttl: float) -> Run:
-        """Prepare to ask for a job.
+        """Validate the arguments, and create a run that has not started yet.
 
         Raises:
-            InvalidRequest: An argument is wrong.
+            InvalidRequest: An argument is invalid.
         """
         check_timeout(timeout)
         check_ttl(ttl)
@@ -411,16 +412,16 @@ class Jobs(Grants[JobInfo]):
         return Run(self, name, work, timeout, ttl)
 
     async def forget(self, name: str, *, token: int = 0) -> JobResult:
-        """Forget how a job ended, so that the next call of `once` runs it again.
+        """Remove a job's outcome, so that the next call of `once` runs it again.
 
-        The outcomes of jobs are kept until somebody removes them.
+        The cluster keeps outcomes until they are removed.
 
         Args:
             name: Name of the job.
-            token: Only if its last run had this token; 0 for whichever it was.
+            token: Only if the last run had this token; 0 for any run.
 
         Raises:
-            NotFound: No run of it has ended.
-            Conflict: It runs, or has run again since.
+            NotFound: No run of the job has ended.
+            Conflict: The job is running, or has run again since.
         """
         return await self._link.call(JobForget(self._namespace, name, token))

@@ -61,8 +61,8 @@ SORT_TARGETS = {target.name.lower(): target for target in SortTarget}
 class KV(ClientPart):
     """The keyspace; `Client.kv`.
 
-    Keys and values are ``bytes``; text is encoded as UTF-8. Every write takes a ``guard``: a
-    held lock or leadership without which the cluster refuses the write.
+    Keys and values are ``bytes``; text is encoded as UTF-8. Every write accepts a ``guard``, such
+    as a held lock or leadership: the cluster refuses the write if the guard has been lost.
     """
 
     async def put(
@@ -81,11 +81,11 @@ class KV(ClientPart):
         Args:
             key: The key.
             value: Its new value.
-            lease: The lease that the key hangs on, or its id; 0 for none.
-            prev_kv: Whether to return the record as it was before.
+            lease: The lease to attach the key to, or its id; 0 for none.
+            prev_kv: Whether to return the previous record.
             ignore_value: Keep the value as it is, and change only the lease.
             ignore_lease: Keep the lease as it is, and change only the value.
-            guard: A held lock or leadership; the write is refused if it is not held any more.
+            guard: A held lock or leadership; the write is refused if it is no longer held.
 
         Returns:
             The revision of the write, and the previous record if asked for.
@@ -119,17 +119,17 @@ class KV(ClientPart):
 
         Args:
             key: The key.
-            revision: Read it as it was at this revision; 0 for now.
-            serializable: Let any member answer from what it has, with or without a leader.
-                Never older than what this client has seen before; `Client.age` tells more.
-            max_staleness: With ``serializable``, how old the answer may be, in seconds; 0 for
-                no bound.
+            revision: Read as of this revision; 0 for the latest.
+            serializable: Let any member answer from its local state, even without a leader. The
+                answer is never older than what this client has already seen; see `Client.age`.
+            max_staleness: With ``serializable``, the maximum age of the answer in seconds; 0 for no
+                bound.
 
         Returns:
             The record, or None if the key does not exist.
 
         Raises:
-            Compacted: History at ``revision`` is gone.
+            Compacted: ``revision`` has been compacted.
             FutureRevision: ``revision`` does not exist yet.
         """
         link = self._link
@@ -168,30 +168,30 @@ class KV(ClientPart):
         r"""Read a range of keys, all at one revision.
 
         Args:
-            key: The first key; the only one without ``range_end``.
-            prefix: Instead of ``key``: all keys that begin with it; empty for all keys.
-            range_end: The first key that is no longer part of it; ``b"\0"`` for no end.
-            limit: At most so many records; 0 for all.
-            revision: Read as it was at this revision; 0 for now.
-            sort_by: What to order by; the key's bytes unless given.
+            key: The first key, or the only one without ``range_end``.
+            prefix: Instead of ``key``: all keys with this prefix; empty for all keys.
+            range_end: The exclusive end of the range; ``b"\0"`` for no end.
+            limit: Maximum number of records; 0 for all.
+            revision: Read as of this revision; 0 for the latest.
+            sort_by: The field to sort by; the key's bytes by default.
             descending: Whether to order from high to low.
-            keys_only: Leave the values out.
-            count_only: Leave the records out.
-            min_mod_revision: Only records last written at or after it.
-            max_mod_revision: Only records last written at or before it.
-            min_create_revision: Only records created at or after it.
-            max_create_revision: Only records created at or before it.
+            keys_only: Omit the values.
+            count_only: Omit the records, and return only their number.
+            min_mod_revision: Only records last written at or after this revision.
+            max_mod_revision: Only records last written at or before this revision.
+            min_create_revision: Only records created at or after this revision.
+            max_create_revision: Only records created at or before this revision.
             serializable: See `get`.
             max_staleness: See `get`.
-            system: Look at the records of locks, services and the like instead of user keys.
+            system: Read the records of locks, services and the like instead of user keys.
 
         Returns:
             The records, their total number, and whether ``limit`` cut any off.
 
         Raises:
-            Compacted: History at ``revision`` is gone.
+            Compacted: ``revision`` has been compacted.
             FutureRevision: ``revision`` does not exist yet.
-            InvalidRequest: The keys or ``sort_by`` are not acceptable.
+            InvalidRequest: The keys or ``sort_by`` are invalid.
         """
         start, end = key_range(key, prefix, range_end)
         if sort_by not in (None, *SORT_TARGETS):
@@ -232,14 +232,14 @@ class KV(ClientPart):
         """Delete one key or a range of keys, in one revision.
 
         Args:
-            key: The first key; the only one without ``range_end``.
-            prefix: Instead of ``key``: all keys that begin with it.
-            range_end: The first key that is no longer part of it.
-            prev_kv: Whether to return the records as they were.
+            key: The first key, or the only one without ``range_end``.
+            prefix: Instead of ``key``: all keys with this prefix.
+            range_end: The exclusive end of the range.
+            prev_kv: Whether to return the deleted records.
             guard: See `put`.
 
         Returns:
-            How many keys were deleted, and their records if asked for.
+            The number of deleted keys, and their records if asked for.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was deleted.
@@ -265,7 +265,7 @@ class KV(ClientPart):
             guard: See `put`; it covers every write of the transaction.
 
         Returns:
-            Which list ran, and the answers of its operations in order.
+            Which branch ran, and the results of its operations in order.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was done.
@@ -276,14 +276,14 @@ class KV(ClientPart):
         return await self._link.call(body)
 
     async def compact(self, revision: int, *, physical: bool = False) -> CompactResult:
-        """Forget the history below a revision.
+        """Discard the history below a revision.
 
         Args:
             revision: The oldest revision that can still be read afterwards.
             physical: Whether to wait until the space is free.
 
         Raises:
-            Compacted: It has been compacted already.
+            Compacted: The revision has already been compacted.
             FutureRevision: The revision does not exist yet.
         """
         return await self._link.call(Compact(revision, physical))
@@ -311,16 +311,16 @@ class KV(ClientPart):
                     print(event.key, event.value if event.is_put else None)
 
         Args:
-            key: The first key; the only one without ``range_end``.
-            prefix: Instead of ``key``: all keys that begin with it.
-            range_end: The first key that is no longer part of it.
-            start_revision: The first revision to report; 0 for what happens from now on.
-            prev_kv: Whether events carry the record as it was before.
+            key: The first key, or the only one without ``range_end``.
+            prefix: Instead of ``key``: all keys with this prefix.
+            range_end: The exclusive end of the range.
+            start_revision: The first revision to report; 0 for changes from now on.
+            prev_kv: Whether events carry the previous record.
             puts: Whether to report writes.
             deletes: Whether to report deletions.
-            resync: What to do when the history that comes next is gone: False raises
-                `Compacted`; True goes on with *synthetic* events that lead from what was
-                seen to the state now.
+            resync: What to do if the next events have been compacted: False raises `Compacted`;
+                True continues with *synthetic* events that lead from the last state seen to the
+                current one.
             system: Watch the records of locks, services and the like instead of user keys.
             credit: How many events the server may send ahead of the reader.
 
@@ -342,13 +342,13 @@ class KV(ClientPart):
 
 
 class KeyWatch(Reader[Event]):
-    """The changes of a key or range; made by `KV.watch`.
+    """An iterator over the changes of a key or range; created by `KV.watch`.
 
-    Iterating raises `Compacted` when history that would come next is gone, unless the watch
-    was made with ``resync=True``.
+    Iterating raises `Compacted` if the next events have been compacted, unless the watch was
+    created with ``resync=True``.
 
     Attributes:
-        resyncs: How often it went on from the state, as history was gone.
+        resyncs: How often it has reloaded the current state after a compaction.
     """
 
     def __init__(
@@ -372,7 +372,7 @@ class KeyWatch(Reader[Event]):
 
     @property
     def resumes(self) -> int:
-        """How often the watch was opened again after a broken connection."""
+        """How often the watch was reopened after a broken connection."""
         return self._resumed_before + self._stream.resumes
 
     @property
@@ -382,18 +382,18 @@ class KeyWatch(Reader[Event]):
 
     @property
     def unread(self) -> int:
-        """How many events have been received and not read yet."""
+        """The number of events received but not yet read."""
         return len(self._stream.items) + len(self._synthetic)
 
     async def progress(self) -> int:
-        """Ask how far the watch has come, without waiting for a change.
+        """Ask how far the watch has progressed, without waiting for a change.
 
         Returns:
-            A revision: every event up to it has been received, and can be read at once.
+            A revision up to which every event has been received, and can be read at once.
 
         Raises:
             ClientClosed: The watch is closed, or was never opened.
-            CoordinatorError: What ended the watch.
+            CoordinatorError: The error that ended the watch.
         """
         while True:
             stream = self._stream
@@ -410,7 +410,7 @@ class KeyWatch(Reader[Event]):
                         raise
                 if stream.progress_revision:
                     return stream.progress_revision
-            # It is being opened again, or stands behind: that takes what a connection takes.
+            # The watch is being reopened or is catching up; try again shortly.
             await asyncio.sleep(_PROGRESS_RETRY_SECONDS)
 
     async def open(self) -> Self:
@@ -423,7 +423,7 @@ class KeyWatch(Reader[Event]):
         return self._next_or_resync() if self._resync else self._next()
 
     async def _next_or_resync(self) -> Event:
-        """The next event, also if history that would come next is gone."""
+        """Return the next event, resynchronising if history has been compacted."""
         if self._revisions is None:
             await self._load_initial_keys()
         while True:
@@ -447,7 +447,7 @@ class KeyWatch(Reader[Event]):
         return self._synthetic.popleft()
 
     async def _load_initial_keys(self) -> None:
-        """Find out which keys exist before the watch begins."""
+        """Record which keys exist before the watch begins, as the base of a later resync."""
         self._made_at = None
         start = self._stream.next_revision
         try:
@@ -462,7 +462,7 @@ class KeyWatch(Reader[Event]):
             self._stream.next_revision = result.revision + 1
 
     async def _resynchronise(self) -> None:
-        """Jump to the state now, and tell the difference."""
+        """Load the current state, queue the differences as events, and watch from there."""
         before = self._revisions or {}
         result = await self._load(keys_only=False, revision=0)
         after = {kv.key: kv.mod_revision for kv in result.kvs}

@@ -1,4 +1,4 @@
-"""Latches: gates that open once, when all have arrived."""
+"""Latches: gates that open once, when all parties have arrived."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ __all__ = ["Latch", "Latches"]
 
 
 class Latch:
-    """A gate that opens when all have arrived, and then stays open; made by `Groups.latch`.
+    """A gate that opens once all parties have arrived, and stays open; created by `Groups.latch`.
 
-    Waiting is not arriving: a process that is ready calls `arrive`, whoever needs the others calls
-    `wait`, and many do both. An arrival stays when its process ends. Where a lost process has to
-    hold the others up, use the barriers of `Groups.join`.
+    Arriving and waiting are separate: a process calls `arrive` when it is ready and `wait` when it
+    needs the others, and many do both. An arrival outlives its process. If a lost process must hold
+    the others up, use the barriers of `Groups.join` instead.
 
     Attributes:
         name: Its name.
-        count: How many have to arrive.
-        parties: Who they are; empty for anybody.
+        count: The number of parties that must arrive.
+        parties: Their names; empty if any party counts.
     """
 
     count: int
@@ -58,18 +58,18 @@ class Latch:
         self._part = part
 
     async def arrive(self, party: str | None = None) -> LatchArriveResult:
-        """Say that this process is ready. Whoever arrives again counts once.
+        """Report that this process is ready. A party that arrives twice counts once.
 
         Args:
-            party: Who arrives. Unless given, host and process id: a process that was started again
-                is another one then, so give it a name that stays if it can arrive twice.
+            party: Name of the party; by default host and process id. A restarted process then
+                counts as a new party, so pass a stable name if it may arrive again.
 
         Returns:
-            How many of how many have ``arrived`` by now.
+            How many parties have ``arrived`` so far, and how many are needed.
 
         Raises:
-            LimitDiffers: The latch is for another number, or for others.
-            InvalidRequest: The latch is for certain names, and this is none of them.
+            LimitDiffers: The latch was declared with another count or other parties.
+            InvalidRequest: The latch has named parties, and this is not one of them.
         """
         if party is None:
             _, host, pid = process_facts()
@@ -79,16 +79,16 @@ class Latch:
         return await self._part._link.call(request)
 
     async def wait(self, *, timeout: float | None = None) -> None:
-        """Wait until the latch is open; returns at once if it is.
+        """Wait until the latch is open; return at once if it already is.
 
-        Whoever waits while it opens goes on, even if it is reset right afterwards.
+        A waiter is released when the latch opens, even if it is reset right afterwards.
 
         Args:
-            timeout: Seconds to wait at most.
+            timeout: Maximum seconds to wait.
 
         Raises:
-            AcquireTimeout: Some are still missing; ``coordctl latch show`` tells who.
-            LimitDiffers: The latch is for another number, or for others.
+            AcquireTimeout: Some parties are still missing; see ``coordctl latch show``.
+            LimitDiffers: The latch was declared with another count or other parties.
         """
         check_timeout(timeout)
         self._part._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
@@ -115,9 +115,9 @@ class Latch:
 
 
 class Latches(Grants[LatchInfo]):
-    """Who has arrived at which latch, and who is missing; `Client.latches`.
+    """Inspect and reset latches; `Client.latches`.
 
-    `Groups.latch` makes one.
+    Latches are created with `Groups.latch`.
     """
 
     _kind = "latches"
@@ -125,14 +125,14 @@ class Latches(Grants[LatchInfo]):
     _list_request = LatchList
 
     async def reset(self, name: str) -> LatchResult:
-        """Forget who has arrived: the latch is closed again, and can be for another number.
+        """Clear the arrivals: the latch is closed again, and can be reused with another count.
 
-        Latches are kept until somebody does this.
+        The cluster keeps a latch until it is reset.
 
         Args:
             name: Name of the latch.
 
         Returns:
-            Whether it has ``changed`` anything: not if nobody had arrived.
+            A result whose ``changed`` is false if no party had arrived.
         """
         return await self._link.call(LatchReset(self._namespace, name))

@@ -1,4 +1,4 @@
-"""Leases: keys that go when nobody renews them."""
+"""Leases: their keys are deleted unless they are renewed in time."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ class Lease:
     """A lease of this client.
 
     Attributes:
-        id: Its id; what `KV.put` takes as ``lease``.
+        id: Its id, which `KV.put` takes as ``lease``.
         ttl: Seconds that it outlives its last renewal.
-        lost: Set when the lease has ended, or can no longer be trusted to live.
+        lost: Set when the lease has ended, or may have expired.
     """
 
     def __init__(self, leases: Leases, id: int, ttl: float) -> None:
@@ -50,7 +50,7 @@ class Lease:
         return self._renewal.state
 
     async def keepalive(self) -> float:
-        """Renew it once, by hand; returns the seconds it has now.
+        """Renew it once, and return its new TTL in seconds.
 
         Raises:
             LeaseNotFound: It has ended.
@@ -67,11 +67,10 @@ class Lease:
         return await self._leases.revoke(self.id)
 
     async def info(self, *, keys: bool = False) -> LeaseInfo:
-        """How long it lives on, and with ``keys`` what hangs on it."""
+        """Read its remaining time and, with ``keys``, the keys attached to it."""
         return await self._leases.ttl(self.id, keys=keys)
 
     def _start_renewing(self, sent_at: float) -> None:
-        """Begin to renew it in the background."""
         link = self._leases._link
         self._renewal = link.renewals.add(self.id, self.ttl, sent_at, self._on_renewal_change)
         link.look_by(self._renewal.next_at)
@@ -81,7 +80,6 @@ class Lease:
             self._stop_renewing()
 
     def _stop_renewing(self) -> None:
-        """Stop renewing it."""
         self._leases._link.renewals.remove(self.id)
         self.lost.set()
 
@@ -90,7 +88,7 @@ class Lease:
 
     async def __aexit__(self, *exc: object) -> None:
         if not self.lost.is_set():
-            self._stop_renewing()  # without an answer it ends with its TTL
+            self._stop_renewing()  # without an answer it expires with its TTL
             with contextlib.suppress(CoordinatorError):
                 await self._leases._link.firm_call(LeaseRevoke(self.id), LEAVE_SECONDS)
 
@@ -109,7 +107,7 @@ class Leases(ClientPart):
 
         Args:
             ttl: Seconds that it outlives its last renewal.
-            lease: Id to give it; 0 lets the cluster choose.
+            lease: The id to use; 0 lets the cluster choose.
             keepalive: Whether to renew it in the background, every third of the TTL.
 
         Returns:
@@ -117,7 +115,7 @@ class Leases(ClientPart):
 
         Raises:
             AlreadyExists: The id is taken.
-            InvalidRequest: The cluster does not accept the TTL.
+            InvalidRequest: The cluster rejected the TTL.
         """
         opening = Opening("lease", lambda: self._grant(ttl, lease, keepalive))
         return made_here(opening)
@@ -131,7 +129,7 @@ class Leases(ClientPart):
         return await self._link.call(LeaseRevoke(lease))
 
     async def keepalive(self, lease: int) -> float:
-        """Renew a lease once; returns the seconds it has now.
+        """Renew a lease once, and return its new TTL in seconds.
 
         Raises:
             LeaseNotFound: There is no such lease.
@@ -143,11 +141,11 @@ class Leases(ClientPart):
         return ttl_ms / 1000
 
     async def ttl(self, lease: int, *, keys: bool = False) -> LeaseInfo:
-        """How long a lease lives on, and with ``keys`` what hangs on it."""
+        """Read a lease's remaining time and, with ``keys``, the keys attached to it."""
         return await self._link.call(LeaseTimeToLive(lease, keys))
 
     async def list(self) -> list[LeaseInfo]:
-        """List all leases of the cluster; sessions are not among them."""
+        """List all leases of the cluster, except sessions."""
         return await whole_list(self._link, LeaseList(), "leases")
 
     async def _grant(self, ttl: float, lease: int, keepalive: bool) -> Lease:

@@ -1,4 +1,4 @@
-"""Rate limits: what all clients together may use of something in a while."""
+"""Rate limits that all clients share."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ STOP, SHARE = "stop", "share"
 
 
 class Used(Unused):
-    """Units for the length of an ``async with``; made by `Budget.take`.
+    """Units taken for the duration of an ``async with``; created by `Budget.take`.
 
     Attributes:
-        units: How many were taken.
+        units: The number of units taken.
     """
 
     def __init__(self, budget: Budget, units: int, timeout: float | None) -> None:
@@ -55,13 +55,13 @@ class Used(Unused):
         return f"limit {self._budget.name!r} was never waited for: use take() in `async with`"
 
     def actual(self, units: int) -> None:
-        """Say how many units it really took, before the body ends.
+        """Report how many units the call really used, before the body ends.
 
-        What is left goes to others. What was used beyond is taken before anybody in this process
-        gets more.
+        Unused units are returned for others to use. Any excess is deducted before another task of
+        this process gets units.
 
         Raises:
-            InvalidRequest: It is no number of units.
+            InvalidRequest: ``units`` is not a valid number of units.
         """
         check_units("actual", units, 0, UNITS_MAX)
         self._used = units
@@ -80,10 +80,11 @@ class Used(Unused):
 
 
 class Budget:
-    """What all clients together may use, such as tokens of a model or calls of an API.
+    """A rate-limited resource that all clients share, such as model tokens or API calls.
 
-    Made by `RateLimits.rate`. Any number of tasks can use one object. The units that a task takes
-    are gone for everybody, and come back with time. Whoever asks first is served first.
+    Created by `RateLimits.rate`. Any number of tasks can use one object. Units that a task takes
+    are deducted for all clients, and refill over time. Waiters are served in the order in which
+    they asked.
 
     Attributes:
         name: Name of the limit.
@@ -97,7 +98,7 @@ class Budget:
         self._kept: BatchPool | None = None
 
     def take(self, units: int = 1, *, timeout: float | None = None) -> Used:
-        """Take units for a call, waiting until there are enough.
+        """Take units for a call, waiting until enough are available.
 
         Example::
 
@@ -105,11 +106,11 @@ class Budget:
                 used.actual(await call_model())
 
         Args:
-            units: How many; a guess, if it turns out later.
-            timeout: Seconds to wait at most; None to wait for ever, 0 to try once.
+            units: How many to take; an estimate can be corrected with `Used.actual`.
+            timeout: Maximum seconds to wait; None to wait forever, 0 to try once.
 
         Raises:
-            InvalidRequest: There will never be so many at a time.
+            InvalidRequest: ``units`` is invalid, or more than the burst.
         """
         check_rate(self._pace.rate, self._pace.per_ms, self._pace.burst, units)
         check_timeout(timeout)
@@ -122,19 +123,19 @@ class Budget:
         return self
 
     async def __aexit__(self, *exc: object) -> None:
-        """Leave: the unit is used."""
+        """Do nothing: the unit counts as used."""
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
-        """Decorate an asynchronous function, each call of which takes one unit.
+        """Decorate an asynchronous function so that each call takes one unit.
 
         Raises:
-            InvalidRequest: It is an ordinary function.
+            InvalidRequest: The function is not asynchronous.
         """
         return wrap_in_async_with(lambda: self, function, f"limit {self.name!r}")
 
     def _pool(self) -> BatchPool:
-        """Give what all budgets of this name in this process share."""
-        self._limits._link.loop  # noqa: B018 - in another event loop it gets another connection
+        """Return the pool that this process's budgets with the same name and settings share."""
+        self._limits._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
         pool = self._kept
         if pool is None or not pool.uses(self._limits._link):
             pool = self._kept = self._limits._pool(self.name, self._pace, self._away)
@@ -165,7 +166,7 @@ class RateLimits(Grants[LimitInfo]):
         burst: int | None = None,
         away: str = STOP,
     ) -> Budget:
-        """Make a budget that all clients share; nothing is sent yet.
+        """Create a budget that all clients share; nothing is sent until units are taken.
 
         Example::
 
@@ -175,16 +176,16 @@ class RateLimits(Grants[LimitInfo]):
 
         Args:
             name: Name of the limit.
-            rate: How many units come back in ``per`` seconds. All programs have to say the same, or
+            rate: Units refilled every ``per`` seconds. All programs must pass the same value, or
                 `LimitDiffers` is raised; `resize` changes it while they run.
-            per: Seconds, up to a day.
-            burst: How many units gather while nobody uses them, and can then be used at once; as
-                many as ``rate`` unless given.
-            away: What to do while the cluster is away: ``stop``, or go on with the last ``share``,
-                that is, as fast as this process was before.
+            per: The period in seconds, up to a day.
+            burst: How many unused units can accumulate and then be used at once; ``rate`` by
+                default.
+            away: What to do while the cluster is unreachable: ``stop`` waits for it; ``share``
+                continues at the rate that this process had before.
 
         Raises:
-            InvalidRequest: There is no such rate.
+            InvalidRequest: The rate or ``away`` is invalid.
         """
         check_seconds(per, "per")
         pace = LimitRate(rate, to_milliseconds(per, "per"), rate if burst is None else burst)
@@ -196,18 +197,19 @@ class RateLimits(Grants[LimitInfo]):
     async def resize(
         self, name: str, rate: int, *, per: float = 1.0, burst: int | None = None
     ) -> LimitResult:
-        """Change a rate while programs use it.
+        """Change a rate, even while programs use it.
 
-        From then on it does not matter what programs say. The new rate stays until the next resize.
+        From then on the rate that programs pass is ignored, and the new rate stays until the next
+        resize.
 
         Args:
             name: Name of the limit; it need not be in use.
-            rate: How many units come back in ``per`` seconds.
-            per: Seconds, up to a day.
-            burst: How many gather; as many as ``rate`` unless given.
+            rate: Units refilled every ``per`` seconds.
+            per: The period in seconds, up to a day.
+            burst: How many unused units can accumulate; ``rate`` by default.
 
         Raises:
-            InvalidRequest: There is no such rate.
+            InvalidRequest: The rate is invalid.
         """
         check_seconds(per, "per")
         burst = rate if burst is None else burst
@@ -216,7 +218,7 @@ class RateLimits(Grants[LimitInfo]):
         )
 
     def _give_back(self) -> None:
-        """Tell the cluster what was used of batches, when the client is closed."""
+        """Settle the open batches; called when the client closes."""
         for pool in list(self._pools.values()):
             if pool.uses(self._link):
                 pool.flush()

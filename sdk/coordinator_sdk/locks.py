@@ -1,4 +1,4 @@
-"""Locks: held alone or shared, fair, and fenced by the cluster."""
+"""Distributed locks and semaphores: fair, exclusive or shared, and fenced by the cluster."""
 
 from __future__ import annotations
 
@@ -69,38 +69,38 @@ T = TypeVar("T")
 
 
 class _Acquirable(Grant):
-    """What is taken and given back: a lock, or permits of a semaphore."""
+    """The acquire and release methods that locks and semaphores share."""
 
     _lost_error_type = LockLost
     _reason = ""
     _factory: Callable[[], Self]
 
     async def acquire(self, timeout: float | None = None) -> Self:
-        """Take it, waiting in the queue if need be.
+        """Acquire it, waiting in the queue if necessary.
 
         Args:
-            timeout: Seconds to wait at most; 0 to try once. None for what this
-                object was made with.
+            timeout: Maximum seconds to wait; 0 to try once. None uses the timeout that this object
+                was created with.
 
         Returns:
-            The object itself, held.
+            This object, now held.
 
         Raises:
-            AcquireTimeout: It was not granted in time; the place in the queue is given up.
-            WouldDeadlock: This owner has it or waits for it already.
+            AcquireTimeout: It was not granted in time; this object has left the queue.
+            WouldDeadlock: This owner already holds it or waits for it.
             SessionLost: The session was lost while waiting.
         """
         await self._acquire(timeout)
         return self
 
     async def try_acquire(self) -> bool:
-        """Take it if that needs no waiting.
+        """Acquire it only if that is possible without waiting.
 
         Returns:
-            Whether it was free; False means that others hold it.
+            True if it was acquired, False if others hold it.
 
         Raises:
-            ConnectionLost: The cluster did not answer, so nobody knows.
+            ConnectionLost: The cluster did not answer, so it is unknown whether it is free.
         """
         try:
             await self._acquire(0)
@@ -113,14 +113,14 @@ class _Acquirable(Grant):
         return True
 
     async def _try_acquire_for(self, caller: object) -> bool:
-        """The same for a thread, which is the body."""
+        """Run `try_acquire` on behalf of a thread of the synchronous client."""
         return await self.try_acquire()
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
-        """Decorate an asynchronous function, each call of which takes it anew.
+        """Decorate an asynchronous function so that each call acquires and releases it.
 
         Raises:
-            InvalidRequest: It is an ordinary function.
+            InvalidRequest: The function is not asynchronous.
         """
         self._made_at = None
         return wrap_in_async_with(
@@ -128,42 +128,43 @@ class _Acquirable(Grant):
         )
 
     async def release(self, *, wait: bool = True) -> None:
-        """Give it back; the next in the queue has it in the same moment.
+        """Release it; the next waiter is granted it in the same revision.
 
         Args:
-            wait: Whether to wait until the cluster has confirmed it. Without, the request leaves
-                ahead of the next changes that this client asks for, and is sent until the cluster
-                has it or the session has ended. What has an ``owner`` of yours waits all the same.
+            wait: Whether to wait for the cluster's confirmation. If False, the request is sent
+                ahead of this client's next changes, and retried until it succeeds or the session
+                ends. An object with an explicit ``owner`` always waits.
 
         Raises:
-            LockLost: It was lost before; without ``wait`` only if that is known here.
-            NotHeld: It is not held by this object.
-            OutcomeUnknown: No answer came within 5 s. It is given back as soon as the cluster
-                can be reached, or ends with its session.
+            LockLost: It had already been lost. With ``wait=False``, only if the client knows that.
+            NotHeld: This object does not hold it.
+            OutcomeUnknown: No answer came within 5 s. It is released as soon as the cluster is
+                reachable again, or when its session ends.
         """
         await self._release_or_raise(wait=wait)
 
 
 class Lock(_Acquirable, Replaceable):
-    """A lock that one owner in the whole cluster holds at a time, or several share.
+    """A cluster-wide lock, held by one owner at a time or shared by several.
 
-    Made by `Locks.lock`. Use it in ``async with``: it is taken at the start and given back at the
-    end, whatever happens in between. Waiters are served in the order in which they asked.
+    Create one with `Locks.lock` and use it in ``async with``: it is acquired on entry and released
+    on exit, whatever happens in between. The lock is fair: waiters get it in the order in which
+    they asked.
 
-    Those who take it with ``shared=True``, such as readers, hold it together. Who takes it without,
-    such as a writer, holds it alone, and can go over to sharing it with `share`.
+    With ``shared=True``, several owners (readers, say) hold it together. Without it, one owner (a
+    writer) holds it exclusively, and can downgrade to a shared lock with `share`.
 
-    A lock can be lost while its holder works: the holder's process stood still, the cluster was
-    out of reach for longer than the TTL, or an operator has released it. Then `lost` is set, the
-    body is cancelled, and ``async with`` raises `LockLost`. What the body has under way outside
-    of its event loop goes on; so pass ``guard=lock`` to writes that need the lock, and the
-    cluster refuses them once it has another holder.
+    Unlike a local lock, this one can be lost while you hold it: if the process is paused, the
+    cluster is unreachable for longer than the TTL, or an operator releases it. Then `lost` is set,
+    the body is cancelled, and ``async with`` raises `LockLost`. Cancellation cannot stop work that
+    is already in flight outside the event loop, so pass ``guard=lock`` to writes that need the
+    lock: the cluster refuses them once it has another holder.
 
-    To choose one process that goes on working, such as a scheduler, see `Leadership`. To keep the
-    tasks of one process apart, `asyncio.Lock` is enough.
+    To choose one process for long-running work, such as a scheduler, use `Leadership`. For mutual
+    exclusion between the tasks of one process, `asyncio.Lock` is enough.
 
     Attributes:
-        shared: Whether it is taken together with others.
+        shared: Whether it is acquired in shared mode.
     """
 
     _kind = "locks"
@@ -176,19 +177,20 @@ class Lock(_Acquirable, Replaceable):
     _is_set = False
 
     async def share(self) -> None:
-        """Go on with others who share the lock, after holding it alone.
+        """Downgrade an exclusive lock to a shared one.
 
-        Nobody else can take it alone in between: a writer goes on as a reader of what it wrote.
-        Those who wait to share it, up to the first who wants it alone, get it in the same moment.
-        From then on there is another `token`; writes that are still under way with the former one
-        are refused. There is no way back: two who wait for each other to let go never would. Give
-        the lock back, and take it alone again.
+        No other writer can get the lock in between, so a writer can go on to read what it wrote.
+        The shared waiters ahead of the first exclusive waiter are granted it in the same revision.
+        The lock gets a new `token`; writes still in flight with the old one are refused.
+
+        A shared lock cannot be upgraded, because two holders that both tried would deadlock.
+        Release it and acquire it exclusively instead.
 
         Raises:
-            LockLost: It was lost before.
-            NotHeld: It is not held by this object.
-            OutcomeUnknown: No answer came in time. The lock is held, alone or with others.
-            UpgradeNeeded: Some member of the cluster is of a release that cannot share locks.
+            LockLost: The lock had already been lost.
+            NotHeld: This object does not hold it.
+            OutcomeUnknown: No answer came in time. The lock is still held, exclusively or shared.
+            UpgradeNeeded: A member of the cluster runs a release without shared locks.
         """
         self.check()
         if self._is_token_in_doubt:  # The answer to an earlier try was lost.
@@ -218,15 +220,15 @@ class Lock(_Acquirable, Replaceable):
         success: Sequence[Op] = (),
         failure: Sequence[Op] = (),
     ) -> TxnResult:
-        """Take the lock, run a transaction, and give the lock back; in one step if it is free.
+        """Acquire the lock, run a transaction, and release the lock.
 
         Example::
 
             await client.locks.lock("stock/7").txn(success=[ops.put("stock/7", "3")])
 
-        If nobody has the lock or waits for it, that is one message and one revision. Otherwise this
-        waits in the queue as `acquire` does, and the transaction is guarded by the lock. Either way
-        nobody else has the lock at the revision of the transaction.
+        If nobody holds the lock or waits for it, this takes one request and one revision. Otherwise
+        it waits in the queue like `acquire`, and the transaction is guarded by the lock. Either
+        way, nobody else holds the lock at the revision of the transaction.
 
         Args:
             compare: Conditions, made with `coordinator_sdk.ops`, that must all hold.
@@ -234,19 +236,19 @@ class Lock(_Acquirable, Replaceable):
             failure: Operations to run if they do not.
 
         Returns:
-            Which list ran, and the answers of its operations in order.
+            Which branch ran, and the results of its operations in order.
 
         Raises:
-            AcquireTimeout: It was not granted in time; nothing was done.
-            GuardFailed: It was granted, and lost again at once; nothing was done.
+            AcquireTimeout: The lock was not granted in time; nothing was done.
+            GuardFailed: The lock was granted but lost right away; nothing was done.
             InvalidRequest: Too many operations, or a key written twice.
-            WouldDeadlock: This owner has it or waits for it already.
+            WouldDeadlock: This owner already holds the lock or waits for it.
             OutcomeUnknown: No answer came; it may have been applied.
         """
         return await self._run_txn(Txn(list(compare), list(success), list(failure)))
 
     async def _run_txn(self, txn: Txn, caller: object = None) -> TxnResult:
-        """The same for a task or thread, which is the body."""
+        """Run `txn` on behalf of a task or thread; the current task by default."""
         self._made_at = None
         is_one_step = self._state == FREE and not self.shared and self._health is None
         if is_one_step and is_of_single_keys(txn):
@@ -254,7 +256,7 @@ class Lock(_Acquirable, Replaceable):
             try:
                 return await self._link.call(request)
             except UnknownOperation:
-                pass  # The member is of an older release.
+                pass  # The member runs an older release.
             except Conflict as error:
                 if type(error) not in (Conflict, UpgradeNeeded):
                     raise
@@ -289,7 +291,7 @@ class Lock(_Acquirable, Replaceable):
         self._is_shared_now, hello = self.shared, self._link.hello
         needs_shared_locks = self.shared or self._is_set
         if needs_shared_locks and hello is not None and SHARED_LOCKS not in hello.features:
-            # An older member would overlook what is new, but refuses a request that it can't know.
+            # An older member would ignore the new fields: send a request that it rejects instead.
             return LockShare(self._namespace, self.name, session, self._owner, 1)
         return LockAcquire(
             self._namespace,
@@ -306,13 +308,13 @@ class Lock(_Acquirable, Replaceable):
 
 
 class LockSet(Lock):
-    """Several locks that are taken at once, all or none; made by `Locks.all`.
+    """Several locks that are acquired atomically, all or none; created by `Locks.all`.
 
-    Use it like a `Lock`, in ``async with``. Whoever waits for a set has none of its locks until it
-    gets all, in the order of asking; so two sets never wait for each other. They end together:
-    losing one of them is losing all. So ``guard=held`` proves that all are held.
+    Use it like a `Lock`, in ``async with``. A waiting set holds none of its locks until it gets all
+    of them, in the order of asking, so two sets never deadlock. The locks also end together: losing
+    one loses all, so ``guard=held`` proves that all are held.
 
-    ``held["a"]`` is the guard of one of them, with its ``token``.
+    ``held["a"]`` is the guard of a single lock, with its ``token``.
 
     Attributes:
         names: The names of the locks.
@@ -322,11 +324,11 @@ class LockSet(Lock):
     _is_set = True
 
     def __getitem__(self, name: str) -> Guard:
-        """Give the proof that one of them is held, for `KV.put` and other writes.
+        """Return the guard of one of the locks, for `KV.put` and other writes.
 
         Raises:
             KeyError: The lock is not in the set.
-            NotHeld: It was never taken.
+            NotHeld: The set was never acquired.
         """
         if name not in self.names:
             raise KeyError(name)
@@ -348,30 +350,30 @@ class LockSet(Lock):
 
 
 class ReentrantLock(Lock):
-    """A lock that the task or thread which has it can take again; made by `Locks.lock`.
+    """A lock that the task or thread holding it can acquire again; created by `Locks.lock`.
 
-    The cluster knows one owner and one grant, that of the first object. It is given back once it
-    was left as often as it was taken.
+    The cluster sees one owner and one grant, that of the outermost object. The grant is released
+    once there have been as many releases as acquisitions.
     """
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._reentries = 0
         self._outer: ReentrantLock | None = None
-        """Whose grant this object uses, if it was taken by another one before."""
+        """The object whose grant this one borrows, if another one acquired the lock first."""
         self._nested: list[ReentrantLock] = []
-        """Those that use the grant of this one."""
+        """The objects that borrow the grant of this one."""
 
     @property
     def asked_to_leave(self) -> LeaveRequest:
-        """Whether somebody wants the lock to be handed over; the same for all that use a grant."""
+        """Whether a hand-over was requested; the same for all objects that use one grant."""
         return super().asked_to_leave if self._outer is None else self._outer.asked_to_leave
 
     def _reenter(self, caller: object) -> bool:
-        """Take it once more if this body has it, and tell whether it has.
+        """Count one more acquisition if the caller already holds the lock; return whether it does.
 
         Raises:
-            WouldDeadlock: The body shares it, and wants it alone now.
+            WouldDeadlock: The caller holds it shared, and now wants it exclusively.
         """
         self._made_at = None
         taken = self._sessions.bodies.get(caller, ())
@@ -392,7 +394,7 @@ class ReentrantLock(Lock):
         return True
 
     def _exit_nested(self) -> bool:
-        """Give it back once, and tell whether the body still has it."""
+        """Undo one re-entry, and return whether there was one."""
         if not self._reentries:
             return False
         self._reentries -= 1
@@ -418,10 +420,10 @@ class ReentrantLock(Lock):
             lock.lost.set()
 
     async def share(self) -> None:
-        """Go on with others who share the lock; see `Lock.share`.
+        """Downgrade an exclusive lock to a shared one; see `Lock.share`.
 
         Raises:
-            WouldDeadlock: A body around this one still needs it alone.
+            WouldDeadlock: An enclosing body still needs it exclusively.
         """
         if self._reentries or self._nested:
             raise WouldDeadlock(
@@ -471,17 +473,17 @@ class ReentrantLock(Lock):
 
 
 class Semaphore(_Acquirable):
-    """Permits of a semaphore, of which there are as many as its limit; made by `Locks.semaphore`.
+    """One or more permits of a cluster-wide semaphore; created by `Locks.semaphore`.
 
-    Use it like a `Lock`, in ``async with``: the permits are taken at the start and given back at
-    the end. Who waits is served in the order of asking, a large request as well as a small one.
-    Permits can be lost as a lock can, and have a fencing token for ``guard=`` of their own.
+    Use it like a `Lock`, in ``async with``: the permits are acquired on entry and released on exit.
+    Waiters are served in the order in which they asked, however many permits they want. Permits can
+    be lost like a lock, and have their own fencing token for ``guard=``.
 
-    One object is one owner. Make one for each task that needs permits.
+    One object is one owner, so create one for each task that needs permits.
 
     Attributes:
-        limit: How many permits there are, as this program says.
-        permits: How many of them this object takes.
+        limit: The total number of permits, as declared by this program.
+        permits: The number of permits that this object acquires.
     """
 
     _kind = "semaphores"
@@ -535,7 +537,7 @@ class Locks(HandsOver[LockInfo]):
         every: float = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> Lock:
-        """Make a lock object; nothing is sent yet.
+        """Create a lock object; nothing is sent until it is acquired.
 
         Example::
 
@@ -544,23 +546,23 @@ class Locks(HandsOver[LockInfo]):
 
         Args:
             name: Name of the lock.
-            shared: Hold it together with others who say so, too, such as all who only read. Who
-                does not say so holds it alone.
-            reentrant: Let the task or thread that has it take it again, through this object or
-                another one that says so. It is given back at the end of the outermost body.
-            timeout: Seconds to wait for it at most; None to wait for ever, 0 to try once.
-            ttl: Seconds after which the cluster takes it from a client that is gone.
-            owner: Name of the owner within the session; one for each object unless given. Each
-                call of a decorated function has one that begins so.
-            reason: Why it is taken, shown to operators.
-            session: The session that keeps it; the shared one of ``ttl`` unless given.
-            check: Tells whether this process can do the work, as in `Services.register`. The lock
-                is asked for once that passes, and lost when it fails.
-            every: Seconds from one check to the next.
-            failures: How many checks of the holder in a row have to fail.
+            shared: Hold it together with other shared owners, such as readers. By default the lock
+                is exclusive.
+            reentrant: Let the task or thread that holds it acquire it again, through this object or
+                another reentrant one. It is released when the outermost body ends.
+            timeout: Maximum seconds to wait for it; None to wait forever, 0 to try once.
+            ttl: Seconds after which the cluster releases the lock of an unresponsive client.
+            owner: Name of the owner within the session; by default unique to this object. On a
+                decorated function, the prefix of each call's owner.
+            reason: Why the lock is needed; shown to operators.
+            session: The session that holds it; by default the client's shared session for ``ttl``.
+            check: A health check, as in `Services.register`. The lock is requested only once the
+                check passes, and is lost when it fails.
+            every: Seconds between health checks.
+            failures: Number of consecutive failed checks after which the holder loses the lock.
 
         Returns:
-            The lock, not yet taken: use it in ``async with``, or call `Lock.acquire`.
+            The lock, not yet acquired: use it in ``async with``, or call `Lock.acquire`.
         """
         kind = ReentrantLock if reentrant else Lock
         lock = kind(self, name, timeout, ttl, owner, session)
@@ -583,7 +585,7 @@ class Locks(HandsOver[LockInfo]):
         every: float = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> LockSet:
-        """Make an object that takes several locks at once, all or none; nothing is sent yet.
+        """Create a set of locks to acquire atomically; nothing is sent until it is acquired.
 
         Example::
 
@@ -592,22 +594,21 @@ class Locks(HandsOver[LockInfo]):
 
         Args:
             names: Names of the locks, in any order.
-            shared: Hold each of them together with others who say so, too.
-            timeout: Seconds to wait for all at most; None to wait for ever, 0 to try once.
-            ttl: Seconds after which the cluster takes them from a client that is gone.
-            owner: Name of the owner within the session; one for each object unless given. Each
-                call of a decorated function has one that begins so.
-            reason: Why they are taken, shown to operators.
-            session: The session that keeps them; the shared one of ``ttl`` unless given.
+            shared: Hold each of them together with other shared owners.
+            timeout: Maximum seconds to wait for all; None to wait forever, 0 to try once.
+            ttl: Seconds after which the cluster releases the locks of an unresponsive client.
+            owner: As in `lock`.
+            reason: Why the locks are needed; shown to operators.
+            session: As in `lock`.
             check: As in `lock`.
             every: As in `lock`.
             failures: As in `lock`.
 
         Returns:
-            The locks, not yet taken: use it in ``async with``, or call `Lock.acquire`.
+            The set, not yet acquired: use it in ``async with``, or call `Lock.acquire`.
 
         Raises:
-            InvalidRequest: There is no name, too many, or one of them twice.
+            InvalidRequest: There are no names, too many, or duplicates.
         """
         if not names or not all(isinstance(name, str) for name in names):
             raise InvalidRequest(
@@ -634,7 +635,7 @@ class Locks(HandsOver[LockInfo]):
         reason: str = "",
         session: OpenSession | None = None,
     ) -> Semaphore:
-        """Make an object that takes permits of a semaphore; nothing is sent yet.
+        """Create a request for permits of a semaphore; nothing is sent until it is acquired.
 
         Example::
 
@@ -642,22 +643,21 @@ class Locks(HandsOver[LockInfo]):
                 await client.kv.put("gpu/last", b"...", guard=permit)
 
         Args:
-            name: Name of the semaphore. A lock of the same name is something else.
-            limit: How many permits there are in the whole cluster. All programs have to say the
-                same, or `LimitDiffers` is raised; `Semaphores.resize` changes it while they run.
-            permits: How many to take.
-            timeout: Seconds to wait for them at most; None to wait for ever, 0 to try once.
-            ttl: Seconds after which the cluster takes them from a client that is gone.
-            owner: Name of the owner within the session; one for each object unless given. Each
-                call of a decorated function has one that begins so.
-            reason: What they are taken for, shown to operators.
-            session: The session that keeps them; the shared one of ``ttl`` unless given.
+            name: Name of the semaphore; unrelated to a lock of the same name.
+            limit: Total number of permits in the cluster. All programs must pass the same value, or
+                `LimitDiffers` is raised; `Semaphores.resize` changes it while they run.
+            permits: Number of permits to acquire.
+            timeout: Maximum seconds to wait for them; None to wait forever, 0 to try once.
+            ttl: Seconds after which the cluster releases the permits of an unresponsive client.
+            owner: As in `lock`.
+            reason: Why the permits are needed; shown to operators.
+            session: As in `lock`.
 
         Returns:
-            The permits, not yet taken: use it in ``async with``, or call `Semaphore.acquire`.
+            The permits, not yet acquired: use them in ``async with``, or call `Semaphore.acquire`.
 
         Raises:
-            InvalidRequest: There can't be so many permits.
+            InvalidRequest: ``limit`` or ``permits`` is out of range.
         """
         check_permits(limit, permits)
         semaphore = Semaphore(self, name, timeout, ttl, owner, session)
@@ -667,22 +667,23 @@ class Locks(HandsOver[LockInfo]):
     async def force_release(
         self, name: str, reason: str, *, token: int = 0, ticket: str = ""
     ) -> LockReleaseResult:
-        """Take a lock from its holder, or from all who share it; they are told at once.
+        """Take a lock away from its holder, or from all who share it; they are notified at once.
 
         Args:
             name: Name of the lock.
-            reason: Why, for the holder and for the record.
-            token: Only if it is still held with this token; 0 for whoever holds it.
-            ticket: Only from whom has this ticket, as `get` tells it; empty for all who share it.
+            reason: Explanation for the holder and for the history.
+            token: Release it only if it is still held with this token; 0 for any holder.
+            ticket: Release only the holder with this ticket, as returned by `get`; empty for all
+                holders.
 
         Raises:
-            NotFound: Nobody holds it.
-            NotHeld: Somebody holds it, but not with this token or ticket.
+            NotFound: The lock is not held.
+            NotHeld: The lock is held, but not with this token or ticket.
         """
         hello = self._link.hello
         knows_tickets = hello is not None and SHARED_LOCKS in hello.features
         if ticket and not token and not knows_tickets:
-            # Older members overlook the ticket, but not the token. No grant has token 1.
+            # Older members ignore the ticket, but not the token. No grant has token 1.
             state = await self._link.call(LockTicket(self._namespace, name, ticket))
             token = state.token or 1
         request = LockForceRelease(self._namespace, name, reason, token, ticket)

@@ -75,27 +75,27 @@ class _Field(Generic[T]):
 
 
 def value(key: Bytes, *, prefix: bool = False) -> _Field[Bytes]:
-    """The value of ``key``, or of every key that begins with it if ``prefix``."""
+    """Compare the value of ``key``; with ``prefix``, of every key with that prefix."""
     return _Field(CompareTarget.VALUE, key, prefix)
 
 
 def version(key: Bytes, *, prefix: bool = False) -> _Field[int]:
-    """How often ``key`` was written since it was created; 0 if it does not exist."""
+    """Compare how often ``key`` was written since its creation; 0 if it does not exist."""
     return _Field(CompareTarget.VERSION, key, prefix)
 
 
 def create_revision(key: Bytes, *, prefix: bool = False) -> _Field[int]:
-    """The revision that created ``key``; 0 if it does not exist."""
+    """Compare the revision that created ``key``; 0 if it does not exist."""
     return _Field(CompareTarget.CREATE, key, prefix)
 
 
 def mod_revision(key: Bytes, *, prefix: bool = False) -> _Field[int]:
-    """The revision that last wrote ``key``; 0 if it does not exist."""
+    """Compare the revision that last wrote ``key``; 0 if it does not exist."""
     return _Field(CompareTarget.MOD, key, prefix)
 
 
 def lease(key: Bytes, *, prefix: bool = False) -> _Field[int]:
-    """The id of the lease that ``key`` hangs on; 0 for none."""
+    """Compare the id of the lease that ``key`` is attached to; 0 for none."""
     return _Field(CompareTarget.LEASE, key, prefix)
 
 
@@ -154,5 +154,5 @@ def txn(
     success: Sequence[Op] = (),
     failure: Sequence[Op] = (),
 ) -> Txn:
-    """A transaction within a transaction."""
+    """Nest a transaction in a transaction."""
     return Txn(list(compare), list(success), list(failure))

@@ -58,22 +58,22 @@ _log = logging.getLogger("coordinator_sdk")
 
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 RETRY_SECONDS = 1.0
-"""How long a worker waits before it asks the cluster again that could not answer."""
+"""Pause before a worker retries after a transient error."""
 RETRY_DENIED_SECONDS = 30.0
-"""The same for one that has no right to the schedule: somebody may give it that."""
+"""Pause after a worker was refused, say for a permission that may be granted later."""
 
 
 class ScheduledRun(Grant):
-    """One run of a schedule, as its function gets it.
+    """One run of a schedule; passed to its function.
 
-    Pass ``guard=run`` to writes that belong to the run: the cluster refuses them once the run is
-    lost, because the process stood still or was cut off for longer than the TTL. The function is
-    cancelled then.
+    Pass ``guard=run`` to the run's writes: the cluster refuses them once the run is lost, which
+    happens if the process is paused or disconnected for longer than the TTL. The function is then
+    cancelled.
 
     Attributes:
-        planned: The time for which the run was planned, in the zone of the schedule. Use it, not
-            the present time, to name what belongs to the run.
-        tries: Which try this is, 1 for the first.
+        planned: The time for which the run was planned, in the schedule's zone. Use it instead of
+            the current time to name the run's results.
+        tries: The number of this try, starting at 1.
     """
 
     _kind = "schedules"
@@ -98,7 +98,7 @@ class ScheduledRun(Grant):
         )
 
     def _make_release(self, session: Session) -> ScheduleCancel | ScheduleFinish:
-        if not self._has_begun:  # it uses up no try
+        if not self._has_begun:  # cancelling does not count as a try
             return ScheduleCancel(self._namespace, self.name, self._ticket)
         return ScheduleFinish(
             self._namespace, self.name, session.id, self._owner, self._token, *self._result
@@ -110,11 +110,11 @@ class ScheduledRun(Grant):
             self._joined.set_result(None)
 
     async def _perform(self, work: Work) -> None:
-        """Call the function, and note how that ended."""
+        """Call the function, and record how it ended."""
         schedule = await self._link.call(ScheduleGet(self._namespace, self.name))
         run_info = next((run for run in schedule.runs if run.token == self._token), None)
         if run_info is None:
-            return  # It was lost meanwhile, and whoever has it is told by other means.
+            return  # The run was lost meanwhile; the ticket's stream reports that.
         self.planned, self.tries = planned_of(run_info), run_info.tries
         self._has_begun = True
         task = asyncio.current_task()
@@ -122,7 +122,7 @@ class ScheduledRun(Grant):
             await work.start(self)
         except (Exception, asyncio.CancelledError) as error:
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
-                raise  # Else the function has cancelled itself, which is its own failure.
+                raise  # Otherwise the cancellation came from within the function, and is a failure.
             self._result = (FAILED, text_of(error))
             if not self.lost.is_set():
                 _log.error("schedule %r: the run failed", self.name, exc_info=error)
@@ -131,17 +131,17 @@ class ScheduledRun(Grant):
 
 
 def planned_of(run: ScheduledRunInfo) -> datetime:
-    """The time for which a run was planned, in the zone of its schedule."""
+    """Return the time for which a run was planned, in the zone of its schedule."""
     zone = timezone(timedelta(seconds=run.offset_s)) if run.offset_s else UTC
     return datetime.fromtimestamp(run.planned_ms / 1000, zone)
 
 
 @dataclass(eq=False)
 class Worker:
-    """Defines a schedule, stands ready for it, and runs its function when its turn has come.
+    """Defines a schedule, queues for its runs, and calls the function for each run it gets.
 
     Attributes:
-        joined: Done once it stands ready for the first time, or has been refused.
+        joined: Resolved when the worker has first joined the queue, or was refused.
     """
 
     schedules: Schedules
@@ -161,12 +161,12 @@ class Worker:
                 async with ScheduledRun(self.schedules, name, self.ttl, self.joined) as run:
                     await run._perform(self.work)
             except NotFound:
-                is_defined = False  # somebody has removed it, or restored an older backup
+                is_defined = False  # it was removed, or an older backup was restored
             except (InvalidRequest, PermissionDenied, Unauthenticated, UpgradeNeeded) as error:
                 _log.error("schedule %r is not served by this process: %s", name, error)
                 if not self.joined.done():
                     self.joined.set_exception(error)
-                    self.joined.exception()  # it has been told
+                    self.joined.exception()  # already logged
                 if isinstance(error, InvalidRequest):
                     return
                 await asyncio.sleep(RETRY_DENIED_SECONDS)
@@ -179,12 +179,12 @@ class Worker:
                 await asyncio.sleep(RETRY_SECONDS)
 
     def on_task_done(self, task: asyncio.Task[None]) -> None:
-        """Tell of a mistake that has ended the worker, and leave nobody waiting for it."""
+        """Log an unexpected error of the worker's task, and fail callers that still wait for it."""
         if not task.cancelled() and (error := task.exception()) is not None:
             _log.error("%s has ended", task.get_name(), exc_info=error)
         if not self.joined.done():
             self.joined.set_exception(ClientClosed("the client has been closed"))
-            self.joined.exception()  # nobody has to ask
+            self.joined.exception()  # nobody need await it
 
 
 class Schedules(ServingPart, Grants[ScheduleInfo]):
@@ -211,7 +211,7 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
         keep: int = 20,
         ttl: float = DEFAULT_TTL,
     ) -> Callable[[FunctionT], FunctionT]:
-        """Have one process of the whole fleet run a function at each planned time.
+        """Run a function at each planned time, in one process of the whole fleet.
 
         Example::
 
@@ -219,31 +219,31 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
             async def nightly(run):
                 await client.kv.put(f"reports/{run.planned:%Y-%m-%d}", await report(), guard=run)
 
-        Every process that has the function stands ready for it while its client is connected; who
-        has waited for the longest time gets the next run. The schedule itself lives in the cluster:
-        the last process that has started says how it is.
+        Every process that registers the function is a candidate while its client is connected, and
+        the one that has waited longest gets the next run. The schedule itself is stored in the
+        cluster; the process that started last determines its settings.
 
         Args:
             every: A cron expression of five fields, such as ``"*/15 * * * *"``, or an interval:
                 ``"30s"``, ``"1h30m"``, seconds or a ``timedelta``.
             name: Name of the schedule; the same in every process.
             zone: Time zone of the cron expression.
-            overlap: What becomes of a planned time while the run before it goes on: ``"skip"``
-                leaves it out, ``"wait"`` begins it afterwards.
-            late: Seconds after its planned time within which a run may begin. Of several that were
-                missed while the cluster was away only the latest one runs.
-            tries: How often a run may begin. With 1 it never begins again. With more, another
-                process takes over when the one that ran it is lost. An exception is no such loss.
-            keep: How many past runs can be read, at most 100.
-            ttl: Seconds after which the cluster takes a run from a process that is gone.
+            overlap: What to do if the previous run is still going at a planned time: ``"skip"``
+                skips the new run, ``"wait"`` starts it afterwards.
+            late: Seconds after its planned time within which a run may still start. Of several runs
+                missed during an outage, only the latest is made up.
+            tries: How often a run may start. With 1 it is never restarted. With more, another
+                process takes over if the running one is lost. An exception is not retried.
+            keep: Number of past runs to keep, at most 100.
+            ttl: Seconds after which the cluster takes a run from an unresponsive process.
 
         Returns:
-            A decorator, which gives the function back as it is. The function is asynchronous, and
-            takes the `ScheduledRun` or nothing.
+            A decorator that returns the function unchanged. The function is asynchronous, and takes
+            the `ScheduledRun` or no argument.
 
         Raises:
-            InvalidRequest: An argument is not acceptable, or the name has a function already. What
-                only the cluster can tell, such as a wrong expression, is raised by `ready`.
+            InvalidRequest: An argument is invalid, or the name already has a function. Errors that
+                only the cluster detects, such as a bad expression, are raised by `ready`.
         """
         check_ttl(ttl)
         definition = ScheduleSet(
@@ -264,10 +264,10 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
         return serve
 
     async def ready(self) -> None:
-        """Wait until this process stands ready for all schedules whose functions it has.
+        """Wait until this process is queued for all schedules that it has functions for.
 
         Raises:
-            InvalidRequest: The cluster does not accept one of them; it names the field.
+            InvalidRequest: The cluster rejected one of them; the error names the field.
             PermissionDenied: This user may not serve one of them.
         """
         if self._served is not self._link:
@@ -276,20 +276,20 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
             await asyncio.shield(worker.joined)
 
     async def run(self, name: str) -> datetime:
-        """Have a schedule run now, besides its planned times; also while it is paused.
+        """Trigger an extra run now; this also works while the schedule is paused.
 
         Returns:
-            The time by which the run is known, in UTC.
+            The planned time that identifies the run, in UTC.
 
         Raises:
             NotFound: There is no such schedule.
-            AlreadyExists: A run goes on, and ``overlap`` lets none wait.
+            AlreadyExists: A run is in progress, and ``overlap`` does not let another one wait.
         """
         result = await self._link.call(ScheduleRun(self._namespace, name))
         return datetime.fromtimestamp(result.planned_ms / 1000, UTC)
 
     async def pause(self, name: str) -> ScheduleResult:
-        """Let planned times pass without a run; what is running goes on.
+        """Skip planned times until `resume`; a run in progress continues.
 
         Raises:
             NotFound: There is no such schedule.
@@ -297,7 +297,7 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
         return await self._link.call(SchedulePause(self._namespace, name))
 
     async def resume(self, name: str) -> ScheduleResult:
-        """Go on with the next planned time; those that have passed are not made up for.
+        """Continue with the next planned time; those skipped meanwhile are not made up.
 
         Raises:
             NotFound: There is no such schedule.
@@ -305,9 +305,9 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
         return await self._link.call(ScheduleResume(self._namespace, name))
 
     async def remove(self, name: str) -> ScheduleResult:
-        """Remove a schedule with its history; a run that goes on is cancelled.
+        """Remove a schedule and its history; a run in progress is cancelled.
 
-        The next process that starts with its function defines it anew.
+        The next process that starts with its function defines it again.
 
         Raises:
             NotFound: There is no such schedule.
@@ -333,10 +333,10 @@ class Schedules(ServingPart, Grants[ScheduleInfo]):
 
 
 def interval_of(every: Any) -> str:
-    """Write down how often something runs, as the cluster reads it.
+    """Convert the ``every`` argument to the text that the cluster parses.
 
     Raises:
-        InvalidRequest: It is neither text nor a time of whole seconds.
+        InvalidRequest: It is neither text nor a whole number of seconds.
     """
     if isinstance(every, str):
         return every

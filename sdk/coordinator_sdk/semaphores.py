@@ -1,4 +1,4 @@
-"""Semaphores as operators see them; `Locks.semaphore` takes permits."""
+"""Inspect and administer semaphores; permits are acquired with `Locks.semaphore`."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ __all__ = ["Semaphores"]
 
 
 class Semaphores(Grants[SemaphoreInfo]):
-    """Who has permits of which semaphore, and how many there are; `Client.semaphores`.
+    """Inspect, resize and force-release semaphores; `Client.semaphores`.
 
-    Permits are taken with `Locks.semaphore`.
+    Permits are acquired with `Locks.semaphore`.
     """
 
     _kind = "semaphores"
@@ -27,31 +27,31 @@ class Semaphores(Grants[SemaphoreInfo]):
     _list_request = SemaphoreList
 
     async def resize(self, name: str, limit: int) -> SemaphoreResult:
-        """Change how many permits a semaphore has, while programs use it.
+        """Change the number of permits of a semaphore, even while programs use it.
 
-        More permits are handed out at once. Fewer take effect as permits come back: nobody loses
-        any. From then on it does not matter which limit programs name. The new one stays until the
-        next resize.
+        Added permits are granted at once. A lower limit takes effect as permits are released; no
+        holder loses any. From then on the ``limit`` that programs pass is ignored, and the new
+        limit stays until the next resize.
 
         Args:
             name: Name of the semaphore; it need not be in use.
-            limit: How many permits there are from now on.
+            limit: The new total number of permits.
 
         Raises:
-            InvalidRequest: There can't be so many.
+            InvalidRequest: The limit is out of range.
         """
         return await self._link.call(SemaphoreResize(self._namespace, name, limit))
 
     async def force_release(self, name: str, ticket: str, reason: str) -> SemaphoreResult:
-        """Take permits from their holder, who is told at once, or send a waiter away.
+        """Take permits away from a holder, which is notified at once, or remove a waiter.
 
         Args:
             name: Name of the semaphore.
-            ticket: The holder's or waiter's ticket, as `get` tells it.
-            reason: Why, for the holder and for the record.
+            ticket: The holder's or waiter's ticket, as returned by `get`.
+            reason: Explanation for the holder and for the history.
 
         Raises:
-            NotFound: That ticket neither has permits nor waits for any.
+            NotFound: The ticket neither holds permits nor waits for any.
         """
         change = await self._link.call(SemaphoreCancel(self._namespace, name, ticket, reason))
         if not change.changed:

@@ -1,4 +1,4 @@
-"""Sessions: what locks, candidacies and registrations hang on."""
+"""Sessions: the leases that locks, candidacies and registrations are attached to."""
 
 from __future__ import annotations
 
@@ -30,18 +30,18 @@ DEFAULT_TTL = 10.0
 
 
 class Dependent(Protocol):
-    """What hangs on a session."""
+    """Something that is attached to a session, and is notified when the session is lost."""
 
     @property
     def _title(self) -> str:
-        """What people call it; empty if nothing is lost with it."""
+        """Its description in reports of a loss; empty if it has nothing to lose."""
 
     def session_lost(self, reason: str) -> asyncio.Future[Any] | None:
-        """The session is lost; gives what moves to another one, if something does."""
+        """Handle the loss; return a future if it is moving to another session."""
 
 
 class OpenSession(Protocol):
-    """A session as `Sessions.open` gives it, with or without ``await``."""
+    """A session as returned by `Sessions.open`, of either client."""
 
     @property
     def id(self) -> int:
@@ -49,7 +49,7 @@ class OpenSession(Protocol):
 
     @property
     def alive(self) -> bool:
-        """Whether the session is alive for certain at this moment."""
+        """Whether the session is certainly alive at this moment."""
 
 
 class Session:
@@ -58,7 +58,7 @@ class Session:
     Attributes:
         id: Its id.
         lost: Set when the session is lost.
-        is_ended: Whether it was closed, or the cluster has said that it has ended.
+        is_ended: Whether it was closed, or the cluster has reported its end.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class Session:
         self._moving: list[asyncio.Future[Any]] = []
         self._dependents: dict[Dependent, None] = {}
         self._live_sessions = live_sessions
-        """Those of its client that are not lost, by id."""
+        """The client's sessions that are not lost, by id."""
         live_sessions[id] = self
         self._renewal = link.renewals.add(id, ttl, sent_at, self._on_renewal_change)
         link.look_by(self._renewal.next_at)
@@ -94,18 +94,18 @@ class Session:
 
     @property
     def reason(self) -> str:
-        """Why it was lost; empty before."""
+        """Why it was lost; empty until then."""
         return self._renewal.reason
 
     @property
     def alive(self) -> bool:
-        """Whether the session is alive for certain at this moment."""
+        """Whether the session is certainly alive at this moment."""
         return self._renewal.trusted(now())
 
     async def close(self) -> None:
-        """End the session: what hangs on it is released at once.
+        """End the session, and release everything attached to it at once.
 
-        Does nothing if it has ended already. Without an answer within 5 s it ends with its TTL.
+        Does nothing if it has already ended. Without an answer within 5 s, it expires with its TTL.
 
         Raises:
             OutcomeUnknown: No answer came.
@@ -120,16 +120,16 @@ class Session:
             await answer
 
     def _end(self, reason: str) -> None:
-        """The cluster has said that it does not exist any more."""
+        """Mark it as ended, after the cluster reported that it no longer exists."""
         self.is_ended = True
         self._renewal.lose(reason)
 
     def attach(self, dependent: Dependent) -> None:
-        """Tell ``dependent`` when the session is lost."""
+        """Notify ``dependent`` when the session is lost."""
         self._dependents[dependent] = None
 
     def detach(self, dependent: Dependent) -> None:
-        """Take `attach` back."""
+        """Undo `attach`."""
         self._dependents.pop(dependent, None)
 
     def _on_renewal_change(self, renewal: Renewal) -> None:
@@ -142,7 +142,7 @@ class Session:
         if not (self._is_closed or self._link.closing or self._link.closed):
             self._report_loss([title for dependent in dependents if (title := dependent._title)])
         moves = [dependent.session_lost(renewal.reason) for dependent in dependents]
-        if not self.is_ended:  # should it live after all, let others have what hangs on it
+        if not self.is_ended:  # it may still exist in the cluster: close it to free what it holds
             self._moving = [move for move in moves if move is not None]
             if self._moving:
                 self._link.renewals.leaving[self.id] = self.ttl
@@ -151,7 +151,7 @@ class Session:
             self._close_if_moved()
 
     def _report_loss(self, lost: list[str]) -> None:
-        """Say that it is lost, and what with it."""
+        """Report the loss of the session, and of what it held, to the client's journal."""
         self._link.journal.tell(
             "session_lost",
             f"a session was lost{and_with_it(lost)}: {self.reason}",
@@ -161,9 +161,9 @@ class Session:
         )
 
     def _close_if_moved(self, _: object = None) -> None:
-        """End it in the cluster, once nothing moves to another session any more.
+        """Close it in the cluster once all dependents have moved to another session.
 
-        An instance that lives would else be gone for a moment.
+        Closing it earlier would make a live instance disappear for a moment.
         """
         if all(move.done() for move in self._moving):
             self._link.renewals.leaving.pop(self.id, None)
@@ -218,7 +218,7 @@ SessionOpening = Opening[Session]
 async def open_or_undo(
     link: ClusterConnection, body: BaseRequest[T], undo: Callable[[T], BaseRequest[Any]]
 ) -> tuple[T, float]:
-    """Open something in the cluster; if its opener is cancelled meanwhile, it is ended again.
+    """Open something in the cluster, and close it again if the caller is cancelled meanwhile.
 
     Returns:
         The answer, and when the request was sent.
@@ -239,10 +239,10 @@ async def open_or_undo(
 
 
 def session_or_ttl(session: OpenSession | None, ttl: float) -> Session | float:
-    """What a lock or leadership hangs on: a session, or the shared one of a TTL.
+    """Validate and return the given session, or else the TTL of the shared session to use.
 
     Raises:
-        InvalidRequest: It is neither.
+        InvalidRequest: The session or the TTL is invalid.
     """
     if session is None:
         check_ttl(ttl)
@@ -257,12 +257,11 @@ def session_or_ttl(session: OpenSession | None, ttl: float) -> Session | float:
 class Sessions:
     """Sessions; `Client.sessions`.
 
-    Locks, elections and registrations open the sessions they need by themselves, one for
-    each TTL.
+    Locks, elections and registrations open the sessions they need automatically, one for each TTL.
 
     Attributes:
-        bodies: What each ``with`` of a task or thread has taken, in order.
-        followed: How many registrations ask what becomes of them.
+        bodies: The grants that each task or thread holds in a ``with``, in order of acquisition.
+        followed: The number of registrations that follow their own state through a stream.
     """
 
     def __init__(self, link: ClusterConnection) -> None:
@@ -276,7 +275,7 @@ class Sessions:
     def open(
         self, ttl: float = DEFAULT_TTL, *, metadata: Mapping[str, str] | None = None
     ) -> SessionOpening:
-        """Open a session of its own.
+        """Open a dedicated session.
 
         Example::
 
@@ -285,32 +284,32 @@ class Sessions:
                     ...
 
         Args:
-            ttl: Seconds that it outlives its last renewal; it is renewed every third of that.
+            ttl: Seconds that it outlives its last renewal. It is renewed every third of that time.
             metadata: Shown to operators.
 
         Returns:
             To be awaited, or used in ``async with``, which closes it at the end.
 
         Raises:
-            InvalidRequest: The cluster does not accept the TTL.
+            InvalidRequest: The cluster rejected the TTL.
         """
         return made_here(Opening("session", lambda: self._open(ttl, metadata)))
 
     async def get(self, session: int) -> SessionInfo:
-        """Read one session, of whomever.
+        """Read a session of any client.
 
         Raises:
-            SessionNotFound: There is none with this id.
+            SessionNotFound: There is no session with this id.
         """
         return await self._link.call(SessionGet(session))
 
     async def end(self, session: int) -> LeaseRevokeResult:
-        """End a session, of whomever: what hangs on it is released in the same revision.
+        """End a session of any client; everything attached to it is released in the same revision.
 
-        Its own client hears of it when it renews the session, or writes with a guard.
+        Its client finds out at its next renewal or guarded write.
 
         Raises:
-            SessionNotFound: There is none with this id.
+            SessionNotFound: There is no session with this id.
         """
         return await self._link.call(SessionClose(session))
 
@@ -319,7 +318,7 @@ class Sessions:
         return await whole_list(self._link, SessionList(), "sessions")
 
     async def shared(self, ttl: float) -> Session:
-        """The session that everything with this TTL shares; opened when first needed."""
+        """Return the session that all users of this TTL share, opening it if necessary."""
         loop = self._link.loop  # Forgets the sessions of an event loop that has ended.
         session = self._shared.get(ttl)
         if session is not None and session.alive:
@@ -332,7 +331,7 @@ class Sessions:
         return await asyncio.shield(opening)
 
     async def close(self, within: float) -> None:
-        """End every session of this client; gives up after ``within`` seconds."""
+        """End every session of this client, waiting at most ``within`` seconds."""
         openings = [task for task in self._openings.values() if not task.done()]
         for task in openings:
             task.cancel()

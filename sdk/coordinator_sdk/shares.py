@@ -1,4 +1,4 @@
-"""Shares of work: which of some numbered parts belong to this process now."""
+"""Shares: divide numbered parts of some work among processes, and rebalance as they change."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ if TYPE_CHECKING:
 __all__ = ["OwnParts", "Share"]
 
 RETRY_SECONDS = 0.5
-"""Pause after something failed that will pass."""
+"""Pause before retrying after a transient error."""
 
 
 @lru_cache(maxsize=2)
 def division(parts: int, members: int) -> tuple[frozenset[int], ...]:
-    """Divide numbered parts between members: equally, and so that few move when one comes or goes.
+    """Divide numbered parts evenly among members, so that few move when the membership changes.
 
-    Each further member takes its share from those who have the most. So one more moves no part
-    between the others, and one that goes moves its own parts and those of the last member. All
-    clients work it out for themselves, so all have to come to the same.
+    Each additional member takes its share from the members that have the most. So a join moves no
+    part between the other members, and a leave moves only the leaver's parts and those of the last
+    member. Every client computes this itself, so all must get the same result.
 
     Returns:
-        The parts of each member by rank; members beyond the number of parts have none.
+        The parts of each member, by rank; members beyond the number of parts get none.
     """
     shares = [list(range(parts))]
     sizes = [(-parts, 0)]
@@ -51,10 +51,10 @@ def division(parts: int, members: int) -> tuple[frozenset[int], ...]:
 
 
 class OwnParts(dict[int, Lock]):
-    """The parts that this process has, by number, each with the lock that proves it.
+    """The parts that this process owns: maps each part's number to its lock.
 
     Attributes:
-        changed: Set when there are other parts: one was lost, has to go or has come.
+        changed: Set when this set is out of date: a part was lost, must be given up, or was added.
     """
 
     def __init__(self, parts: dict[int, Any]) -> None:
@@ -63,7 +63,7 @@ class OwnParts(dict[int, Lock]):
 
 
 class _ShareMember(GroupMember):
-    """The membership behind a share; tells of everything that happens to it."""
+    """The group membership behind a share; calls ``on_change`` after every update."""
 
     on_change: Callable[[], None]
 
@@ -73,7 +73,7 @@ class _ShareMember(GroupMember):
 
 
 class _PartLock(Lock):
-    """The lock of one part; tells of everything that happens to it."""
+    """The lock of one part; calls ``on_change`` after every update."""
 
     on_change: Callable[[], None]
 
@@ -87,7 +87,7 @@ class _PartLock(Lock):
 
 
 class _Holdings:
-    """What a process has of the parts, what it waits for, and what it was told last."""
+    """The state of a share: the parts held, those waited for, and the set yielded last."""
 
     def __init__(self, groups: Grants[Any], name: str, parts: int, ttl: float, reason: str) -> None:
         self.closed = asyncio.Event()
@@ -105,13 +105,13 @@ class _Holdings:
         self._is_joining = False
         self._failure: CoordinatorError | None = None
 
-    # ------------------------------------------------------------- what the next set is
+    # ------------------------------------------------------------- computing the next set
 
     async def next(self) -> OwnParts:
-        """Give up what has left the last set, and wait for another one.
+        """Release the parts that the last set dropped, and wait for the next set.
 
         Raises:
-            StopAsyncIteration: It was closed.
+            StopAsyncIteration: The share was closed.
         """
         leaving, self._leaving = self._leaving, []
         await asyncio.shield(self._release(leaving))
@@ -125,7 +125,7 @@ class _Holdings:
             if self.closed.is_set():
                 break
             if last is not None and not wanted.issuperset(last):
-                # Others wait for it: have the work on it ended before asking for more.
+                # Others wait for these parts: have the caller stop working on them first.
                 return self._publish({number: last[number] for number in wanted & last.keys()})
             await self._request_parts(wanted)
             if self.closed.is_set():
@@ -138,7 +138,7 @@ class _Holdings:
                 if is_due or last is None or held.keys() != last.keys():
                     return self._publish(held)
             await self._change.wait()
-        await self.close()  # What this step has taken meanwhile.
+        await self.close()  # Release what this iteration has acquired meanwhile.
         raise StopAsyncIteration
 
     def _publish(self, parts: dict[int, Any]) -> OwnParts:
@@ -149,7 +149,7 @@ class _Holdings:
         return self._published
 
     def _on_change(self) -> None:
-        """Something has happened; see whether the last set still is the right one."""
+        """Wake `next`, and mark the last set as changed if it is out of date."""
         self._change.set()
         last, member = self._published, self._member
         if last is not None and not last.changed.is_set():
@@ -163,7 +163,7 @@ class _Holdings:
         return division(self._count, state.members)[state.rank] if state.generation else frozenset()
 
     async def _join_and_assign(self) -> frozenset[int]:
-        """Tell which parts this process should have; joins the others if it has to."""
+        """Return the parts that this process should own, joining the group first if necessary."""
         while not self._member.held and not self.closed.is_set():
             self._is_joining = True
             try:
@@ -176,10 +176,10 @@ class _Holdings:
                 self._is_joining = False
         return self._assigned_parts()
 
-    # ------------------------------------------------------------- taking and giving back
+    # ------------------------------------------------------------- acquiring and releasing
 
     async def _request_parts(self, wanted: frozenset[int]) -> None:
-        """Queue for the parts that this process should have, and for no others."""
+        """Queue for the wanted parts, and give up all others."""
         unwanted = [self._parts.pop(number) for number in self._parts.keys() - wanted]
         await asyncio.shield(self._release(unwanted))
         for number in sorted(wanted - self._parts.keys()):
@@ -206,7 +206,7 @@ class _Holdings:
             self._on_change()
 
     async def _release(self, parts: list[_PartLock]) -> None:
-        """Let the next owner have some parts, or stop waiting for them."""
+        """Release these parts, or stop waiting for them."""
         tasks = [self._tasks[part] for part in parts if part in self._tasks]
         for task in tasks:
             task.cancel()
@@ -215,22 +215,22 @@ class _Holdings:
         await asyncio.gather(*held, return_exceptions=True)
 
     async def close(self) -> None:
-        """Give everything back, and leave the others."""
+        """Release all parts, and leave the group."""
         self.closed.set()
         async with self._closing:
             parts = [*self._leaving, *self._parts.values()]
             self._leaving, self._parts = [], {}
             self._on_change()
             await self._release(parts)
-            if self._member.held and not self._is_joining:  # Else the step that joins leaves.
+            if self._member.held and not self._is_joining:  # Otherwise `next` leaves after joining.
                 await self._member._release()
 
 
 class Share(Unused):
-    """The parts of this process, whole, after every change; made by `Groups.share`.
+    """Yields all parts of this process after every change; created by `Groups.share`.
 
-    Use it in ``async for``. Parts are given back when it is closed: at the end of ``async with``,
-    by `close`, or when the iterator is dropped.
+    Use it in ``async for``. The parts are released when it is closed: at the end of ``async with``,
+    by `close`, or when the iterator is garbage collected.
     """
 
     def __init__(self, groups: Grants[Any], name: str, parts: int, ttl: float, reason: str) -> None:
@@ -250,11 +250,11 @@ class Share(Unused):
         return self
 
     async def open(self) -> Self:
-        """Do nothing yet: the first step of the iteration joins the others."""
+        """Do nothing: the first iteration joins the group."""
         return self
 
     async def close(self) -> None:
-        """Give all parts back, and leave the others."""
+        """Release all parts, and leave the group."""
         await self._holdings.close()
 
     async def __aenter__(self) -> Self:

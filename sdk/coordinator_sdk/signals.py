@@ -1,4 +1,4 @@
-"""Signals, and requests that somebody answers: what passes through topics without being kept."""
+"""Signals and request-reply: messages that pass through topics without being stored."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ __all__ = ["Listener", "Question", "Questions"]
 _log = logging.getLogger("coordinator_sdk")
 
 GRACE_SECONDS = 1.0
-"""How much longer than the cluster the client itself waits for an answer."""
+"""How long the client waits for an answer beyond the timeout that the cluster enforces."""
 
 
 class SignalStream(ClientStream[TopicSignal]):
     """The signals of the topics that match a pattern.
 
     Attributes:
-        lost: How many were lost as their reader was too slow.
+        lost: The number of signals dropped because the reader was too slow.
     """
 
     def __init__(self, body: TopicListen) -> None:
@@ -69,7 +69,7 @@ class SignalStream(ClientStream[TopicSignal]):
 
 
 class Listener(Reader[TopicSignal]):
-    """The signals that are sent while somebody listens; made by `Topics.listen`."""
+    """An iterator over the signals sent while it is open; created by `Topics.listen`."""
 
     _stream: SignalStream
 
@@ -78,12 +78,12 @@ class Listener(Reader[TopicSignal]):
 
     @property
     def lost(self) -> int:
-        """How many signals were lost here, as they came faster than they were read."""
+        """The number of signals dropped because they arrived faster than they were read."""
         return self._stream.lost
 
 
 class QuestionStream(ClientStream[tuple[TopicQuestion, float]]):
-    """The requests of the topics that match a pattern, each with when its caller gives up."""
+    """The requests of the topics that match a pattern, each with its caller's deadline."""
 
     def __init__(self, body: TopicServe) -> None:
         super().__init__()
@@ -102,15 +102,15 @@ class QuestionStream(ClientStream[tuple[TopicQuestion, float]]):
 
 
 class Question:
-    """A request that somebody waits for the answer to; `Questions` gives them.
+    """A request whose caller is waiting for an answer; yielded by `Questions`.
 
-    The end of its ``async with`` answers it, if nothing else has: with nothing if the body has come
-    to its end, and with the error if it raises one.
+    If it is still unanswered at the end of its ``async with``, it is answered then: with an empty
+    payload, or with the error if the body raised.
 
     Attributes:
         topic: Name of the topic.
-        payload: What is asked.
-        headers: Beside it.
+        payload: The content of the request.
+        headers: Its metadata.
     """
 
     def __init__(
@@ -127,25 +127,25 @@ class Question:
 
     @property
     def remaining(self) -> float:
-        """For how many seconds more its caller waits; 0 if nobody does any more."""
+        """Seconds until the caller gives up; 0 if it already has."""
         return max(0.0, self._deadline - now())
 
     @property
     def answered(self) -> bool:
-        """Whether it has its answer."""
+        """Whether it has been answered."""
         return self._is_answered
 
     async def reply(
         self, payload: Bytes = b"", *, headers: Mapping[str, str] | None = None
     ) -> None:
-        """Answer it; nothing happens if its caller waits no more.
+        """Send the answer; nothing is sent if the caller has given up.
 
         Args:
             payload: The answer; text is encoded as UTF-8.
-            headers: Facts about it, text to text.
+            headers: Metadata of the answer, as text keys and values.
 
         Raises:
-            NotHeld: It has its answer.
+            NotHeld: It has already been answered.
         """
         answer = self._make_reply(
             payload=to_bytes(payload, "payload"), headers=facts(headers, "headers")
@@ -153,13 +153,13 @@ class Question:
         await self._send(answer)
 
     async def fail(self, reason: str) -> None:
-        """Tell its caller why there is no answer, who gets `AnswerFailed`.
+        """Answer with an error; the caller gets `AnswerFailed`.
 
         Args:
-            reason: Why.
+            reason: The text of the error.
 
         Raises:
-            NotHeld: It has its answer.
+            NotHeld: It has already been answered.
         """
         await self._send(self._make_reply(error=reason or "no reason was given"))
 
@@ -174,7 +174,7 @@ class Question:
             try:
                 await self._link.call_once(answer, remaining + GRACE_SECONDS)
             except (ConnectFailed, ConnectionLost):
-                pass  # The caller was told so.
+                pass  # The cluster reports the broken connection to the caller.
         self._is_answered = True
 
     async def __aenter__(self) -> Self:
@@ -191,14 +191,14 @@ class Question:
             self._abandon(error)
 
     def _abandon(self, error: BaseException | None) -> None:
-        """Tell its caller of an error, without waiting for anything."""
+        """Report an error to the caller, without waiting for a confirmation."""
         if not self._is_answered:
             self._is_answered = True
             text = text_of(error) if isinstance(error, Exception) else "the work was stopped"
             self._link.send_and_forget(self._make_reply(error=text), GRACE_SECONDS)
 
     def _pass_on(self) -> None:
-        """Let somebody else answer it."""
+        """Return it to the cluster for another server to answer."""
         self._is_answered = True
         self._link.send_and_forget(self._make_reply(is_unused=True), GRACE_SECONDS)
 
@@ -207,11 +207,11 @@ class Question:
 
 
 class Questions(Reader[Question]):
-    """The requests that this process gets to answer; made by `Topics.serve`.
+    """An iterator over the requests for this process to answer; created by `Topics.serve`.
 
-    Every request goes to one of those who serve its topic. At the end of ``async with`` those that
-    nobody has looked at go to the others; if its body raises an error, whoever waits for the
-    request at hand gets that.
+    Each request goes to one of the servers of its topic. At the end of ``async with``, unread
+    requests go to the other servers. If the body raises, the caller of the current request gets
+    that error.
     """
 
     _stream: QuestionStream
@@ -235,14 +235,14 @@ class Questions(Reader[Question]):
     async def handle(
         self, function: Callable[[Question], Awaitable[Bytes | None]], *, workers: int = 1
     ) -> None:
-        """Answer each request with what a function gives, until the caller is cancelled.
+        """Answer each request with the result of a function, until the caller is cancelled.
 
-        If the function raises, the error is logged, whoever asked gets `AnswerFailed` with its
+        If the function raises, the error is logged, the requester gets `AnswerFailed` with its
         text, and the next request is handled.
 
         Args:
-            function: An asynchronous function that takes a `Question`, and gives the answer.
-            workers: How many requests are handled at the same time.
+            function: An asynchronous function that takes a `Question` and returns the answer.
+            workers: Number of requests handled concurrently.
 
         Raises:
             InvalidRequest: The function is not asynchronous.
@@ -276,7 +276,7 @@ class Questions(Reader[Question]):
         _log.warning("a request in %r failed: %s", question.topic, text_of(error), exc_info=error)
 
     async def close(self) -> None:
-        """Serve no more; requests that nobody has looked at go to others who serve the topic."""
+        """Stop serving; unread requests go to the topic's other servers."""
         unread, items = [], self._stream.items
         while items:
             unread.append(self._question(*items.popleft()))
@@ -296,20 +296,21 @@ class Questions(Reader[Question]):
 
 
 class SignalCalls(ClientPart):
-    """How `Client.topics` sends what nobody keeps."""
+    """Provides signals and request-reply for `Client.topics`."""
 
     async def signal(
         self, topic: str, payload: Bytes = b"", *, headers: Mapping[str, str] | None = None
     ) -> None:
-        """Send a signal to everybody who listens at this moment; it is kept nowhere.
+        """Send a signal to all current listeners, without storing it.
 
-        It arrives at most once: whoever is away, or too slow, does not get it. Signals are quick,
-        and meant for what the next one makes obsolete. What must arrive is for `Topics.publish`.
+        Delivery is at most once: a listener that is disconnected or too slow misses it. Signals are
+        fast, and suit updates that the next one makes obsolete. For messages that must arrive, use
+        `Topics.publish`.
 
         Args:
-            topic: Name of the topic. Those who subscribe to its messages get no signals.
+            topic: Name of the topic. Subscribers to its messages do not get signals.
             payload: The signal; text is encoded as UTF-8.
-            headers: Facts about it, text to text.
+            headers: Metadata of the signal, as text keys and values.
 
         Raises:
             ConnectionLost: No answer came; it may have been sent.
@@ -318,7 +319,7 @@ class SignalCalls(ClientPart):
         await self._link.call_once(SignalSend(self._namespace, topic, payload, headers))
 
     def listen(self, pattern: str, *, name: str = "", credit: int = CREDIT_ITEMS) -> Listener:
-        """Get the signals that are sent while this listens.
+        """Receive the signals that are sent from now on.
 
         Example::
 
@@ -329,12 +330,12 @@ class SignalCalls(ClientPart):
         Args:
             pattern: Name or pattern of the topics.
             name: Shown to operators.
-            credit: How many signals may wait for the reader. More are lost, and `Listener.lost`
-                tells how many.
+            credit: How many signals may be buffered for the reader. Further ones are dropped, and
+                counted in `Listener.lost`.
 
         Returns:
-            An asynchronous iterator of signals, those of one sender in their order. It goes on by
-            itself after a broken connection, without what was sent meanwhile.
+            An asynchronous iterator of signals, in order for each sender. It resumes automatically
+            after a broken connection, and misses what was sent meanwhile.
         """
         check_whole(credit, "credit")
         body = TopicListen(self._namespace, pattern, credit, name)
@@ -348,21 +349,21 @@ class SignalCalls(ClientPart):
         timeout: float = 5.0,
         headers: Mapping[str, str] | None = None,
     ) -> TopicAnswer:
-        """Ask whoever serves a topic, and wait for the answer.
+        """Send a request to a server of a topic, and wait for the answer.
 
-        One of all those who serve it gets the request, once: it is never sent again.
+        One of the topic's servers gets the request, at most once: it is never resent.
 
         Args:
             topic: Name of the topic.
-            payload: What is asked; text is encoded as UTF-8.
-            timeout: For how many seconds to wait, an hour at most.
-            headers: Facts about it, text to text.
+            payload: The content of the request; text is encoded as UTF-8.
+            timeout: Seconds to wait, at most an hour.
+            headers: Metadata of the request, as text keys and values.
 
         Raises:
-            NotServed: Nobody serves the topic; told at once.
-            AnswerFailed: Whoever served it raised an error.
-            AnswerTimeout: No answer came in time; somebody may still be at it.
-            OutcomeUnknown: A connection broke, or whoever served it has gone: it may have been
+            NotServed: The topic has no server; raised at once.
+            AnswerFailed: The server raised an error.
+            AnswerTimeout: No answer came in time; the server may still be working on it.
+            OutcomeUnknown: A connection broke, or the server has gone; the request may have been
                 handled.
         """
         check_seconds(timeout, "timeout")
@@ -381,7 +382,7 @@ class SignalCalls(ClientPart):
             raise kind(f"{error}; the request may have been handled") from error
 
     def serve(self, pattern: str, *, name: str = "", credit: int = CREDIT_ITEMS) -> Questions:
-        """Answer the requests of topics, together with all others who serve them.
+        """Answer the requests of topics, sharing them with the topics' other servers.
 
         Example::
 
@@ -392,7 +393,7 @@ class SignalCalls(ClientPart):
         Args:
             pattern: Name or pattern of the topics.
             name: Shown to operators.
-            credit: How many requests may wait here for the reader.
+            credit: How many requests may be buffered for the reader.
 
         Returns:
             An asynchronous iterator of requests; `Questions.handle` calls a function for each.

@@ -1,4 +1,4 @@
-"""The client without ``await``: the same names, for ordinary threads.
+"""The synchronous client: the same names as the asynchronous one, for ordinary threads.
 
 Example::
 
@@ -8,9 +8,9 @@ Example::
         with client.locks.lock("nightly-report", timeout=5) as lock:
             client.kv.put("reports/last", b"...", guard=lock)
 
-A thin wrapper around the asynchronous client, which runs in one background thread. A thread
-cannot be interrupted from outside: a body learns that its lock is lost from `Lock.check` or
-`Lock.lost`, at a guarded write, or at the end of its ``with``, which raises `LockLost`.
+It is a thin wrapper around the asynchronous client, which runs in one background thread. A thread
+cannot be cancelled, so a body learns that its lock is lost from `Lock.check` or `Lock.lost`, from a
+guarded write, or at the end of its ``with``, which raises `LockLost`.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ class Registration(OpenedWrapper[_services.Registration]):
 
 
 class _HeldWrapper(SyncWrapper[HeldT], Generic[HeldT]):
-    """What is held with a fencing token: locks, permits, leaderships, runs."""
+    """Wraps something that is held with a fencing token: a lock, permits, a leadership, a run."""
 
     name = Attribute(str)
     token = Attribute(int)
@@ -176,12 +176,12 @@ class _HeldWrapper(SyncWrapper[HeldT], Generic[HeldT]):
     check = in_loop(_Held.check)
 
     def guard(self) -> Guard:
-        """The proof that it is held, for `KV.put` and other writes."""
+        """Return the proof that it is held, for `KV.put` and other writes."""
         return self._inner.guard()
 
 
 class _GrantWrapper(_HeldWrapper[GrantT], EnteredWrapper[GrantT], Generic[GrantT]):
-    """What is waited for in a queue, and held by a ``with``."""
+    """Wraps something that is waited for in a queue, and held by a ``with``."""
 
     owner = Attribute(str)
     position = Attribute(int)
@@ -197,7 +197,7 @@ class _GrantWrapper(_HeldWrapper[GrantT], EnteredWrapper[GrantT], Generic[GrantT
 
 
 class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
-    """What the wrappers of locks and of permits have in common."""
+    """The acquire and release methods that locks and semaphores share."""
 
     release = blocking(_locks._Acquirable.release, must_finish=True)
 
@@ -214,7 +214,7 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
         )
 
     def __call__(self, function: FunctionT) -> FunctionT:
-        """Decorate a function, each call of which takes it anew, in whichever thread."""
+        """Decorate a function so that each call, in any thread, acquires and releases it."""
         return wrap_in_with(self._new_for_call, function, self._inner._full_name)
 
     def _new_for_call(self) -> Self:
@@ -223,7 +223,7 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
 
 
 class LeaveRequest(Signal):
-    """Whether a holder is asked to leave: true once it is; ``reason`` tells why."""
+    """An event that is set, and true, while the holder is asked to leave; ``reason`` says why."""
 
     reason = Attribute(str)
 
@@ -232,7 +232,7 @@ class LeaveRequest(Signal):
 
 
 class _Replaceable(_GrantWrapper[GrantT], Generic[GrantT]):
-    """What can be handed over: locks and leaderships."""
+    """Wraps something that can be handed over: a lock or a leadership."""
 
     @property
     @explained_by(_elections.Leadership.asked_to_leave)
@@ -243,14 +243,15 @@ class _Replaceable(_GrantWrapper[GrantT], Generic[GrantT]):
 
 
 class Lock(_Acquirable[_locks.Lock], _Replaceable[_locks.Lock]):
-    """A lock that one owner in the whole cluster holds at a time, or several share.
+    """A cluster-wide lock, held by one owner at a time or shared by several.
 
-    Made by `Locks.lock`. Use it in ``with``: it is taken at the start and given back at the end,
-    whatever happens in between. Waiters are served in the order in which they asked.
+    Create one with `Locks.lock` and use it in ``with``: it is acquired on entry and released on
+    exit, whatever happens in between. The lock is fair: waiters get it in the order in which they
+    asked.
 
-    A lock can be lost while its holder works, for the same reasons as in `coordinator_sdk.Lock`.
-    The body learns that from `check`, from `lost`, or at a write with ``guard=lock``, which the
-    cluster refuses then; the end of the ``with`` raises `LockLost`.
+    It can be lost while you hold it, for the same reasons as a `coordinator_sdk.Lock`. The body
+    learns that from `check`, from `lost`, or when the cluster refuses a write with ``guard=lock``;
+    the end of the ``with`` raises `LockLost`.
     """
 
     shared = Attribute(bool)
@@ -275,7 +276,7 @@ class LockSet(Lock):
     names = Attribute(tuple[str, ...])
 
     def __getitem__(self, name: str) -> Guard:
-        """The proof that one of the locks is held, for `KV.put` and other writes."""
+        """Return the guard of one of the locks, for `KV.put` and other writes."""
         inner: Any = self._inner
         guard: Guard = inner[name]
         return guard
@@ -290,14 +291,14 @@ class Semaphore(_Acquirable[_locks.Semaphore]):
 
 
 class Leadership(_Replaceable[_elections.Leadership]):
-    """A term of leadership; made by `Elections.lead`.
+    """A term of leadership; created by `Elections.lead`.
 
-    Use it in ``with``: the process stands for election at the start, leads in the body, and resigns
-    at the end. The other candidates wait, and the first of them leads when the term ends. The
-    leader proclaims a value, such as its address, which everybody can read and observe.
+    Use it in ``with``: the process campaigns on entry, leads in the body, and resigns on exit. The
+    other candidates wait, and the first of them takes over when the term ends. The leader proclaims
+    a value, such as its address, which any client can read and observe.
 
-    A term can end while the leader works, as a `Lock` can be lost. The body learns that from
-    `check`, from `lost`, or at a write with ``guard=term``; the end of the ``with`` raises
+    Leadership can be lost like a `Lock`. The body learns that from `check`, from `lost`, or when
+    the cluster refuses a write with ``guard=term``; the end of the ``with`` raises
     `LeadershipLost`.
     """
 
@@ -312,14 +313,14 @@ class Leadership(_Replaceable[_elections.Leadership]):
 
 
 class GroupMember(_GrantWrapper[_groups.GroupMember]):
-    """A member of a group; made by `Groups.join`.
+    """A member of a group; created by `Groups.join`.
 
-    Use it in ``with``: it joins at the start, waits until the group is whole, and leaves at the
-    end. All members then have one `generation`, and each has a `rank` of its own.
+    Use it in ``with``: on entry it joins and waits until the group is complete, and on exit it
+    leaves. All members then share one `generation`, and each has its own `rank`.
 
-    When the members are not the same any more, `changed` is set, and every barrier of the
-    generation raises `GenerationChanged`; `regroup` goes on with the members there are. A member
-    can be lost as a `Lock` can; then the end of the ``with`` raises `MembershipLost`.
+    When the membership changes, `changed` is set, and every barrier of the generation raises
+    `GenerationChanged`; call `regroup` to continue with the current members. A membership can be
+    lost like a `Lock`; the end of the ``with`` then raises `MembershipLost`.
     """
 
     rank = Attribute(int)
@@ -357,10 +358,10 @@ class Share(SyncIterator[OwnParts]):
 
 
 class ScheduledRun(_HeldWrapper[_schedules.ScheduledRun]):
-    """One run of a schedule, as its function gets it.
+    """One run of a schedule; passed to its function.
 
-    Pass ``guard=run`` to writes that belong to the run: the cluster refuses them once the run is
-    lost, because the process stood still or was cut off for longer than the TTL.
+    Pass ``guard=run`` to the run's writes: the cluster refuses them once the run is lost, which
+    happens if the process is paused or disconnected for longer than the TTL.
     """
 
     planned = Attribute(datetime)
@@ -370,11 +371,10 @@ class ScheduledRun(_HeldWrapper[_schedules.ScheduledRun]):
 
 
 class Run(_HeldWrapper[_jobs.Run], EnteredWrapper[_jobs.Run]):
-    """A run of a job, as the function that does the work gets it.
+    """A run of a job; passed to the function that does the work.
 
-    Pass ``guard=run`` to writes that belong to the job: the cluster refuses them once another
-    process has taken the job over, because this one stood still or was cut off for longer than the
-    TTL.
+    Pass ``guard=run`` to the job's writes: the cluster refuses them once another process has taken
+    the job over, which happens if this one is paused or disconnected for longer than the TTL.
     """
 
     def _block(self) -> WithBlock:
@@ -390,17 +390,18 @@ class Used(EnteredWrapper[_limits.Used]):
 
 
 class Budget(EnteredWrapper[_limits.Budget]):
-    """What all clients together may use, such as tokens of a model or calls of an API.
+    """A rate-limited resource that all clients share, such as model tokens or API calls.
 
-    Made by `RateLimits.rate`. Any number of threads can use one object. The units that a thread
-    takes are gone for everybody, and come back with time. Whoever asks first is served first.
+    Created by `RateLimits.rate`. Any number of threads can use one object. Units that a thread
+    takes are deducted for all clients, and refill over time. Waiters are served in the order in
+    which they asked.
     """
 
     name = Attribute(str)
     take = creating(_limits.Budget.take, Used)
 
     def __call__(self, function: FunctionT) -> FunctionT:
-        """Decorate a function, each call of which takes one unit."""
+        """Decorate a function so that each call takes one unit."""
         return wrap_in_with(lambda: self, function, f"limit {self.name!r}")
 
 
@@ -434,15 +435,15 @@ class Subscription(SyncStream[TopicMessage]):
 
     @property
     def gaps(self) -> list[TopicGap]:
-        """The last gaps that were passed over, with ``on_gap="continue"``."""
+        """The most recent gaps that were skipped, with ``on_gap="continue"``."""
         return list(self._read("gaps"))
 
 
 class Cache(OpenableWrapper[_cache.Cache]):
-    """A local copy of keys and instances, always as they were at one revision.
+    """A local copy of keys and instances that is always consistent at one revision.
 
-    Made by `Client.cache`; used in ``with``. Reading sends nothing, does not wait for the client's
-    thread, and goes on while the cluster is away.
+    Create one with `Client.cache` and use it in ``with``. Reads send nothing, do not wait for the
+    client's thread, and keep working while the cluster is unreachable.
     """
 
     restarts = Attribute(int)
@@ -459,12 +460,12 @@ class Cache(OpenableWrapper[_cache.Cache]):
 
     @property
     def revision(self) -> int:
-        """The revision that everything in the copy is of."""
+        """The revision at which the copy is consistent."""
         return self._inner.revision
 
     @property
     def age(self) -> float:
-        """Seconds since the cluster last confirmed that the copy lacks nothing."""
+        """Seconds since the cluster last confirmed that the copy is up to date."""
         return self._inner.age
 
     @property
@@ -575,12 +576,12 @@ class Jobs(SyncWrapper[_jobs.Jobs], covers=_jobs.Jobs):
         timeout: float | None = None,
         ttl: float = DEFAULT_TTL,
     ) -> Any:
-        """Have one process of all run a job, and give its outcome to everybody who asks.
+        """Run a job in one of many processes, and return its outcome to every caller.
 
-        Whoever asks first does the work, in the thread that asks. The others wait, and get what it
-        returned. Once the job is done nobody runs it again, until somebody removes it with
-        `forget`. If the work raises, the next call runs it again. If the run is lost meanwhile, the
-        work goes on to its end, and then `JobLost` is raised.
+        The first caller does the work, in its own thread; the others wait and get its return value.
+        Once the job is done it never runs again, until its outcome is removed with `forget`. If the
+        work raises, the next call runs it again. If the run is lost meanwhile, the work continues
+        to its end, and then `JobLost` is raised.
 
         """
         function = Work(work, is_async=False)
@@ -618,10 +619,10 @@ class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
     @arguments_of(_topics.Topics.handler)
     @explained_by(_topics.Topics.handler)
     def handler(self, *args: Any, **options: Any) -> Callable[[FunctionT], FunctionT]:
-        """Have a function handle the messages of a consumer group while the client is connected.
+        """Register a function to handle a consumer group's messages while the client is connected.
 
-        The function is an ordinary one, and each call runs in a thread of its own. A thread cannot
-        be cancelled: if the message is lost, what the function writes with it does not count.
+        The function is an ordinary one, and each call runs in a new thread. A thread cannot be
+        cancelled: if the message is lost, the writes attached to it are discarded.
 
         """
         wrap = partial(ReceivedMessage, self._portal)
@@ -670,10 +671,10 @@ class Schedules(SyncWrapper[_schedules.Schedules], covers=_schedules.Schedules):
     @arguments_of(_schedules.Schedules.every)
     @explained_by(_schedules.Schedules.every)
     def every(self, *args: Any, **options: Any) -> Callable[[FunctionT], FunctionT]:
-        """Have one process of the whole fleet run a function at each planned time.
+        """Run a function at each planned time, in one process of the whole fleet.
 
-        The function is an ordinary one, and runs in a thread of its own. A thread cannot be
-        cancelled: if the run is lost, the function learns that from `ScheduledRun.check`, or at a
+        The function is an ordinary one, and each run gets a new thread. A thread cannot be
+        cancelled: if the run is lost, the function learns that from `ScheduledRun.check`, or from a
         guarded write.
 
         """
@@ -706,16 +707,16 @@ class Auth(SyncWrapper[_auth.Auth], covers=_auth.Auth):
 
 
 class Client(SyncWrapper[_client.Client]):
-    """A client for ordinary threads; any number of them may share it.
+    """A synchronous client; any number of threads may share it.
 
     Example::
 
         with Client("http://127.0.0.1:2379") as client:
             client.kv.put("greeting", "hello")
 
-    Arguments and attributes are those of `coordinator_sdk.Client`. It connects at its first call,
-    if nobody has done so before. It works in forked children too: each has a connection of its own,
-    and none of the locks and sessions of its parent.
+    Its arguments and attributes are those of `coordinator_sdk.Client`. It connects at the first
+    call unless it is already connected. It also works in forked children: each gets its own
+    connection, and inherits none of the parent's locks and sessions.
     """
 
     @arguments_of(_client.Client.__init__)
@@ -764,7 +765,7 @@ class Client(SyncWrapper[_client.Client]):
         return self._portal.is_closed or self._inner.closed
 
     def connect(self) -> Self:
-        """Connect; does nothing if that has happened already."""
+        """Connect; does nothing if already connected."""
         try:
             self._portal.connect()
         except BaseException:
@@ -792,7 +793,7 @@ class Client(SyncWrapper[_client.Client]):
 
 
 def _make_client(*endpoints: str, **options: Any) -> _client.Client:
-    """Make the asynchronous client behind one of this kind."""
+    """Create the asynchronous client behind a synchronous one."""
     client = _client.Client(*endpoints, **options)
     client._link.entered_by = "with"
     return client

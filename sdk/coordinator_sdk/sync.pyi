@@ -106,15 +106,15 @@ FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
 class Signal:
     """An event of the background loop, such as the loss of a lock."""
     def is_set(self) -> bool:
-        """Whether it has happened."""
+        """Return whether the event is set."""
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait until it happens, for ``timeout`` seconds at most; returns whether it has."""
+        """Wait at most ``timeout`` seconds for the event, and return whether it is set."""
 
 class LiveConfig(Generic[T]):
-    """A document of the configuration, as this process has it; made by `Configuration.follow`.
+    """This process's live copy of a configuration document; created by `Configuration.follow`.
 
-    Any thread may read it, and a forked child follows it by itself, from when it first reads it. It
-    is followed until it or its client is closed.
+    Any thread may read it. A forked child starts following the document itself when it first reads
+    it. The copy is updated until it or its client is closed.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
@@ -142,7 +142,7 @@ class LiveConfig(Generic[T]):
         """Why ``value`` is not the newest document; None if it is."""
     @property
     def on_trial(self) -> bool:
-        """Whether it is the one that only some of the instances have."""
+        """Whether it is a trial version, which only some of the instances get."""
     def reached(self, revision: int, *, timeout: float | None = None) -> None:
         """Wait until a change has arrived in this process.
 
@@ -167,52 +167,54 @@ class LiveConfig(Generic[T]):
         """
     @property
     def value(self) -> T:
-        """The document, as the type that it was asked for with; replaced as a whole."""
+        """The document, as an instance of the requested type; replaced as a whole on a change."""
 
 class Consumer:
-    """The messages that this member of a consumer group gets; made by `Topics.consume`.
+    """An iterator over the messages of one member of a consumer group; created by `Topics.consume`.
 
-    Any number of tasks may read it, in ``for``, at the same time. It goes on by itself after
-    a broken connection and a lost session. At the end of ``with`` it gives back what it has.
+    Any number of tasks may read it concurrently with ``for``. It recovers automatically from
+    a broken connection or a lost session. At the end of ``with`` it returns its unsettled
+    messages to the group.
 
     Attributes:
-        group: The consumer group.
-        gaps: The last messages that retention removed before the group had handled them.
+        group: Name of the consumer group.
+        gaps: The most recent ranges of messages that retention removed before the group had handled
+            them.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> ReceivedMessage: ...
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     @property
     def gaps(self) -> list[TopicGap]:
-        """The last messages that retention removed before the group had handled them."""
+        """The most recent ranges of messages that retention removed before they were handled."""
     @property
     def group(self) -> str:
-        """The consumer group."""
+        """Name of the consumer group."""
     def handle(self, function: Callable[[ReceivedMessage], object], *, workers: int = 1) -> None:
-        """Call a function with each message, for as long as the caller is not cancelled.
+        """Call a function with each message, until the caller is cancelled.
 
-        The function runs in the ``with`` of its message. If it raises, the error is logged,
-        the message goes back to the group, and the next one is handled. The next one also begins
-        while a message that brings nothing with it is being acknowledged.
+        The function runs inside the ``with`` of its message. If it raises, the error is
+        logged, the message returns to the group, and the next one is handled. If a message has no
+        writes attached, the next one starts without waiting for the acknowledgement.
 
         Args:
             function: An ordinary function that takes a `ReceivedMessage`.
-            workers: How many messages are handled at the same time.
+            workers: Number of messages handled concurrently.
 
         Raises:
-            NotFound: Somebody has removed the group.
+            NotFound: The group was removed.
             InvalidRequest: The function is not asynchronous.
         """
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
 
 class Consumers:
-    """Consumer groups; `Client.consumers`. Their members come with `Topics.consume`."""
+    """Administer consumer groups; `Client.consumers`. Members join with `Topics.consume`."""
     def dead_letters(self, name: str) -> builtins.list[DeadLetter]:
-        """Read the messages that nobody of a group could handle, with the reasons.
+        """List a group's dead letters: the messages that could not be handled, with the reasons.
 
         Args:
             name: Name of the group.
@@ -221,14 +223,14 @@ class Consumers:
             NotFound: There is no such group.
         """
     def drop(self, name: str, letters: Iterable[str] | None = None) -> int:
-        """Forget dead letters.
+        """Discard dead letters.
 
         Args:
             name: Name of the group.
-            letters: Their ids; None for all that there are.
+            letters: Their ids; None for all.
 
         Returns:
-            How many there were.
+            The number of dead letters discarded.
 
         Raises:
             NotFound: There is no such group.
@@ -236,11 +238,11 @@ class Consumers:
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> ConsumerGroupInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -255,16 +257,16 @@ class Consumers:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[ConsumerGroupInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
     def positions(self, name: str) -> builtins.list[ConsumerPosition]:
-        """Read how far a group has come with each topic that it has messages of.
+        """Read a group's progress in each topic that it has messages from.
 
         Args:
             name: Name of the group.
@@ -282,14 +284,14 @@ class Consumers:
             NotFound: There is no such group.
         """
     def replay(self, name: str, letters: Iterable[str] | None = None) -> int:
-        """Have dead letters handled again.
+        """Deliver dead letters again.
 
         Args:
             name: Name of the group.
-            letters: Their ids; None for all that there are.
+            letters: Their ids; None for all.
 
         Returns:
-            How many there were.
+            The number of dead letters replayed.
 
         Raises:
             NotFound: There is no such group.
@@ -301,21 +303,21 @@ class Consumers:
         start: Literal["earliest", "latest"] = "earliest",
         since: datetime | timedelta | None = None,
     ) -> ConsumerGroupResult:
-        """Have a group handle messages again that it is through with, or pass over what it lacks.
+        """Move a group's position: back to handle messages again, or forward to skip a backlog.
 
         Example::
 
             client.consumers.rewind("billing", since=timedelta(hours=1))
 
-        Its members go on. What they have at this moment counts no more: others may get it
-        meanwhile, and what it brings with it is refused.
+        Its members keep running, but the messages that they hold become void: others may get them
+        meanwhile, and the writes attached to them are refused.
 
         Args:
             name: Name of the group.
-            start: Where it goes on: ``earliest`` for all messages that there are, ``latest`` for
-                those to come.
-            since: It goes on with what was published at this time, or so long ago, in place of
-                ``start``.
+            start: Where to continue: ``earliest`` for all retained messages, ``latest`` for future
+                ones.
+            since: Instead of ``start``: continue with the messages published at this time, or this
+                long ago.
 
         Raises:
             NotFound: There is no such group.
@@ -334,18 +336,18 @@ class Consumers:
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
     ) -> ConsumerGroupSetResult:
-        """Make a group before it has members, or change how it works.
+        """Create a group before it has members, or change its settings.
 
         Example::
 
             client.consumers.set("billing", "orders.>", start="latest")
             client.consumers.set("billing", hold=False)
 
-        What is left out stays as the group has it. Its members follow at once.
+        Omitted settings keep their values. Changes apply to the members at once.
 
         Args:
             name: Name of the group.
-            pattern: Name or pattern of its topics; a new group needs it.
+            pattern: Name or pattern of its topics; required for a new group.
             ack_within: See `Topics.consume`.
             tries: See `Topics.consume`.
             start: See `Topics.consume`.
@@ -355,56 +357,56 @@ class Consumers:
             hold: See `Topics.consume`.
 
         Returns:
-            What has changed of a group that there was, in words.
+            The settings, with a description of what changed if the group already existed.
 
         Raises:
             NotFound: There is no such group, and no pattern for a new one.
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
 
 class ReceivedMessage:
-    """A message that this member of a consumer group has, and nobody else.
+    """A message that this member of a consumer group holds exclusively.
 
-    Use it in ``with``: at the end the message is acknowledged, together with what `put`,
-    `delete` and `publish` have added to it. If the body raises, it goes back to the group, and
-    comes again. If it is lost meanwhile, the body is cancelled, and `MessageLost` is raised.
+    Use it in ``with``: on exit the message is acknowledged, atomically with the writes
+    attached by `put`, `delete` and `publish`. If the body raises, the message returns to the group
+    and is redelivered. If it is lost meanwhile, the body is cancelled and `MessageLost` is raised.
 
     Attributes:
         topic: The topic that it was published to.
         sequence: Its number in the topic.
-        payload: What was published.
-        headers: Facts about it.
+        payload: Its content.
+        headers: Its metadata.
         published_ms: When it was published, by the cluster's clock.
-        tries: How often a member of the group has begun with it before.
-        token: Its fencing token: when the same message comes again, it has a higher one.
-        lost: Set when it is this member's no more, before it was settled.
+        tries: How often members of the group have started on it before.
+        token: Its fencing token; a redelivery of the same message has a higher one.
+        lost: Set if this member loses it before it is settled.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def ack(self) -> None:
-        """Acknowledge it, with what it brings; ``with`` does so at its end.
+        """Acknowledge the message and apply its writes; ``with`` does this on exit.
 
         Raises:
-            MessageLost: It went back to the group before; nothing that it brings was written.
-            GuardFailed: Something that it brings is guarded by what is not held any more.
+            MessageLost: It had already returned to the group; none of its writes were applied.
+            GuardFailed: The guard of one of its writes is no longer held.
         """
     def delete(self, key: Bytes, *, guard: Guarding | Guard | None = None) -> None:
-        """Delete a key in the revision that acknowledges the message, or not at all."""
+        """Delete a key atomically with the acknowledgement of this message."""
     def extend(self) -> None:
-        """Say that it is still being handled: from now on it has its full time again.
+        """Report that the message is still being handled, which restarts its ``ack_within``.
 
         Raises:
-            MessageLost: It went back to the group before.
+            MessageLost: It had already returned to the group.
         """
     @property
     def headers(self) -> dict[str, str]:
-        """Facts about it."""
+        """Its metadata."""
     @property
     def lost(self) -> Signal:
-        """Set when it is this member's no more, before it was settled."""
+        """Set if this member loses the message before it is settled."""
     @property
     def payload(self) -> bytes:
-        """What was published."""
+        """Its content."""
     def publish(
         self,
         topic: str,
@@ -416,7 +418,7 @@ class ReceivedMessage:
         delay: float = 0,
         at: datetime | None = None,
     ) -> None:
-        """Publish a message in the revision that acknowledges this one, or not at all.
+        """Publish a message atomically with the acknowledgement of this one.
 
         The arguments are those of `Topics.publish`.
         """
@@ -424,29 +426,29 @@ class ReceivedMessage:
     def published_ms(self) -> int:
         """When it was published, by the cluster's clock."""
     def put(self, key: Bytes, value: Bytes, *, guard: Guarding | Guard | None = None) -> None:
-        """Write a key in the revision that acknowledges the message, or not at all.
+        """Write a key atomically with the acknowledgement of this message.
 
-        What was said last about a key counts.
+        The last `put` or `delete` of a key wins.
         """
     def reject(self, reason: str) -> None:
-        """Make it a dead letter, which nobody tries again until somebody replays it.
+        """Make the message a dead letter; it is not tried again unless it is replayed.
 
         Args:
-            reason: Why; people read it beside the dead letter.
+            reason: Explanation, shown with the dead letter.
 
         Raises:
-            MessageLost: It went back to the group before.
+            MessageLost: It had already returned to the group.
             InvalidRequest: The reason is longer than 1,024 bytes.
         """
     def retry(self, *, delay: float = 0, reason: str = "") -> None:
-        """Give it back, to come again; it counts as a try.
+        """Return the message to the group for redelivery; this counts as a try.
 
         Args:
-            delay: Seconds after which it comes again, at the earliest.
-            reason: Why; people read it beside a dead letter.
+            delay: Minimum seconds before it is redelivered.
+            reason: Explanation, shown if it becomes a dead letter.
 
         Raises:
-            MessageLost: It went back to the group before.
+            MessageLost: It had already returned to the group.
             InvalidRequest: The delay is longer than 31 days, or the reason than 1,024 bytes.
         """
     @property
@@ -454,122 +456,122 @@ class ReceivedMessage:
         """Its number in the topic."""
     @property
     def token(self) -> int:
-        """Its fencing token: when the same message comes again, it has a higher one."""
+        """Its fencing token; a redelivery of the same message has a higher one."""
     @property
     def topic(self) -> str:
         """The topic that it was published to."""
     @property
     def tries(self) -> int:
-        """How often a member of the group has begun with it before."""
+        """How often members of the group have started on it before."""
 
 class Listener:
-    """The signals that are sent while somebody listens; made by `Topics.listen`."""
+    """An iterator over the signals sent while it is open; created by `Topics.listen`."""
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> TopicSignal: ...
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     @property
     def closed(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the stream has ended."""
     @property
     def lost(self) -> int:
-        """How many signals were lost here, as they came faster than they were read."""
+        """The number of signals dropped because they arrived faster than they were read."""
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
     @property
     def resumes(self) -> int:
-        """How often the stream was opened again after a broken connection."""
+        """How often the stream was reopened after a broken connection."""
     @property
     def stands_still(self) -> bool:
-        """Whether nothing can come now: there is no connection, or the member has no leader."""
+        """Whether the stream is stalled: there is no connection, or the member has no leader."""
 
 class Question:
-    """A request that somebody waits for the answer to; `Questions` gives them.
+    """A request whose caller is waiting for an answer; yielded by `Questions`.
 
-    The end of its ``with`` answers it, if nothing else has: with nothing if the body has come
-    to its end, and with the error if it raises one.
+    If it is still unanswered at the end of its ``with``, it is answered then: with an empty
+    payload, or with the error if the body raised.
 
     Attributes:
         topic: Name of the topic.
-        payload: What is asked.
-        headers: Beside it.
+        payload: The content of the request.
+        headers: Its metadata.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     @property
     def answered(self) -> bool:
-        """Whether it has its answer."""
+        """Whether it has been answered."""
     def fail(self, reason: str) -> None:
-        """Tell its caller why there is no answer, who gets `AnswerFailed`.
+        """Answer with an error; the caller gets `AnswerFailed`.
 
         Args:
-            reason: Why.
+            reason: The text of the error.
 
         Raises:
-            NotHeld: It has its answer.
+            NotHeld: It has already been answered.
         """
     @property
     def headers(self) -> dict[str, str]:
-        """Beside it."""
+        """Its metadata."""
     @property
     def payload(self) -> bytes:
-        """What is asked."""
+        """The content of the request."""
     @property
     def remaining(self) -> float:
-        """For how many seconds more its caller waits; 0 if nobody does any more."""
+        """Seconds until the caller gives up; 0 if it already has."""
     def reply(self, payload: Bytes = b"", *, headers: Mapping[str, str] | None = None) -> None:
-        """Answer it; nothing happens if its caller waits no more.
+        """Send the answer; nothing is sent if the caller has given up.
 
         Args:
             payload: The answer; text is encoded as UTF-8.
-            headers: Facts about it, text to text.
+            headers: Metadata of the answer, as text keys and values.
 
         Raises:
-            NotHeld: It has its answer.
+            NotHeld: It has already been answered.
         """
     @property
     def topic(self) -> str:
         """Name of the topic."""
 
 class Questions:
-    """The requests that this process gets to answer; made by `Topics.serve`.
+    """An iterator over the requests for this process to answer; created by `Topics.serve`.
 
-    Every request goes to one of those who serve its topic. At the end of ``with`` those that
-    nobody has looked at go to the others; if its body raises an error, whoever waits for the
-    request at hand gets that.
+    Each request goes to one of the servers of its topic. At the end of ``with``, unread
+    requests go to the other servers. If the body raises, the caller of the current request gets
+    that error.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> Question: ...
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     @property
     def closed(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the stream has ended."""
     def handle(self, function: Callable[[Question], Bytes | None], *, workers: int = 1) -> None:
-        """Answer each request with what a function gives, until the caller is cancelled.
+        """Answer each request with the result of a function, until the caller is cancelled.
 
-        If the function raises, the error is logged, whoever asked gets `AnswerFailed` with its
+        If the function raises, the error is logged, the requester gets `AnswerFailed` with its
         text, and the next request is handled.
 
         Args:
-            function: An ordinary function that takes a `Question`, and gives the answer.
-            workers: How many requests are handled at the same time.
+            function: An ordinary function that takes a `Question` and returns the answer.
+            workers: Number of requests handled concurrently.
 
         Raises:
             InvalidRequest: The function is not asynchronous.
         """
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
     @property
     def resumes(self) -> int:
-        """How often the stream was opened again after a broken connection."""
+        """How often the stream was reopened after a broken connection."""
     @property
     def stands_still(self) -> bool:
-        """Whether nothing can come now: there is no connection, or the member has no leader."""
+        """Whether the stream is stalled: there is no connection, or the member has no leader."""
 
 class Session:
     """A session of this client, kept alive in the background.
@@ -577,17 +579,17 @@ class Session:
     Attributes:
         id: Its id.
         lost: Set when the session is lost.
-        is_ended: Whether it was closed, or the cluster has said that it has ended.
+        is_ended: Whether it was closed, or the cluster has reported its end.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     @property
     def alive(self) -> bool:
-        """Whether the session is alive for certain at this moment."""
+        """Whether the session is certainly alive at this moment."""
     def close(self) -> None:
-        """End the session: what hangs on it is released at once.
+        """End the session, and release everything attached to it at once.
 
-        Does nothing if it has ended already. Without an answer within 5 s it ends with its TTL.
+        Does nothing if it has already ended. Without an answer within 5 s, it expires with its TTL.
 
         Raises:
             OutcomeUnknown: No answer came.
@@ -597,13 +599,13 @@ class Session:
         """Its id."""
     @property
     def is_ended(self) -> bool:
-        """Whether it was closed, or the cluster has said that it has ended."""
+        """Whether it was closed, or the cluster has reported its end."""
     @property
     def lost(self) -> Signal:
         """Set when the session is lost."""
     @property
     def reason(self) -> str:
-        """Why it was lost; empty before."""
+        """Why it was lost; empty until then."""
     @property
     def state(self) -> str:
         """``connected``, ``suspended`` (no connection, but still alive) or ``lost``."""
@@ -615,26 +617,26 @@ class Lease:
     """A lease of this client.
 
     Attributes:
-        id: Its id; what `KV.put` takes as ``lease``.
+        id: Its id, which `KV.put` takes as ``lease``.
         ttl: Seconds that it outlives its last renewal.
-        lost: Set when the lease has ended, or can no longer be trusted to live.
+        lost: Set when the lease has ended, or may have expired.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     @property
     def id(self) -> int:
-        """Its id; what `KV.put` takes as ``lease``."""
+        """Its id, which `KV.put` takes as ``lease``."""
     def info(self, *, keys: bool = False) -> LeaseInfo:
-        """How long it lives on, and with ``keys`` what hangs on it."""
+        """Read its remaining time and, with ``keys``, the keys attached to it."""
     def keepalive(self) -> float:
-        """Renew it once, by hand; returns the seconds it has now.
+        """Renew it once, and return its new TTL in seconds.
 
         Raises:
             LeaseNotFound: It has ended.
         """
     @property
     def lost(self) -> Signal:
-        """Set when the lease has ended, or can no longer be trusted to live."""
+        """Set when the lease has ended, or may have expired."""
     def revoke(self) -> LeaseRevokeResult:
         """End the lease and delete its keys, in one revision.
 
@@ -717,121 +719,123 @@ class Registration:
         """The status last set."""
 
 class LeaveRequest(Signal):
-    """Whether a holder is asked to leave: true once it is; ``reason`` tells why."""
+    """An event that is set, and true, while the holder is asked to leave; ``reason`` says why."""
     def __bool__(self) -> bool: ...
     @property
     def reason(self) -> str:
-        """Why; empty as long as nobody asks."""
+        """The reason given for the request; empty while there is none."""
 
 class Lock:
-    """A lock that one owner in the whole cluster holds at a time, or several share.
+    """A cluster-wide lock, held by one owner at a time or shared by several.
 
-    Made by `Locks.lock`. Use it in ``with``: it is taken at the start and given back at the end,
-    whatever happens in between. Waiters are served in the order in which they asked.
+    Create one with `Locks.lock` and use it in ``with``: it is acquired on entry and released on
+    exit, whatever happens in between. The lock is fair: waiters get it in the order in which they
+    asked.
 
-    A lock can be lost while its holder works, for the same reasons as in `coordinator_sdk.Lock`.
-    The body learns that from `check`, from `lost`, or at a write with ``guard=lock``, which the
-    cluster refuses then; the end of the ``with`` raises `LockLost`.
+    It can be lost while you hold it, for the same reasons as a `coordinator_sdk.Lock`. The body
+    learns that from `check`, from `lost`, or when the cluster refuses a write with ``guard=lock``;
+    the end of the ``with`` raises `LockLost`.
     """
     def __call__(self, function: FunctionT) -> FunctionT:
-        """Decorate a function, each call of which takes it anew, in whichever thread."""
+        """Decorate a function so that each call, in any thread, acquires and releases it."""
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def acquire(self, timeout: float | None = None) -> Self:
-        """Take it, waiting in the queue if need be.
+        """Acquire it, waiting in the queue if necessary.
 
         Args:
-            timeout: Seconds to wait at most; 0 to try once. None for what this
-                object was made with.
+            timeout: Maximum seconds to wait; 0 to try once. None uses the timeout that this object
+                was created with.
 
         Returns:
-            The object itself, held.
+            This object, now held.
 
         Raises:
-            AcquireTimeout: It was not granted in time; the place in the queue is given up.
-            WouldDeadlock: This owner has it or waits for it already.
+            AcquireTimeout: It was not granted in time; this object has left the queue.
+            WouldDeadlock: This owner already holds it or waits for it.
             SessionLost: The session was lost while waiting.
         """
     @property
     def asked_to_leave(self) -> LeaveRequest:
-        """Whether somebody wants it to be handed over: true once `hand_over` was called for it.
+        """Whether a hand-over was requested: true once `hand_over` has been called for it.
 
-        End the body soon then, and the successor goes on in the same moment. Whoever stays is
-        replaced when the time that was given has passed, as if it had been lost.
+        Leave the body soon; the successor then takes over in the same revision. A holder that stays
+        beyond the time allowed loses it.
         """
     def check(self) -> None:
-        """Make sure that it is held; costs nothing but a look at the clock.
+        """Raise unless it is still held; this only reads the clock, and sends nothing.
 
-        Call it before a step that must not happen without it. Between this call and the step it
-        can still be lost: a write to the cluster is safe only with ``guard=``.
+        Call it before a step that must not run without it. It can still be lost between this call
+        and the step, so a write to the cluster is safe only with ``guard=``.
 
         Raises:
-            SessionLost: It was lost; `LockLost`, `LeadershipLost` or `JobLost`, by what it is.
-            NotHeld: It was not taken, or has been given back.
+            SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
+            NotHeld: It was never acquired, or has been released.
         """
     def guard(self) -> Guard:
-        """The proof that it is held, for `KV.put` and other writes."""
+        """Return the proof that it is held, for `KV.put` and other writes."""
     @property
     def held(self) -> bool:
-        """Whether it is held for certain at this moment."""
+        """Whether it is certainly held at this moment."""
     @property
     def lost(self) -> Signal:
-        """Set when it is lost while it is held."""
+        """Set if it is lost while held."""
     @property
     def name(self) -> str:
         """Its name."""
     @property
     def owner(self) -> str:
-        """Who holds it within the session."""
+        """The name of its owner within the session."""
     @property
     def position(self) -> int:
-        """Place in the queue while waiting, 1 for the next; 0 otherwise."""
+        """The place in the queue while waiting, 1 for the next in line; 0 otherwise."""
     @property
     def reason_lost(self) -> str:
-        """Why; empty before."""
+        """Why it was lost; empty until then."""
     def release(self, *, wait: bool = True) -> None:
-        """Give it back; the next in the queue has it in the same moment.
+        """Release it; the next waiter is granted it in the same revision.
 
         Args:
-            wait: Whether to wait until the cluster has confirmed it. Without, the request leaves
-                ahead of the next changes that this client asks for, and is sent until the cluster
-                has it or the session has ended. What has an ``owner`` of yours waits all the same.
+            wait: Whether to wait for the cluster's confirmation. If False, the request is sent
+                ahead of this client's next changes, and retried until it succeeds or the session
+                ends. An object with an explicit ``owner`` always waits.
 
         Raises:
-            LockLost: It was lost before; without ``wait`` only if that is known here.
-            NotHeld: It is not held by this object.
-            OutcomeUnknown: No answer came within 5 s. It is given back as soon as the cluster
-                can be reached, or ends with its session.
+            LockLost: It had already been lost. With ``wait=False``, only if the client knows that.
+            NotHeld: This object does not hold it.
+            OutcomeUnknown: No answer came within 5 s. It is released as soon as the cluster is
+                reachable again, or when its session ends.
         """
     def share(self) -> None:
-        """Go on with others who share the lock, after holding it alone.
+        """Downgrade an exclusive lock to a shared one.
 
-        Nobody else can take it alone in between: a writer goes on as a reader of what it wrote.
-        Those who wait to share it, up to the first who wants it alone, get it in the same moment.
-        From then on there is another `token`; writes that are still under way with the former one
-        are refused. There is no way back: two who wait for each other to let go never would. Give
-        the lock back, and take it alone again.
+        No other writer can get the lock in between, so a writer can go on to read what it wrote.
+        The shared waiters ahead of the first exclusive waiter are granted it in the same revision.
+        The lock gets a new `token`; writes still in flight with the old one are refused.
+
+        A shared lock cannot be upgraded, because two holders that both tried would deadlock.
+        Release it and acquire it exclusively instead.
 
         Raises:
-            LockLost: It was lost before.
-            NotHeld: It is not held by this object.
-            OutcomeUnknown: No answer came in time. The lock is held, alone or with others.
-            UpgradeNeeded: Some member of the cluster is of a release that cannot share locks.
+            LockLost: The lock had already been lost.
+            NotHeld: This object does not hold it.
+            OutcomeUnknown: No answer came in time. The lock is still held, exclusively or shared.
+            UpgradeNeeded: A member of the cluster runs a release without shared locks.
         """
     @property
     def shared(self) -> bool:
-        """Whether it is taken together with others."""
+        """Whether it is acquired in shared mode."""
     @property
     def token(self) -> int:
-        """The fencing token: higher for every grant. 0 if it is not held."""
+        """The fencing token, which rises with every grant; 0 while it is not held."""
     def try_acquire(self) -> bool:
-        """Take it if that needs no waiting.
+        """Acquire it only if that is possible without waiting.
 
         Returns:
-            Whether it was free; False means that others hold it.
+            True if it was acquired, False if others hold it.
 
         Raises:
-            ConnectionLost: The cluster did not answer, so nobody knows.
+            ConnectionLost: The cluster did not answer, so it is unknown whether it is free.
         """
     def txn(
         self,
@@ -839,15 +843,15 @@ class Lock:
         success: Sequence[Op] = (),
         failure: Sequence[Op] = (),
     ) -> TxnResult:
-        """Take the lock, run a transaction, and give the lock back; in one step if it is free.
+        """Acquire the lock, run a transaction, and release the lock.
 
         Example::
 
             client.locks.lock("stock/7").txn(success=[ops.put("stock/7", "3")])
 
-        If nobody has the lock or waits for it, that is one message and one revision. Otherwise this
-        waits in the queue as `acquire` does, and the transaction is guarded by the lock. Either way
-        nobody else has the lock at the revision of the transaction.
+        If nobody holds the lock or waits for it, this takes one request and one revision. Otherwise
+        it waits in the queue like `acquire`, and the transaction is guarded by the lock. Either
+        way, nobody else holds the lock at the revision of the transaction.
 
         Args:
             compare: Conditions, made with `coordinator_sdk.ops`, that must all hold.
@@ -855,192 +859,192 @@ class Lock:
             failure: Operations to run if they do not.
 
         Returns:
-            Which list ran, and the answers of its operations in order.
+            Which branch ran, and the results of its operations in order.
 
         Raises:
-            AcquireTimeout: It was not granted in time; nothing was done.
-            GuardFailed: It was granted, and lost again at once; nothing was done.
+            AcquireTimeout: The lock was not granted in time; nothing was done.
+            GuardFailed: The lock was granted but lost right away; nothing was done.
             InvalidRequest: Too many operations, or a key written twice.
-            WouldDeadlock: This owner has it or waits for it already.
+            WouldDeadlock: This owner already holds the lock or waits for it.
             OutcomeUnknown: No answer came; it may have been applied.
         """
 
 class LockSet(Lock):
-    """Several locks that are taken at once, all or none; made by `Locks.all`.
+    """Several locks that are acquired atomically, all or none; created by `Locks.all`.
 
-    Use it like a `Lock`, in ``with``. Whoever waits for a set has none of its locks until it
-    gets all, in the order of asking; so two sets never wait for each other. They end together:
-    losing one of them is losing all. So ``guard=held`` proves that all are held.
+    Use it like a `Lock`, in ``with``. A waiting set holds none of its locks until it gets all
+    of them, in the order of asking, so two sets never deadlock. The locks also end together: losing
+    one loses all, so ``guard=held`` proves that all are held.
 
-    ``held["a"]`` is the guard of one of them, with its ``token``.
+    ``held["a"]`` is the guard of a single lock, with its ``token``.
 
     Attributes:
         names: The names of the locks.
     """
     def __getitem__(self, name: str) -> Guard:
-        """The proof that one of the locks is held, for `KV.put` and other writes."""
+        """Return the guard of one of the locks, for `KV.put` and other writes."""
     @property
     def names(self) -> tuple[str, ...]:
         """The names of the locks."""
 
 class Semaphore:
-    """Permits of a semaphore, of which there are as many as its limit; made by `Locks.semaphore`.
+    """One or more permits of a cluster-wide semaphore; created by `Locks.semaphore`.
 
-    Use it like a `Lock`, in ``with``: the permits are taken at the start and given back at
-    the end. Who waits is served in the order of asking, a large request as well as a small one.
-    Permits can be lost as a lock can, and have a fencing token for ``guard=`` of their own.
+    Use it like a `Lock`, in ``with``: the permits are acquired on entry and released on exit.
+    Waiters are served in the order in which they asked, however many permits they want. Permits can
+    be lost like a lock, and have their own fencing token for ``guard=``.
 
-    One object is one owner. Make one for each task that needs permits.
+    One object is one owner, so create one for each task that needs permits.
 
     Attributes:
-        limit: How many permits there are, as this program says.
-        permits: How many of them this object takes.
+        limit: The total number of permits, as declared by this program.
+        permits: The number of permits that this object acquires.
     """
     def __call__(self, function: FunctionT) -> FunctionT:
-        """Decorate a function, each call of which takes it anew, in whichever thread."""
+        """Decorate a function so that each call, in any thread, acquires and releases it."""
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def acquire(self, timeout: float | None = None) -> Self:
-        """Take it, waiting in the queue if need be.
+        """Acquire it, waiting in the queue if necessary.
 
         Args:
-            timeout: Seconds to wait at most; 0 to try once. None for what this
-                object was made with.
+            timeout: Maximum seconds to wait; 0 to try once. None uses the timeout that this object
+                was created with.
 
         Returns:
-            The object itself, held.
+            This object, now held.
 
         Raises:
-            AcquireTimeout: It was not granted in time; the place in the queue is given up.
-            WouldDeadlock: This owner has it or waits for it already.
+            AcquireTimeout: It was not granted in time; this object has left the queue.
+            WouldDeadlock: This owner already holds it or waits for it.
             SessionLost: The session was lost while waiting.
         """
     def check(self) -> None:
-        """Make sure that it is held; costs nothing but a look at the clock.
+        """Raise unless it is still held; this only reads the clock, and sends nothing.
 
-        Call it before a step that must not happen without it. Between this call and the step it
-        can still be lost: a write to the cluster is safe only with ``guard=``.
+        Call it before a step that must not run without it. It can still be lost between this call
+        and the step, so a write to the cluster is safe only with ``guard=``.
 
         Raises:
-            SessionLost: It was lost; `LockLost`, `LeadershipLost` or `JobLost`, by what it is.
-            NotHeld: It was not taken, or has been given back.
+            SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
+            NotHeld: It was never acquired, or has been released.
         """
     def guard(self) -> Guard:
-        """The proof that it is held, for `KV.put` and other writes."""
+        """Return the proof that it is held, for `KV.put` and other writes."""
     @property
     def held(self) -> bool:
-        """Whether it is held for certain at this moment."""
+        """Whether it is certainly held at this moment."""
     @property
     def limit(self) -> int:
-        """How many permits there are, as this program says."""
+        """The total number of permits, as declared by this program."""
     @property
     def lost(self) -> Signal:
-        """Set when it is lost while it is held."""
+        """Set if it is lost while held."""
     @property
     def name(self) -> str:
         """Its name."""
     @property
     def owner(self) -> str:
-        """Who holds it within the session."""
+        """The name of its owner within the session."""
     @property
     def permits(self) -> int:
-        """How many of them this object takes."""
+        """The number of permits that this object acquires."""
     @property
     def position(self) -> int:
-        """Place in the queue while waiting, 1 for the next; 0 otherwise."""
+        """The place in the queue while waiting, 1 for the next in line; 0 otherwise."""
     @property
     def reason_lost(self) -> str:
-        """Why; empty before."""
+        """Why it was lost; empty until then."""
     def release(self, *, wait: bool = True) -> None:
-        """Give it back; the next in the queue has it in the same moment.
+        """Release it; the next waiter is granted it in the same revision.
 
         Args:
-            wait: Whether to wait until the cluster has confirmed it. Without, the request leaves
-                ahead of the next changes that this client asks for, and is sent until the cluster
-                has it or the session has ended. What has an ``owner`` of yours waits all the same.
+            wait: Whether to wait for the cluster's confirmation. If False, the request is sent
+                ahead of this client's next changes, and retried until it succeeds or the session
+                ends. An object with an explicit ``owner`` always waits.
 
         Raises:
-            LockLost: It was lost before; without ``wait`` only if that is known here.
-            NotHeld: It is not held by this object.
-            OutcomeUnknown: No answer came within 5 s. It is given back as soon as the cluster
-                can be reached, or ends with its session.
+            LockLost: It had already been lost. With ``wait=False``, only if the client knows that.
+            NotHeld: This object does not hold it.
+            OutcomeUnknown: No answer came within 5 s. It is released as soon as the cluster is
+                reachable again, or when its session ends.
         """
     @property
     def token(self) -> int:
-        """The fencing token: higher for every grant. 0 if it is not held."""
+        """The fencing token, which rises with every grant; 0 while it is not held."""
     def try_acquire(self) -> bool:
-        """Take it if that needs no waiting.
+        """Acquire it only if that is possible without waiting.
 
         Returns:
-            Whether it was free; False means that others hold it.
+            True if it was acquired, False if others hold it.
 
         Raises:
-            ConnectionLost: The cluster did not answer, so nobody knows.
+            ConnectionLost: The cluster did not answer, so it is unknown whether it is free.
         """
 
 class Leadership:
-    """A term of leadership; made by `Elections.lead`.
+    """A term of leadership; created by `Elections.lead`.
 
-    Use it in ``with``: the process stands for election at the start, leads in the body, and resigns
-    at the end. The other candidates wait, and the first of them leads when the term ends. The
-    leader proclaims a value, such as its address, which everybody can read and observe.
+    Use it in ``with``: the process campaigns on entry, leads in the body, and resigns on exit. The
+    other candidates wait, and the first of them takes over when the term ends. The leader proclaims
+    a value, such as its address, which any client can read and observe.
 
-    A term can end while the leader works, as a `Lock` can be lost. The body learns that from
-    `check`, from `lost`, or at a write with ``guard=term``; the end of the ``with`` raises
+    Leadership can be lost like a `Lock`. The body learns that from `check`, from `lost`, or when
+    the cluster refuses a write with ``guard=term``; the end of the ``with`` raises
     `LeadershipLost`.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     @property
     def asked_to_leave(self) -> LeaveRequest:
-        """Whether somebody wants it to be handed over: true once `hand_over` was called for it.
+        """Whether a hand-over was requested: true once `hand_over` has been called for it.
 
-        End the body soon then, and the successor goes on in the same moment. Whoever stays is
-        replaced when the time that was given has passed, as if it had been lost.
+        Leave the body soon; the successor then takes over in the same revision. A holder that stays
+        beyond the time allowed loses it.
         """
     def campaign(self, timeout: float | None = None) -> Self:
         """Stand for election, and wait until elected.
 
         Args:
-            timeout: Seconds to wait at most; 0 to try once. None for what `Elections.lead`
-                was given.
+            timeout: Maximum seconds to wait; 0 to try once. None uses the timeout passed to
+                `Elections.lead`.
 
         Returns:
-            The term itself.
+            This object, now leading.
 
         Raises:
             AcquireTimeout: Not elected in time; the candidacy is withdrawn.
             SessionLost: The session was lost while waiting.
         """
     def check(self) -> None:
-        """Make sure that it is held; costs nothing but a look at the clock.
+        """Raise unless it is still held; this only reads the clock, and sends nothing.
 
-        Call it before a step that must not happen without it. Between this call and the step it
-        can still be lost: a write to the cluster is safe only with ``guard=``.
+        Call it before a step that must not run without it. It can still be lost between this call
+        and the step, so a write to the cluster is safe only with ``guard=``.
 
         Raises:
-            SessionLost: It was lost; `LockLost`, `LeadershipLost` or `JobLost`, by what it is.
-            NotHeld: It was not taken, or has been given back.
+            SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
+            NotHeld: It was never acquired, or has been released.
         """
     def guard(self) -> Guard:
-        """The proof that it is held, for `KV.put` and other writes."""
+        """Return the proof that it is held, for `KV.put` and other writes."""
     @property
     def held(self) -> bool:
-        """Whether it is held for certain at this moment."""
+        """Whether it is certainly held at this moment."""
     @property
     def lost(self) -> Signal:
-        """Set when it is lost while it is held."""
+        """Set if it is lost while held."""
     @property
     def name(self) -> str:
         """Its name."""
     @property
     def owner(self) -> str:
-        """Who holds it within the session."""
+        """The name of its owner within the session."""
     @property
     def position(self) -> int:
-        """Place in the queue while waiting, 1 for the next; 0 otherwise."""
+        """The place in the queue while waiting, 1 for the next in line; 0 otherwise."""
     def proclaim(self, value: Bytes) -> ElectionResult:
-        """Change what the leader proclaims, without a new election.
+        """Change the leader's value without a new election.
 
         Raises:
             LeadershipLost: This term has ended.
@@ -1048,37 +1052,37 @@ class Leadership:
         """
     @property
     def reason_lost(self) -> str:
-        """Why; empty before."""
+        """Why it was lost; empty until then."""
     def resign(self) -> None:
-        """Give leadership up; the next candidate leads in the same moment.
+        """Give up leadership; the next candidate takes over in the same revision.
 
         Raises:
-            LeadershipLost: It was lost before.
-            NotHeld: It is not held by this object.
-            OutcomeUnknown: No answer came within 5 s. It is given up as soon as the cluster can
-                be reached, or ends with its session.
+            LeadershipLost: Leadership had already been lost.
+            NotHeld: This object is not the leader.
+            OutcomeUnknown: No answer came within 5 s. The term ends as soon as the cluster is
+                reachable again, or when its session ends.
         """
     @property
     def token(self) -> int:
-        """The fencing token: higher for every grant. 0 if it is not held."""
+        """The fencing token, which rises with every grant; 0 while it is not held."""
     @property
     def value(self) -> bytes:
-        """What this candidate proclaims."""
+        """The value that this candidate proclaims."""
 
 class GroupMember:
-    """A member of a group; made by `Groups.join`.
+    """A member of a group; created by `Groups.join`.
 
-    Use it in ``with``: it joins at the start, waits until the group is whole, and leaves at the
-    end. All members then have one `generation`, and each has a `rank` of its own.
+    Use it in ``with``: on entry it joins and waits until the group is complete, and on exit it
+    leaves. All members then share one `generation`, and each has its own `rank`.
 
-    When the members are not the same any more, `changed` is set, and every barrier of the
-    generation raises `GenerationChanged`; `regroup` goes on with the members there are. A member
-    can be lost as a `Lock` can; then the end of the ``with`` raises `MembershipLost`.
+    When the membership changes, `changed` is set, and every barrier of the generation raises
+    `GenerationChanged`; call `regroup` to continue with the current members. A membership can be
+    lost like a `Lock`; the end of the ``with`` then raises `MembershipLost`.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def barrier(self, name: str = "", *, timeout: float | None = None) -> None:
-        """Wait until all members have come here.
+        """Wait until all members have reached this barrier.
 
         Example::
 
@@ -1086,61 +1090,61 @@ class GroupMember:
                 train(epoch, member.rank, member.size)
                 member.barrier(f"epoch-{epoch}")
 
-        All members have to come to the same barriers in the same order. End with one: whoever
-        leaves earlier changes the members for the others.
+        All members must reach the same barriers in the same order. Finish with a barrier, because a
+        member that leaves early changes the membership for the others.
 
         Args:
-            name: What the others have to call it, too; this finds members that are elsewhere.
-            timeout: Seconds to wait at most. Who gives up has arrived all the same, and can wait on
-                with the same call.
+            name: All members must pass the same name; this detects members that are out of step.
+            timeout: Maximum seconds to wait. A member that times out still counts as arrived, and
+                can resume waiting with the same call.
 
         Raises:
-            GenerationChanged: Somebody has come or gone before all were here.
-            AcquireTimeout: Some are still missing; ``coordctl group show`` tells who.
-            Conflict: The others wait at a barrier of another name.
-            WouldDeadlock: Another task of this member waits already.
+            GenerationChanged: A member joined or left before all had arrived.
+            AcquireTimeout: Some members are still missing; ``coordctl group show`` lists them.
+            Conflict: The others wait at a barrier with another name.
+            WouldDeadlock: Another task is already waiting at a barrier with this member.
         """
     @property
     def changed(self) -> Signal:
-        """Set when the members are not the same any more."""
+        """Set when the membership has changed."""
     def check(self) -> None:
-        """Make sure that it is held; costs nothing but a look at the clock.
+        """Raise unless it is still held; this only reads the clock, and sends nothing.
 
-        Call it before a step that must not happen without it. Between this call and the step it
-        can still be lost: a write to the cluster is safe only with ``guard=``.
+        Call it before a step that must not run without it. It can still be lost between this call
+        and the step, so a write to the cluster is safe only with ``guard=``.
 
         Raises:
-            SessionLost: It was lost; `LockLost`, `LeadershipLost` or `JobLost`, by what it is.
-            NotHeld: It was not taken, or has been given back.
+            SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
+            NotHeld: It was never acquired, or has been released.
         """
     @property
     def generation(self) -> int:
-        """Higher with every change of the members, and the same for all of them."""
+        """Rises with every change of membership; the same for all members."""
     def guard(self) -> Guard:
-        """The proof that it is held, for `KV.put` and other writes."""
+        """Return the proof that it is held, for `KV.put` and other writes."""
     @property
     def held(self) -> bool:
-        """Whether it is held for certain at this moment."""
+        """Whether it is certainly held at this moment."""
     @property
     def lost(self) -> Signal:
-        """Set when it is lost while it is held."""
+        """Set if it is lost while held."""
     @property
     def name(self) -> str:
         """Its name."""
     @property
     def owner(self) -> str:
-        """Who holds it within the session."""
+        """The name of its owner within the session."""
     @property
     def position(self) -> int:
-        """Place in the queue while waiting, 1 for the next; 0 otherwise."""
+        """The place in the queue while waiting, 1 for the next in line; 0 otherwise."""
     @property
     def rank(self) -> int:
         """From 0 to ``size - 1``."""
     @property
     def reason_lost(self) -> str:
-        """Why; empty before."""
+        """Why it was lost; empty until then."""
     def regroup(self, *, timeout: float | None = None) -> None:
-        """Go on with the members there are now, once there are enough of them.
+        """Continue with the current members, waiting until there are enough of them.
 
         Example::
 
@@ -1152,215 +1156,216 @@ class GroupMember:
                     except GenerationChanged:
                         member.regroup()
 
-        `rank`, `size` and `generation` are new then. It does nothing if the members are the same.
+        This updates `rank`, `size` and `generation`. It does nothing if the membership is
+        unchanged.
 
         Args:
-            timeout: Seconds to wait at most.
+            timeout: Maximum seconds to wait.
 
         Raises:
-            AcquireTimeout: Some are still missing.
+            AcquireTimeout: Some members are still missing.
         """
     @property
     def size(self) -> int:
-        """How many members there are."""
+        """The number of members."""
     @property
     def token(self) -> int:
-        """The fencing token: higher for every grant. 0 if it is not held."""
+        """The fencing token, which rises with every grant; 0 while it is not held."""
 
 class Latch:
-    """A gate that opens when all have arrived, and then stays open; made by `Groups.latch`.
+    """A gate that opens once all parties have arrived, and stays open; created by `Groups.latch`.
 
-    Waiting is not arriving: a process that is ready calls `arrive`, whoever needs the others calls
-    `wait`, and many do both. An arrival stays when its process ends. Where a lost process has to
-    hold the others up, use the barriers of `Groups.join`.
+    Arriving and waiting are separate: a process calls `arrive` when it is ready and `wait` when it
+    needs the others, and many do both. An arrival outlives its process. If a lost process must hold
+    the others up, use the barriers of `Groups.join` instead.
 
     Attributes:
         name: Its name.
-        count: How many have to arrive.
-        parties: Who they are; empty for anybody.
+        count: The number of parties that must arrive.
+        parties: Their names; empty if any party counts.
     """
     def arrive(self, party: str | None = None) -> LatchArriveResult:
-        """Say that this process is ready. Whoever arrives again counts once.
+        """Report that this process is ready. A party that arrives twice counts once.
 
         Args:
-            party: Who arrives. Unless given, host and process id: a process that was started again
-                is another one then, so give it a name that stays if it can arrive twice.
+            party: Name of the party; by default host and process id. A restarted process then
+                counts as a new party, so pass a stable name if it may arrive again.
 
         Returns:
-            How many of how many have ``arrived`` by now.
+            How many parties have ``arrived`` so far, and how many are needed.
 
         Raises:
-            LimitDiffers: The latch is for another number, or for others.
-            InvalidRequest: The latch is for certain names, and this is none of them.
+            LimitDiffers: The latch was declared with another count or other parties.
+            InvalidRequest: The latch has named parties, and this is not one of them.
         """
     @property
     def count(self) -> int:
-        """How many have to arrive."""
+        """The number of parties that must arrive."""
     @property
     def name(self) -> str:
         """Its name."""
     @property
     def parties(self) -> list[str]:
-        """Who they are; empty for anybody."""
+        """Their names; empty if any party counts."""
     def wait(self, *, timeout: float | None = None) -> None:
-        """Wait until the latch is open; returns at once if it is.
+        """Wait until the latch is open; return at once if it already is.
 
-        Whoever waits while it opens goes on, even if it is reset right afterwards.
+        A waiter is released when the latch opens, even if it is reset right afterwards.
 
         Args:
-            timeout: Seconds to wait at most.
+            timeout: Maximum seconds to wait.
 
         Raises:
-            AcquireTimeout: Some are still missing; ``coordctl latch show`` tells who.
-            LimitDiffers: The latch is for another number, or for others.
+            AcquireTimeout: Some parties are still missing; see ``coordctl latch show``.
+            LimitDiffers: The latch was declared with another count or other parties.
         """
 
 class OwnParts(dict[int, Lock]):
-    """The parts that this process has, by number, each with the lock that proves it.
+    """The parts that this process owns: maps each part's number to its lock.
 
     Attributes:
-        changed: Set when there are other parts: one was lost, has to go or has come.
+        changed: Set when this set is out of date: a part was lost, must be given up, or was added.
     """
 
     changed: Signal
-    """Set when there are other parts: one was lost, has to go or has come."""
+    """Set when this set is out of date: a part was lost, must be given up, or was added."""
 
 class Share:
-    """The parts of this process, whole, after every change; made by `Groups.share`.
+    """Yields all parts of this process after every change; created by `Groups.share`.
 
-    Use it in ``for``. Parts are given back when it is closed: at the end of ``with``,
-    by `close`, or when the iterator is dropped.
+    Use it in ``for``. The parts are released when it is closed: at the end of ``with``,
+    by `close`, or when the iterator is garbage collected.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> OwnParts: ...
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
 
 class ScheduledRun:
-    """One run of a schedule, as its function gets it.
+    """One run of a schedule; passed to its function.
 
-    Pass ``guard=run`` to writes that belong to the run: the cluster refuses them once the run is
-    lost, because the process stood still or was cut off for longer than the TTL.
+    Pass ``guard=run`` to the run's writes: the cluster refuses them once the run is lost, which
+    happens if the process is paused or disconnected for longer than the TTL.
     """
     def check(self) -> None:
-        """Make sure that it is held; costs nothing but a look at the clock.
+        """Raise unless it is still held; this only reads the clock, and sends nothing.
 
-        Call it before a step that must not happen without it. Between this call and the step it
-        can still be lost: a write to the cluster is safe only with ``guard=``.
+        Call it before a step that must not run without it. It can still be lost between this call
+        and the step, so a write to the cluster is safe only with ``guard=``.
 
         Raises:
-            SessionLost: It was lost; `LockLost`, `LeadershipLost` or `JobLost`, by what it is.
-            NotHeld: It was not taken, or has been given back.
+            SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
+            NotHeld: It was never acquired, or has been released.
         """
     def guard(self) -> Guard:
-        """The proof that it is held, for `KV.put` and other writes."""
+        """Return the proof that it is held, for `KV.put` and other writes."""
     @property
     def held(self) -> bool:
-        """Whether it is held for certain at this moment."""
+        """Whether it is certainly held at this moment."""
     @property
     def lost(self) -> Signal:
-        """Set when it is lost while it is held."""
+        """Set if it is lost while held."""
     @property
     def name(self) -> str:
         """Its name."""
     @property
     def owner(self) -> str:
-        """Who holds it within the session."""
+        """The name of its owner within the session."""
     @property
     def planned(self) -> datetime:
-        """The time for which the run was planned, in the zone of the schedule. Use it, not the
-        present time, to name what belongs to the run.
+        """The time for which the run was planned, in the schedule's zone. Use it instead of the
+        current time to name the run's results.
         """
     @property
     def position(self) -> int:
-        """Place in the queue while waiting, 1 for the next; 0 otherwise."""
+        """The place in the queue while waiting, 1 for the next in line; 0 otherwise."""
     @property
     def reason_lost(self) -> str:
-        """Why; empty before."""
+        """Why it was lost; empty until then."""
     @property
     def token(self) -> int:
-        """The fencing token: higher for every grant. 0 if it is not held."""
+        """The fencing token, which rises with every grant; 0 while it is not held."""
     @property
     def tries(self) -> int:
-        """Which try this is, 1 for the first."""
+        """The number of this try, starting at 1."""
 
 class Run:
-    """A run of a job, as the function that does the work gets it.
+    """A run of a job; passed to the function that does the work.
 
-    Pass ``guard=run`` to writes that belong to the job: the cluster refuses them once another
-    process has taken the job over, because this one stood still or was cut off for longer than the
-    TTL.
+    Pass ``guard=run`` to the job's writes: the cluster refuses them once another process has taken
+    the job over, which happens if this one is paused or disconnected for longer than the TTL.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def check(self) -> None:
-        """Make sure that it is held; costs nothing but a look at the clock.
+        """Raise unless it is still held; this only reads the clock, and sends nothing.
 
-        Call it before a step that must not happen without it. Between this call and the step it
-        can still be lost: a write to the cluster is safe only with ``guard=``.
+        Call it before a step that must not run without it. It can still be lost between this call
+        and the step, so a write to the cluster is safe only with ``guard=``.
 
         Raises:
-            SessionLost: It was lost; `LockLost`, `LeadershipLost` or `JobLost`, by what it is.
-            NotHeld: It was not taken, or has been given back.
+            SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
+            NotHeld: It was never acquired, or has been released.
         """
     def guard(self) -> Guard:
-        """The proof that it is held, for `KV.put` and other writes."""
+        """Return the proof that it is held, for `KV.put` and other writes."""
     @property
     def held(self) -> bool:
-        """Whether it is held for certain at this moment."""
+        """Whether it is certainly held at this moment."""
     @property
     def lost(self) -> Signal:
-        """Set when it is lost while it is held."""
+        """Set if it is lost while held."""
     @property
     def name(self) -> str:
         """Its name."""
     @property
     def reason_lost(self) -> str:
-        """Why; empty before."""
+        """Why it was lost; empty until then."""
     @property
     def token(self) -> int:
-        """The fencing token: higher for every grant. 0 if it is not held."""
+        """The fencing token, which rises with every grant; 0 while it is not held."""
 
 class Used:
-    """Units for the length of an ``with``; made by `Budget.take`.
+    """Units taken for the duration of an ``with``; created by `Budget.take`.
 
     Attributes:
-        units: How many were taken.
+        units: The number of units taken.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def actual(self, units: int) -> None:
-        """Say how many units it really took, before the body ends.
+        """Report how many units the call really used, before the body ends.
 
-        What is left goes to others. What was used beyond is taken before anybody in this process
-        gets more.
+        Unused units are returned for others to use. Any excess is deducted before another task of
+        this process gets units.
 
         Raises:
-            InvalidRequest: It is no number of units.
+            InvalidRequest: ``units`` is not a valid number of units.
         """
     @property
     def units(self) -> int:
-        """How many were taken."""
+        """The number of units taken."""
 
 class Budget:
-    """What all clients together may use, such as tokens of a model or calls of an API.
+    """A rate-limited resource that all clients share, such as model tokens or API calls.
 
-    Made by `RateLimits.rate`. Any number of threads can use one object. The units that a thread
-    takes are gone for everybody, and come back with time. Whoever asks first is served first.
+    Created by `RateLimits.rate`. Any number of threads can use one object. Units that a thread
+    takes are deducted for all clients, and refill over time. Waiters are served in the order in
+    which they asked.
     """
     def __call__(self, function: FunctionT) -> FunctionT:
-        """Decorate a function, each call of which takes one unit."""
+        """Decorate a function so that each call takes one unit."""
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     @property
     def name(self) -> str:
         """Name of the limit."""
     def take(self, units: int = 1, *, timeout: float | None = None) -> Used:
-        """Take units for a call, waiting until there are enough.
+        """Take units for a call, waiting until enough are available.
 
         Example::
 
@@ -1368,78 +1373,78 @@ class Budget:
                 used.actual(call_model())
 
         Args:
-            units: How many; a guess, if it turns out later.
-            timeout: Seconds to wait at most; None to wait for ever, 0 to try once.
+            units: How many to take; an estimate can be corrected with `Used.actual`.
+            timeout: Maximum seconds to wait; None to wait forever, 0 to try once.
 
         Raises:
-            InvalidRequest: There will never be so many at a time.
+            InvalidRequest: ``units`` is invalid, or more than the burst.
         """
 
 class KeyWatch:
-    """The changes of a key or range; made by `KV.watch`.
+    """An iterator over the changes of a key or range; created by `KV.watch`.
 
-    Iterating raises `Compacted` when history that would come next is gone, unless the watch
-    was made with ``resync=True``.
+    Iterating raises `Compacted` if the next events have been compacted, unless the watch was
+    created with ``resync=True``.
 
     Attributes:
-        resyncs: How often it went on from the state, as history was gone.
+        resyncs: How often it has reloaded the current state after a compaction.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> Event: ...
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     @property
     def closed(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the stream has ended."""
     @property
     def next_revision(self) -> int:
         """The first revision that has not been received yet."""
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
     def progress(self) -> int:
-        """Ask how far the watch has come, without waiting for a change.
+        """Ask how far the watch has progressed, without waiting for a change.
 
         Returns:
-            A revision: every event up to it has been received, and can be read at once.
+            A revision up to which every event has been received, and can be read at once.
 
         Raises:
             ClientClosed: The watch is closed, or was never opened.
-            CoordinatorError: What ended the watch.
+            CoordinatorError: The error that ended the watch.
         """
     @property
     def resumes(self) -> int:
-        """How often the watch was opened again after a broken connection."""
+        """How often the watch was reopened after a broken connection."""
     @property
     def resyncs(self) -> int:
-        """How often it went on from the state, as history was gone."""
+        """How often it has reloaded the current state after a compaction."""
     @property
     def stands_still(self) -> bool:
-        """Whether nothing can come now: there is no connection, or the member has no leader."""
+        """Whether the stream is stalled: there is no connection, or the member has no leader."""
     @property
     def unread(self) -> int:
-        """How many events have been received and not read yet."""
+        """The number of events received but not yet read."""
 
 class ElectionWatch:
-    """The changes of leadership of an election; made by `Elections.observe`."""
+    """An iterator over the changes of an election's leader; created by `Elections.observe`."""
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> ElectionChange: ...
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     @property
     def closed(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the stream has ended."""
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
     @property
     def resumes(self) -> int:
-        """How often the stream was opened again after a broken connection."""
+        """How often the stream was reopened after a broken connection."""
     @property
     def stands_still(self) -> bool:
-        """Whether nothing can come now: there is no connection, or the member has no leader."""
+        """Whether the stream is stalled: there is no connection, or the member has no leader."""
 
 class ServiceWatch:
     """Yields all instances of a service after every change; created by `Services.watch`.
@@ -1452,65 +1457,65 @@ class ServiceWatch:
     def __iter__(self) -> Self: ...
     def __next__(self) -> list[Instance]: ...
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     @property
     def closed(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the stream has ended."""
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
     @property
     def resumes(self) -> int:
-        """How often the stream was opened again after a broken connection."""
+        """How often the stream was reopened after a broken connection."""
     @property
     def revision(self) -> int:
         """The revision of the last list."""
     @property
     def stands_still(self) -> bool:
-        """Whether nothing can come now: there is no connection, or the member has no leader."""
+        """Whether the stream is stalled: there is no connection, or the member has no leader."""
 
 class Subscription:
-    """The messages of the topics that match a pattern; made by `Topics.subscribe`.
+    """An iterator over the messages of matching topics; created by `Topics.subscribe`.
 
     Attributes:
-        gaps: The last gaps that were passed over, with ``on_gap="continue"``.
+        gaps: The most recent gaps that were skipped, with ``on_gap="continue"``.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> TopicMessage: ...
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     @property
     def closed(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the stream has ended."""
     @property
     def gaps(self) -> list[TopicGap]:
-        """The last gaps that were passed over, with ``on_gap="continue"``."""
+        """The most recent gaps that were skipped, with ``on_gap="continue"``."""
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
     @property
     def positions(self) -> dict[str, int]:
         """The last sequence received, by topic."""
     @property
     def resumes(self) -> int:
-        """How often the stream was opened again after a broken connection."""
+        """How often the stream was reopened after a broken connection."""
     @property
     def stands_still(self) -> bool:
-        """Whether nothing can come now: there is no connection, or the member has no leader."""
+        """Whether the stream is stalled: there is no connection, or the member has no leader."""
 
 class Cache:
-    """A local copy of keys and instances, always as they were at one revision.
+    """A local copy of keys and instances that is always consistent at one revision.
 
-    Made by `Client.cache`; used in ``with``. Reading sends nothing, does not wait for the client's
-    thread, and goes on while the cluster is away.
+    Create one with `Client.cache` and use it in ``with``. Reads send nothing, do not wait for the
+    client's thread, and keep working while the cluster is unreachable.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     @property
     def age(self) -> float:
-        """Seconds since the cluster last confirmed that the copy lacks nothing."""
+        """Seconds since the cluster last confirmed that the copy is up to date."""
     def close(self) -> None:
-        """End it."""
+        """Close it."""
     def get(self, key: Bytes, *, max_age: float | None = None) -> KeyValue | None:
         """Read one key.
 
@@ -1596,7 +1601,7 @@ class Cache:
         """How often the copy was reloaded from a different cluster, as after a restore."""
     @property
     def revision(self) -> int:
-        """The revision that everything in the copy is of."""
+        """The revision at which the copy is consistent."""
     @property
     def source(self) -> Literal["live", "memory", "disk"]:
         """Where the data comes from.
@@ -1608,18 +1613,18 @@ class Cache:
 class KV:
     """The keyspace; `Client.kv`.
 
-    Keys and values are ``bytes``; text is encoded as UTF-8. Every write takes a ``guard``: a
-    held lock or leadership without which the cluster refuses the write.
+    Keys and values are ``bytes``; text is encoded as UTF-8. Every write accepts a ``guard``, such
+    as a held lock or leadership: the cluster refuses the write if the guard has been lost.
     """
     def compact(self, revision: int, *, physical: bool = False) -> CompactResult:
-        """Forget the history below a revision.
+        """Discard the history below a revision.
 
         Args:
             revision: The oldest revision that can still be read afterwards.
             physical: Whether to wait until the space is free.
 
         Raises:
-            Compacted: It has been compacted already.
+            Compacted: The revision has already been compacted.
             FutureRevision: The revision does not exist yet.
         """
     def delete(
@@ -1634,14 +1639,14 @@ class KV:
         """Delete one key or a range of keys, in one revision.
 
         Args:
-            key: The first key; the only one without ``range_end``.
-            prefix: Instead of ``key``: all keys that begin with it.
-            range_end: The first key that is no longer part of it.
-            prev_kv: Whether to return the records as they were.
+            key: The first key, or the only one without ``range_end``.
+            prefix: Instead of ``key``: all keys with this prefix.
+            range_end: The exclusive end of the range.
+            prev_kv: Whether to return the deleted records.
             guard: See `put`.
 
         Returns:
-            How many keys were deleted, and their records if asked for.
+            The number of deleted keys, and their records if asked for.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was deleted.
@@ -1654,17 +1659,17 @@ class KV:
 
         Args:
             key: The key.
-            revision: Read it as it was at this revision; 0 for now.
-            serializable: Let any member answer from what it has, with or without a leader.
-                Never older than what this client has seen before; `Client.age` tells more.
-            max_staleness: With ``serializable``, how old the answer may be, in seconds; 0 for
-                no bound.
+            revision: Read as of this revision; 0 for the latest.
+            serializable: Let any member answer from its local state, even without a leader. The
+                answer is never older than what this client has already seen; see `Client.age`.
+            max_staleness: With ``serializable``, the maximum age of the answer in seconds; 0 for no
+                bound.
 
         Returns:
             The record, or None if the key does not exist.
 
         Raises:
-            Compacted: History at ``revision`` is gone.
+            Compacted: ``revision`` has been compacted.
             FutureRevision: ``revision`` does not exist yet.
         """
     def put(
@@ -1683,11 +1688,11 @@ class KV:
         Args:
             key: The key.
             value: Its new value.
-            lease: The lease that the key hangs on, or its id; 0 for none.
-            prev_kv: Whether to return the record as it was before.
+            lease: The lease to attach the key to, or its id; 0 for none.
+            prev_kv: Whether to return the previous record.
             ignore_value: Keep the value as it is, and change only the lease.
             ignore_lease: Keep the lease as it is, and change only the value.
-            guard: A held lock or leadership; the write is refused if it is not held any more.
+            guard: A held lock or leadership; the write is refused if it is no longer held.
 
         Returns:
             The revision of the write, and the previous record if asked for.
@@ -1721,30 +1726,30 @@ class KV:
         r"""Read a range of keys, all at one revision.
 
         Args:
-            key: The first key; the only one without ``range_end``.
-            prefix: Instead of ``key``: all keys that begin with it; empty for all keys.
-            range_end: The first key that is no longer part of it; ``b"\0"`` for no end.
-            limit: At most so many records; 0 for all.
-            revision: Read as it was at this revision; 0 for now.
-            sort_by: What to order by; the key's bytes unless given.
+            key: The first key, or the only one without ``range_end``.
+            prefix: Instead of ``key``: all keys with this prefix; empty for all keys.
+            range_end: The exclusive end of the range; ``b"\0"`` for no end.
+            limit: Maximum number of records; 0 for all.
+            revision: Read as of this revision; 0 for the latest.
+            sort_by: The field to sort by; the key's bytes by default.
             descending: Whether to order from high to low.
-            keys_only: Leave the values out.
-            count_only: Leave the records out.
-            min_mod_revision: Only records last written at or after it.
-            max_mod_revision: Only records last written at or before it.
-            min_create_revision: Only records created at or after it.
-            max_create_revision: Only records created at or before it.
+            keys_only: Omit the values.
+            count_only: Omit the records, and return only their number.
+            min_mod_revision: Only records last written at or after this revision.
+            max_mod_revision: Only records last written at or before this revision.
+            min_create_revision: Only records created at or after this revision.
+            max_create_revision: Only records created at or before this revision.
             serializable: See `get`.
             max_staleness: See `get`.
-            system: Look at the records of locks, services and the like instead of user keys.
+            system: Read the records of locks, services and the like instead of user keys.
 
         Returns:
             The records, their total number, and whether ``limit`` cut any off.
 
         Raises:
-            Compacted: History at ``revision`` is gone.
+            Compacted: ``revision`` has been compacted.
             FutureRevision: ``revision`` does not exist yet.
-            InvalidRequest: The keys or ``sort_by`` are not acceptable.
+            InvalidRequest: The keys or ``sort_by`` are invalid.
         """
     def txn(
         self,
@@ -1763,7 +1768,7 @@ class KV:
             guard: See `put`; it covers every write of the transaction.
 
         Returns:
-            Which list ran, and the answers of its operations in order.
+            Which branch ran, and the results of its operations in order.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was done.
@@ -1793,16 +1798,16 @@ class KV:
                     print(event.key, event.value if event.is_put else None)
 
         Args:
-            key: The first key; the only one without ``range_end``.
-            prefix: Instead of ``key``: all keys that begin with it.
-            range_end: The first key that is no longer part of it.
-            start_revision: The first revision to report; 0 for what happens from now on.
-            prev_kv: Whether events carry the record as it was before.
+            key: The first key, or the only one without ``range_end``.
+            prefix: Instead of ``key``: all keys with this prefix.
+            range_end: The exclusive end of the range.
+            start_revision: The first revision to report; 0 for changes from now on.
+            prev_kv: Whether events carry the previous record.
             puts: Whether to report writes.
             deletes: Whether to report deletions.
-            resync: What to do when the history that comes next is gone: False raises
-                `Compacted`; True goes on with *synthetic* events that lead from what was
-                seen to the state now.
+            resync: What to do if the next events have been compacted: False raises `Compacted`;
+                True continues with *synthetic* events that lead from the last state seen to the
+                current one.
             system: Watch the records of locks, services and the like instead of user keys.
             credit: How many events the server may send ahead of the reader.
 
@@ -1817,7 +1822,7 @@ class Leases:
 
         Args:
             ttl: Seconds that it outlives its last renewal.
-            lease: Id to give it; 0 lets the cluster choose.
+            lease: The id to use; 0 lets the cluster choose.
             keepalive: Whether to renew it in the background, every third of the TTL.
 
         Returns:
@@ -1825,16 +1830,16 @@ class Leases:
 
         Raises:
             AlreadyExists: The id is taken.
-            InvalidRequest: The cluster does not accept the TTL.
+            InvalidRequest: The cluster rejected the TTL.
         """
     def keepalive(self, lease: int) -> float:
-        """Renew a lease once; returns the seconds it has now.
+        """Renew a lease once, and return its new TTL in seconds.
 
         Raises:
             LeaseNotFound: There is no such lease.
         """
     def list(self) -> builtins.list[LeaseInfo]:
-        """List all leases of the cluster; sessions are not among them."""
+        """List all leases of the cluster, except sessions."""
     def revoke(self, lease: int) -> LeaseRevokeResult:
         """End a lease and delete its keys, in one revision.
 
@@ -1842,36 +1847,35 @@ class Leases:
             LeaseNotFound: There is no such lease.
         """
     def ttl(self, lease: int, *, keys: bool = False) -> LeaseInfo:
-        """How long a lease lives on, and with ``keys`` what hangs on it."""
+        """Read a lease's remaining time and, with ``keys``, the keys attached to it."""
 
 class Sessions:
     """Sessions; `Client.sessions`.
 
-    Locks, elections and registrations open the sessions they need by themselves, one for
-    each TTL.
+    Locks, elections and registrations open the sessions they need automatically, one for each TTL.
 
     Attributes:
-        bodies: What each ``with`` of a task or thread has taken, in order.
-        followed: How many registrations ask what becomes of them.
+        bodies: The grants that each task or thread holds in a ``with``, in order of acquisition.
+        followed: The number of registrations that follow their own state through a stream.
     """
     def end(self, session: int) -> LeaseRevokeResult:
-        """End a session, of whomever: what hangs on it is released in the same revision.
+        """End a session of any client; everything attached to it is released in the same revision.
 
-        Its own client hears of it when it renews the session, or writes with a guard.
+        Its client finds out at its next renewal or guarded write.
 
         Raises:
-            SessionNotFound: There is none with this id.
+            SessionNotFound: There is no session with this id.
         """
     def get(self, session: int) -> SessionInfo:
-        """Read one session, of whomever.
+        """Read a session of any client.
 
         Raises:
-            SessionNotFound: There is none with this id.
+            SessionNotFound: There is no session with this id.
         """
     def list(self) -> builtins.list[SessionInfo]:
         """List all sessions of the cluster."""
     def open(self, ttl: float = 10.0, *, metadata: Mapping[str, str] | None = None) -> Session:
-        """Open a session of its own.
+        """Open a dedicated session.
 
         Example::
 
@@ -1880,14 +1884,14 @@ class Sessions:
                     ...
 
         Args:
-            ttl: Seconds that it outlives its last renewal; it is renewed every third of that.
+            ttl: Seconds that it outlives its last renewal. It is renewed every third of that time.
             metadata: Shown to operators.
 
         Returns:
             To be used in ``with``, which closes it at the end.
 
         Raises:
-            InvalidRequest: The cluster does not accept the TTL.
+            InvalidRequest: The cluster rejected the TTL.
         """
 
 class Services:
@@ -1962,11 +1966,11 @@ class Services:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[ServiceSummary]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
@@ -2104,7 +2108,7 @@ class Locks:
         every: float = 5.0,
         failures: int = 3,
     ) -> LockSet:
-        """Make an object that takes several locks at once, all or none; nothing is sent yet.
+        """Create a set of locks to acquire atomically; nothing is sent until it is acquired.
 
         Example::
 
@@ -2113,46 +2117,46 @@ class Locks:
 
         Args:
             names: Names of the locks, in any order.
-            shared: Hold each of them together with others who say so, too.
-            timeout: Seconds to wait for all at most; None to wait for ever, 0 to try once.
-            ttl: Seconds after which the cluster takes them from a client that is gone.
-            owner: Name of the owner within the session; one for each object unless given. Each
-                call of a decorated function has one that begins so.
-            reason: Why they are taken, shown to operators.
-            session: The session that keeps them; the shared one of ``ttl`` unless given.
+            shared: Hold each of them together with other shared owners.
+            timeout: Maximum seconds to wait for all; None to wait forever, 0 to try once.
+            ttl: Seconds after which the cluster releases the locks of an unresponsive client.
+            owner: As in `lock`.
+            reason: Why the locks are needed; shown to operators.
+            session: As in `lock`.
             check: As in `lock`.
             every: As in `lock`.
             failures: As in `lock`.
 
         Returns:
-            The locks, not yet taken: use it in ``with``, or call `Lock.acquire`.
+            The set, not yet acquired: use it in ``with``, or call `Lock.acquire`.
 
         Raises:
-            InvalidRequest: There is no name, too many, or one of them twice.
+            InvalidRequest: There are no names, too many, or duplicates.
         """
     def force_release(
         self, name: str, reason: str, *, token: int = 0, ticket: str = ""
     ) -> LockReleaseResult:
-        """Take a lock from its holder, or from all who share it; they are told at once.
+        """Take a lock away from its holder, or from all who share it; they are notified at once.
 
         Args:
             name: Name of the lock.
-            reason: Why, for the holder and for the record.
-            token: Only if it is still held with this token; 0 for whoever holds it.
-            ticket: Only from whom has this ticket, as `get` tells it; empty for all who share it.
+            reason: Explanation for the holder and for the history.
+            token: Release it only if it is still held with this token; 0 for any holder.
+            ticket: Release only the holder with this ticket, as returned by `get`; empty for all
+                holders.
 
         Raises:
-            NotFound: Nobody holds it.
-            NotHeld: Somebody holds it, but not with this token or ticket.
+            NotFound: The lock is not held.
+            NotHeld: The lock is held, but not with this token or ticket.
         """
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> LockInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -2162,12 +2166,12 @@ class Locks:
     def hand_over(
         self, name: str, *, to: str = "", within: float = 30, reason: str = "", token: int = 0
     ) -> HandOverResult:
-        """Ask the holder to leave, and settle who follows; returns once it is asked.
+        """Ask the holder to leave, and choose its successor; does not wait for it to leave.
 
-        The holder sees it in ``asked_to_leave`` and ends its work; the successor is granted in the
-        same moment. Should the successor be gone by then, the next in the queue follows. A holder
-        that is still there after ``within`` seconds is replaced, as if it had been lost. Asking
-        again begins the time anew.
+        The holder sees the request in ``asked_to_leave`` and finishes its work; the successor takes
+        over in the revision of the release. If the successor is gone by then, the next waiter takes
+        over. A holder that has not left after ``within`` seconds loses it. Calling this again
+        restarts that time.
 
         Example::
 
@@ -2175,19 +2179,19 @@ class Locks:
 
         Args:
             name: Name of the lock or election.
-            to: Host of the waiter that is to follow; the next in the queue unless given.
+            to: Host of the waiter that should take over; by default the next in the queue.
             within: Seconds that the holder has to leave.
-            reason: Why, for the holder and for the record.
-            token: Only if it is still held with this token; 0 for whoever holds it.
+            reason: Explanation for the holder and for the history.
+            token: Only if it is still held with this token; 0 for any holder.
 
         Returns:
-            Who follows.
+            The chosen successor.
 
         Raises:
-            NotFound: Nobody holds it, or nobody waits who could follow: then it stays as it is.
-            NotHeld: Somebody holds it, but not with this token.
+            NotFound: There is no holder, or no suitable waiter; nothing changes.
+            NotHeld: It is held, but not with this token.
             Conflict: The queue has been reordered too often.
-            UpgradeNeeded: A member of the cluster does not know this yet.
+            UpgradeNeeded: A member of the cluster runs a release without hand-overs.
         """
     def list(
         self,
@@ -2197,11 +2201,11 @@ class Locks:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[LockInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
@@ -2220,7 +2224,7 @@ class Locks:
         every: float = 5.0,
         failures: int = 3,
     ) -> Lock:
-        """Make a lock object; nothing is sent yet.
+        """Create a lock object; nothing is sent until it is acquired.
 
         Example::
 
@@ -2229,23 +2233,23 @@ class Locks:
 
         Args:
             name: Name of the lock.
-            shared: Hold it together with others who say so, too, such as all who only read. Who
-                does not say so holds it alone.
-            reentrant: Let the task or thread that has it take it again, through this object or
-                another one that says so. It is given back at the end of the outermost body.
-            timeout: Seconds to wait for it at most; None to wait for ever, 0 to try once.
-            ttl: Seconds after which the cluster takes it from a client that is gone.
-            owner: Name of the owner within the session; one for each object unless given. Each
-                call of a decorated function has one that begins so.
-            reason: Why it is taken, shown to operators.
-            session: The session that keeps it; the shared one of ``ttl`` unless given.
-            check: Tells whether this process can do the work, as in `Services.register`. The lock
-                is asked for once that passes, and lost when it fails.
-            every: Seconds from one check to the next.
-            failures: How many checks of the holder in a row have to fail.
+            shared: Hold it together with other shared owners, such as readers. By default the lock
+                is exclusive.
+            reentrant: Let the task or thread that holds it acquire it again, through this object or
+                another reentrant one. It is released when the outermost body ends.
+            timeout: Maximum seconds to wait for it; None to wait forever, 0 to try once.
+            ttl: Seconds after which the cluster releases the lock of an unresponsive client.
+            owner: Name of the owner within the session; by default unique to this object. On a
+                decorated function, the prefix of each call's owner.
+            reason: Why the lock is needed; shown to operators.
+            session: The session that holds it; by default the client's shared session for ``ttl``.
+            check: A health check, as in `Services.register`. The lock is requested only once the
+                check passes, and is lost when it fails.
+            every: Seconds between health checks.
+            failures: Number of consecutive failed checks after which the holder loses the lock.
 
         Returns:
-            The lock, not yet taken: use it in ``with``, or call `Lock.acquire`.
+            The lock, not yet acquired: use it in ``with``, or call `Lock.acquire`.
         """
     def semaphore(
         self,
@@ -2259,7 +2263,7 @@ class Locks:
         reason: str = "",
         session: OpenSession | None = None,
     ) -> Semaphore:
-        """Make an object that takes permits of a semaphore; nothing is sent yet.
+        """Create a request for permits of a semaphore; nothing is sent until it is acquired.
 
         Example::
 
@@ -2267,48 +2271,47 @@ class Locks:
                 client.kv.put("gpu/last", b"...", guard=permit)
 
         Args:
-            name: Name of the semaphore. A lock of the same name is something else.
-            limit: How many permits there are in the whole cluster. All programs have to say the
-                same, or `LimitDiffers` is raised; `Semaphores.resize` changes it while they run.
-            permits: How many to take.
-            timeout: Seconds to wait for them at most; None to wait for ever, 0 to try once.
-            ttl: Seconds after which the cluster takes them from a client that is gone.
-            owner: Name of the owner within the session; one for each object unless given. Each
-                call of a decorated function has one that begins so.
-            reason: What they are taken for, shown to operators.
-            session: The session that keeps them; the shared one of ``ttl`` unless given.
+            name: Name of the semaphore; unrelated to a lock of the same name.
+            limit: Total number of permits in the cluster. All programs must pass the same value, or
+                `LimitDiffers` is raised; `Semaphores.resize` changes it while they run.
+            permits: Number of permits to acquire.
+            timeout: Maximum seconds to wait for them; None to wait forever, 0 to try once.
+            ttl: Seconds after which the cluster releases the permits of an unresponsive client.
+            owner: As in `lock`.
+            reason: Why the permits are needed; shown to operators.
+            session: As in `lock`.
 
         Returns:
-            The permits, not yet taken: use it in ``with``, or call `Semaphore.acquire`.
+            The permits, not yet acquired: use them in ``with``, or call `Semaphore.acquire`.
 
         Raises:
-            InvalidRequest: There can't be so many permits.
+            InvalidRequest: ``limit`` or ``permits`` is out of range.
         """
 
 class Semaphores:
-    """Who has permits of which semaphore, and how many there are; `Client.semaphores`.
+    """Inspect, resize and force-release semaphores; `Client.semaphores`.
 
-    Permits are taken with `Locks.semaphore`.
+    Permits are acquired with `Locks.semaphore`.
     """
     def force_release(self, name: str, ticket: str, reason: str) -> SemaphoreResult:
-        """Take permits from their holder, who is told at once, or send a waiter away.
+        """Take permits away from a holder, which is notified at once, or remove a waiter.
 
         Args:
             name: Name of the semaphore.
-            ticket: The holder's or waiter's ticket, as `get` tells it.
-            reason: Why, for the holder and for the record.
+            ticket: The holder's or waiter's ticket, as returned by `get`.
+            reason: Explanation for the holder and for the history.
 
         Raises:
-            NotFound: That ticket neither has permits nor waits for any.
+            NotFound: The ticket neither holds permits nor waits for any.
         """
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> SemaphoreInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -2323,27 +2326,27 @@ class Semaphores:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[SemaphoreInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
     def resize(self, name: str, limit: int) -> SemaphoreResult:
-        """Change how many permits a semaphore has, while programs use it.
+        """Change the number of permits of a semaphore, even while programs use it.
 
-        More permits are handed out at once. Fewer take effect as permits come back: nobody loses
-        any. From then on it does not matter which limit programs name. The new one stays until the
-        next resize.
+        Added permits are granted at once. A lower limit takes effect as permits are released; no
+        holder loses any. From then on the ``limit`` that programs pass is ignored, and the new
+        limit stays until the next resize.
 
         Args:
             name: Name of the semaphore; it need not be in use.
-            limit: How many permits there are from now on.
+            limit: The new total number of permits.
 
         Raises:
-            InvalidRequest: There can't be so many.
+            InvalidRequest: The limit is out of range.
         """
 
 class Elections:
@@ -2351,11 +2354,11 @@ class Elections:
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> ElectionInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -2365,12 +2368,12 @@ class Elections:
     def hand_over(
         self, name: str, *, to: str = "", within: float = 30, reason: str = "", token: int = 0
     ) -> HandOverResult:
-        """Ask the holder to leave, and settle who follows; returns once it is asked.
+        """Ask the holder to leave, and choose its successor; does not wait for it to leave.
 
-        The holder sees it in ``asked_to_leave`` and ends its work; the successor is granted in the
-        same moment. Should the successor be gone by then, the next in the queue follows. A holder
-        that is still there after ``within`` seconds is replaced, as if it had been lost. Asking
-        again begins the time anew.
+        The holder sees the request in ``asked_to_leave`` and finishes its work; the successor takes
+        over in the revision of the release. If the successor is gone by then, the next waiter takes
+        over. A holder that has not left after ``within`` seconds loses it. Calling this again
+        restarts that time.
 
         Example::
 
@@ -2378,19 +2381,19 @@ class Elections:
 
         Args:
             name: Name of the lock or election.
-            to: Host of the waiter that is to follow; the next in the queue unless given.
+            to: Host of the waiter that should take over; by default the next in the queue.
             within: Seconds that the holder has to leave.
-            reason: Why, for the holder and for the record.
-            token: Only if it is still held with this token; 0 for whoever holds it.
+            reason: Explanation for the holder and for the history.
+            token: Only if it is still held with this token; 0 for any holder.
 
         Returns:
-            Who follows.
+            The chosen successor.
 
         Raises:
-            NotFound: Nobody holds it, or nobody waits who could follow: then it stays as it is.
-            NotHeld: Somebody holds it, but not with this token.
+            NotFound: There is no holder, or no suitable waiter; nothing changes.
+            NotHeld: It is held, but not with this token.
             Conflict: The queue has been reordered too often.
-            UpgradeNeeded: A member of the cluster does not know this yet.
+            UpgradeNeeded: A member of the cluster runs a release without hand-overs.
         """
     def lead(
         self,
@@ -2405,7 +2408,7 @@ class Elections:
         every: float = 5.0,
         failures: int = 3,
     ) -> Leadership:
-        """Stand for election; nothing is sent yet.
+        """Stand for election; nothing is sent until the campaign starts.
 
         Example::
 
@@ -2415,15 +2418,15 @@ class Elections:
 
         Args:
             name: Name of the election.
-            value: What to proclaim once elected.
-            timeout: Seconds to wait at most; None to wait for ever, 0 to try once.
-            ttl: Seconds after which the cluster replaces a leader that is gone.
-            owner: Name of the candidate within the session; one for each object unless given.
-            session: The session that keeps it; the shared one of ``ttl`` unless given.
-            check: Tells whether this process can do the work, as in `Services.register`. It stands
-                once that passes, and loses the leadership when it fails.
-            every: Seconds from one check to the next.
-            failures: How many checks of the leader in a row have to fail.
+            value: The value to proclaim once elected.
+            timeout: Maximum seconds to wait; None to wait forever, 0 to try once.
+            ttl: Seconds after which the cluster replaces an unresponsive leader.
+            owner: Name of the candidate within the session; by default unique to this object.
+            session: The session that holds it; by default the client's shared session for ``ttl``.
+            check: A health check, as in `Services.register`. The campaign starts only once the
+                check passes, and leadership is lost when it fails.
+            every: Seconds between health checks.
+            failures: Number of consecutive failed checks after which the leader steps down.
 
         Returns:
             The term, not yet begun: use it in ``with``, or call `Leadership.campaign`.
@@ -2436,49 +2439,49 @@ class Elections:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[ElectionInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
     def observe(self, name: str, *, start_revision: int = 0) -> ElectionWatch:
-        """Follow every change of leadership, the current state first.
+        """Follow every change of leadership, starting with the current state.
 
         Args:
             name: Name of the election.
-            start_revision: Report what happened after it; 0 begins with the current state.
+            start_revision: Report the changes after this revision; 0 starts with the current state.
 
         Returns:
-            An iterator of changes. Should history be gone after a long outage,
-            it goes on with the state of then.
+            An iterator of changes. If history was compacted during a long outage, it
+            continues from the current state.
         """
 
 class Jobs:
     """Jobs; `Client.jobs`."""
     def forget(self, name: str, *, token: int = 0) -> JobResult:
-        """Forget how a job ended, so that the next call of `once` runs it again.
+        """Remove a job's outcome, so that the next call of `once` runs it again.
 
-        The outcomes of jobs are kept until somebody removes them.
+        The cluster keeps outcomes until they are removed.
 
         Args:
             name: Name of the job.
-            token: Only if its last run had this token; 0 for whichever it was.
+            token: Only if the last run had this token; 0 for any run.
 
         Raises:
-            NotFound: No run of it has ended.
-            Conflict: It runs, or has run again since.
+            NotFound: No run of the job has ended.
+            Conflict: The job is running, or has run again since.
         """
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> JobInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -2493,11 +2496,11 @@ class Jobs:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[JobInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
@@ -2509,30 +2512,31 @@ class Jobs:
         timeout: float | None = None,
         ttl: float = 10.0,
     ) -> Any:
-        """Have one process of all run a job, and give its outcome to everybody who asks.
+        """Run a job in one of many processes, and return its outcome to every caller.
 
-        Whoever asks first does the work, in the thread that asks. The others wait, and get what it
-        returned. Once the job is done nobody runs it again, until somebody removes it with
-        `forget`. If the work raises, the next call runs it again. If the run is lost meanwhile, the
-        work goes on to its end, and then `JobLost` is raised.
+        The first caller does the work, in its own thread; the others wait and get its return value.
+        Once the job is done it never runs again, until its outcome is removed with `forget`. If the
+        work raises, the next call runs it again. If the run is lost meanwhile, the work continues
+        to its end, and then `JobLost` is raised.
 
         Args:
             name: Name of the job.
             work: An ordinary function. It is called without arguments, or with the `Run` if it
-                needs one.
-            timeout: Seconds to wait at most while somebody else runs the job; 0 does not wait, None
-                waits for ever. It does not limit the work of this process.
-            ttl: Seconds after which the job is taken from a process that is gone.
+                requires one.
+            timeout: Maximum seconds to wait while another process runs the job; 0 does not wait,
+                None waits forever. It does not limit the work in this process.
+            ttl: Seconds after which the cluster takes the job from an unresponsive process.
 
         Returns:
-            What the work returned, as JSON gives it back: a tuple becomes a list.
+            The work's return value after a round trip through JSON: a tuple becomes a list.
 
         Raises:
-            JobFailed: It failed in another process, or its outcome cannot be kept.
-            AcquireTimeout: It still runs in another process.
-            JobLost: This process was cut off while it ran the job.
-            WouldDeadlock: The work itself asks for the job that it belongs to.
-            InvalidRequest: ``work`` is no ordinary function, or another one than before.
+            JobFailed: The job failed in another process, or its outcome cannot be stored.
+            AcquireTimeout: The job is still running in another process.
+            JobLost: This process was disconnected while it ran the job.
+            WouldDeadlock: The work asks for its own job.
+            InvalidRequest: ``work`` is not a function of the right kind, or this client has used
+                the name with another function.
         """
 
 class Groups:
@@ -2540,11 +2544,11 @@ class Groups:
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> GroupInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -2562,7 +2566,7 @@ class Groups:
         reason: str = "",
         session: OpenSession | None = None,
     ) -> GroupMember:
-        """Make a member of a group; nothing is sent yet.
+        """Create a member of a group; nothing is sent until it joins.
 
         Example::
 
@@ -2572,24 +2576,24 @@ class Groups:
 
         Args:
             name: Name of the group.
-            size: How many members it is for. Nobody begins before there are so many, and whoever is
-                too many takes the place of the next one that goes. All programs have to say the
-                same, or `LimitDiffers` is raised. 0 for any number: then every member that comes or
-                goes begins a generation.
-            timeout: Seconds to wait at most until the group is whole; None waits for ever.
-            ttl: Seconds after which the cluster takes a member out whose process is gone.
-            owner: Name of the member within the session; one for each object unless given.
-            reason: What it joins for, shown to operators.
-            session: The session that keeps it; the shared one of ``ttl`` unless given.
+            size: Number of members. None of them starts before the group is complete; extra members
+                wait in reserve to replace those that leave. All programs must pass the same value,
+                or `LimitDiffers` is raised. With 0 the group has any size, and every join or leave
+                starts a new generation.
+            timeout: Maximum seconds to wait until the group is complete; None to wait forever.
+            ttl: Seconds after which the cluster removes an unresponsive member.
+            owner: Name of the member within the session; by default unique to this object.
+            reason: Why it joins; shown to operators.
+            session: The session that holds it; by default the client's shared session for ``ttl``.
 
         Returns:
             The member, which has not joined yet: use it in ``with``.
 
         Raises:
-            InvalidRequest: There can't be so many members.
+            InvalidRequest: ``size`` is out of range.
         """
     def latch(self, name: str, parties: int | Iterable[str]) -> Latch:
-        """Make a gate that opens when all have arrived, and then stays open; nothing is sent yet.
+        """Create a latch, a gate that opens for good once all parties arrive; nothing is sent yet.
 
         Example::
 
@@ -2598,13 +2602,13 @@ class Groups:
             warm.wait()  # all three are
 
         Args:
-            name: Name of the latch. One that has opened stays open until `Latches.reset`, so give
-                each occasion a name of its own, such as ``warm/2026-12``.
-            parties: How many have to arrive; or their names, which tells who is missing. All
-                programs have to say the same, or `LimitDiffers` is raised.
+            name: Name of the latch. It stays open until `Latches.reset`, so use a new name for each
+                occasion, such as ``warm/2026-12``.
+            parties: The number of parties, or their names, so that you can see who is missing. All
+                programs must pass the same value, or `LimitDiffers` is raised.
 
         Raises:
-            InvalidRequest: There can't be so many.
+            InvalidRequest: ``parties`` is invalid.
         """
     def list(
         self,
@@ -2614,27 +2618,27 @@ class Groups:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[GroupInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
     def remove(self, name: str, ticket: str, reason: str) -> GroupResult:
-        """Take a member out of its group, such as one that hangs; it is told at once.
+        """Remove a member, such as one that hangs, from its group; it is notified at once.
 
         Args:
             name: Name of the group.
-            ticket: The member's ticket, as `get` tells it.
-            reason: Why, for the member and for the record.
+            ticket: The member's ticket, as returned by `get`.
+            reason: Explanation for the member and for the history.
 
         Raises:
-            NotFound: That ticket is not that of a member.
+            NotFound: No member has this ticket.
         """
     def share(self, name: str, parts: int, *, ttl: float = 10.0, reason: str = "") -> Share:
-        """Divide numbered parts between all processes that ask for a share.
+        """Divide numbered parts, such as shards, among all processes that call this.
 
         Example::
 
@@ -2645,37 +2649,39 @@ class Groups:
                             work_on(number, guard=part)
                         time.sleep(1)
 
-        Each step gives the whole set of parts that are this process's now. When a process comes,
-        goes or is lost, a few of them move. Work on a part that is not in the next set has to end
-        before the loop asks for the one after that: only then its next owner gets it. So a part
-        never has two owners, and one whose owner is lost is free when its session has ended.
+        Each iteration yields the complete set of parts that this process now owns. When a process
+        joins, leaves or is lost, a few parts move. Stop working on a part that is missing from a
+        set before you ask for the next set, because that is when the part is released to its new
+        owner. So a part never has two owners. The parts of a lost process become free when its
+        session ends.
 
         Args:
-            name: What is shared. Each part is a lock named ``shards/0``, ``shards/1`` and so on.
-            parts: How many there are. All programs have to say the same, or the first step raises
-                `LimitDiffers`.
-            ttl: Seconds after which the cluster takes parts from a process that is gone.
-            reason: What they are taken for, shown to operators.
+            name: Name of the share. Each part is a lock, named ``shards/0``, ``shards/1`` and so
+                on.
+            parts: Number of parts. All programs must pass the same value, or the first iteration
+                raises `LimitDiffers`.
+            ttl: Seconds after which the cluster releases the parts of an unresponsive process.
+            reason: Why the parts are needed; shown to operators.
 
         Raises:
-            InvalidRequest: There can't be so many parts.
+            InvalidRequest: ``parts`` is out of range.
         """
 
 class Topics:
     """Topics; `Client.topics`.
 
-    Names are tokens joined by ``.``; in a pattern ``*`` stands for one token and ``>``, at
-    the end, for one or more.
+    A name consists of tokens joined by ``.``. In a pattern, ``*`` matches one token, and a final
+    ``>`` matches one or more.
     """
     def cancel(self, topic: str, id: str) -> TopicResult:
-        """Take back a message that is still to be published.
+        """Cancel a message that is planned for later.
 
         Args:
             topic: Its topic.
-            id: Its id, as `publish` and `planned` tell it.
+            id: Its id, as returned by `publish` and `planned`.
 
         Raises:
-            NotFound: There is none: it was published or cancelled.
+            NotFound: There is no such message; it may have been published or cancelled.
         """
     def consume(
         self,
@@ -2691,7 +2697,7 @@ class Topics:
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
     ) -> Consumer:
-        """Share the messages of topics with the other members of a group: each has one of them.
+        """Join a consumer group, which delivers each message of its topics to one of its members.
 
         Example::
 
@@ -2700,34 +2706,35 @@ class Topics:
                     with message:
                         message.put(f"bills/{message.sequence}", b"...")
 
-        A message is acknowledged at the end of its ``with``, in one revision with what it
-        writes. It comes again if the body raises, if its member is lost, or if ``ack_within``
-        passes without a sign. So a handler can run more than once for a message; what it writes
-        with `ReceivedMessage.put` and the like counts once.
+        A message is acknowledged at the end of its ``with``, in the same revision as its
+        writes. It is redelivered if the body raises, if its member is lost, or if ``ack_within``
+        expires. So a handler can run more than once for a message, but what it writes with
+        `ReceivedMessage.put` and the like is applied once.
 
         Args:
             pattern: Name or pattern of the topics.
-            group: Name of the group, which is made with its first member. What is told of the
-                settings below holds for all members from then on, and the log says what that has
-                changed; what is left out stays as the group has it.
-            ack_within: Seconds without a sign after which a message comes again, 30 unless told.
-                Work that takes longer calls `ReceivedMessage.extend`.
-            tries: How often a message is tried before it is a dead letter, 5 unless told.
-            start: Where a new group begins: ``earliest`` for all messages that there are,
-                ``latest`` for those to come.
-            ordered_by: A header. Messages with equal values of it are handled one after the other.
-            ttl: Seconds after which the messages of a member that is gone come again.
-            since: A new group begins with what was published at this time, or so long ago, in place
-                of ``start``.
-            headers: The group has only messages that have all of these.
-            hold: Whether retention leaves what the group has still to handle. If the topic is full
-                of that, publishing raises `TopicFull`.
+            group: Name of the group; its first member creates it. Settings that you pass below
+                apply to all members from then on, and changes are logged. Omitted settings keep the
+                group's values.
+            ack_within: Seconds after which an unacknowledged message is redelivered; 30 by default.
+                Longer work calls `ReceivedMessage.extend`.
+            tries: How often a message is tried before it becomes a dead letter; 5 by default.
+            start: Where a new group begins: ``earliest`` for all retained messages, ``latest`` for
+                future ones.
+            ordered_by: Name of a header. Messages with the same value in it are handled one after
+                another.
+            ttl: Seconds after which the messages of an unresponsive member are redelivered.
+            since: Instead of ``start``: a new group begins with the messages published at this
+                time, or this long ago.
+            headers: The group gets only messages with all of these headers.
+            hold: Whether retention spares the messages that the group has yet to handle. If they
+                fill the topic, publishing raises `TopicFull`.
 
         Returns:
             An iterator of messages, which any number of tasks can share.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
     def create(
         self,
@@ -2737,24 +2744,24 @@ class Topics:
         max_messages: int | None = None,
         max_bytes: int | None = None,
     ) -> TopicResult:
-        """Create a topic, or change what it keeps. The oldest messages go first.
+        """Create a topic, or change its retention. The oldest messages are removed first.
 
         Args:
             topic: Name of the topic.
             max_age: Seconds to keep a message; 0 for no limit, None for the default of a day.
-            max_messages: How many to keep; 0 for no limit, None for the default of 100,000.
-            max_bytes: How much to keep; 0 for no limit, None for the default of 256 MiB.
+            max_messages: Messages to keep; 0 for no limit, None for the default of 100,000.
+            max_bytes: Bytes to keep; 0 for no limit, None for the default of 256 MiB.
         """
     def delete(self, topic: str) -> TopicResult:
         """Delete a topic and its messages."""
     def get(
         self, topic: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> TopicInfo:
-        """Read what a topic keeps and how much it holds.
+        """Read a topic's retention settings and size.
 
         Args:
             topic: Name of the topic.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -2776,15 +2783,15 @@ class Topics:
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
     ) -> Callable[[FunctionT], FunctionT]:
-        """Have a function handle the messages of a consumer group while the client is connected.
+        """Register a function to handle a consumer group's messages while the client is connected.
 
-        The function is an ordinary one, and each call runs in a thread of its own. A thread cannot
-        be cancelled: if the message is lost, what the function writes with it does not count.
+        The function is an ordinary one, and each call runs in a new thread. A thread cannot be
+        cancelled: if the message is lost, the writes attached to it are discarded.
 
         Args:
             pattern: Name or pattern of the topics.
             group: Name of the group.
-            workers: How many messages are handled at the same time.
+            workers: Number of messages handled concurrently.
             ack_within: See `Topics.consume`.
             tries: See `Topics.consume`.
             start: See `Topics.consume`.
@@ -2795,11 +2802,11 @@ class Topics:
             hold: See `Topics.consume`.
 
         Returns:
-            A decorator, which gives the function back as it is. The function
-            takes a `ReceivedMessage`.
+            A decorator that returns the function unchanged. The function takes
+            a `ReceivedMessage`.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
     def last(
         self,
@@ -2811,16 +2818,16 @@ class Topics:
     ) -> builtins.list[TopicMessage]:
         """Read the last message of each topic that matches a pattern.
 
-        To go on with what follows, subscribe with ``start="last"``.
+        To also get the messages that follow, subscribe with ``start="last"``.
 
         Args:
             pattern: Name or pattern of the topics.
-            headers: Only last messages that have all of these.
+            headers: Only last messages with all of these headers.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
         Returns:
-            The messages, in the order of their topics.
+            The messages, sorted by topic.
         """
     def list(
         self,
@@ -2834,12 +2841,12 @@ class Topics:
 
         Args:
             pattern: Name or pattern of the topics.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
     def listen(self, pattern: str, *, name: str = "", credit: int = 1024) -> Listener:
-        """Get the signals that are sent while this listens.
+        """Receive the signals that are sent from now on.
 
         Example::
 
@@ -2850,15 +2857,15 @@ class Topics:
         Args:
             pattern: Name or pattern of the topics.
             name: Shown to operators.
-            credit: How many signals may wait for the reader. More are lost, and `Listener.lost`
-                tells how many.
+            credit: How many signals may be buffered for the reader. Further ones are dropped, and
+                counted in `Listener.lost`.
 
         Returns:
-            An iterator of signals, those of one sender in their order. It goes on by
-            itself after a broken connection, without what was sent meanwhile.
+            An iterator of signals, in order for each sender. It resumes automatically
+            after a broken connection, and misses what was sent meanwhile.
         """
     def planned(self, pattern: str = ">") -> builtins.list[PlannedMessage]:
-        """List the messages that are still to be published, by topic and id.
+        """List the messages that are planned for later, sorted by topic and id.
 
         Args:
             pattern: Name or pattern of the topics.
@@ -2882,28 +2889,26 @@ class Topics:
             client.topics.publish("reminders", "pay order 42", id="order-42", delay=3600)
 
         Args:
-            topic: Name of the topic; an unknown one is created.
+            topic: Name of the topic; it is created if it does not exist.
             payload: The message; text is encoded as UTF-8.
-            headers: Facts about the message, text to text.
-            guard: A held lock or leadership; the message is refused if it is not held any
-                more.
-            id: Makes it safe to publish the message again, for any program and at any time while
-                the topic remembers the id: it is there once, and each call gives its sequence.
-            expected_sequence: Append it only if this is the last sequence of the topic; 0 if
-                nothing has been published there.
-            delay: Seconds after which it is published, up to 366 days.
-            at: When it is published, a time with its zone; at once if that is past.
+            headers: Metadata of the message, as text keys and values.
+            guard: A held lock or leadership; the message is refused if it is no longer held.
+            id: An idempotency key. While the topic remembers the id, any program can publish the
+                message again: it is stored once, and every call returns its sequence.
+            expected_sequence: Append only if this is the topic's last sequence; 0 for a topic to
+                which nothing has been published.
+            delay: Seconds after which to publish it, up to 366 days.
+            at: When to publish it, as a timezone-aware time; at once if that is in the past.
 
         Returns:
-            The sequence of the message within the topic, and the revision of the write. A message
-            that is still to be published has no sequence, but an ``id`` by which `cancel` takes it
-            back.
+            The message's sequence within the topic, and the revision of the write. A message
+            planned for later has no sequence yet, but an ``id`` for `cancel`.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was published.
-            SequenceDiffers: Another message is the last one; nothing was published.
+            SequenceDiffers: The topic has another last sequence; nothing was published.
             AlreadyExists: A message with another payload has this id.
-            TopicFull: A consumer group holds the messages that would have to go.
+            TopicFull: The topic is full of messages that a consumer group holds.
             OutcomeUnknown: No answer came; it may have been published.
         """
     def publish_many(
@@ -2919,16 +2924,17 @@ class Topics:
             client.topics.publish_many([("orders", "42 is paid"), ("bills", "42")])
 
         Args:
-            messages: Up to 250, for any topics: each a `NewMessage`, or topic and payload.
+            messages: Up to 250 messages for any topics, each a `NewMessage` or a pair of topic and
+                payload.
             guard: As for `publish`.
 
         Returns:
-            What `publish` gives, for each of the messages, and the revision of the write.
+            The result of `publish` for each message, and the revision of the write.
 
         Raises:
-            GuardFailed: As `publish` does; like all errors, it means that nothing was published.
-            SequenceDiffers: As `publish` does; ``details["index"]`` tells which message.
-            AlreadyExists: As `publish` does; ``details["index"]`` tells which message.
+            GuardFailed: As for `publish`; nothing was published.
+            SequenceDiffers: As for `publish`; ``details["index"]`` identifies the message.
+            AlreadyExists: As for `publish`; ``details["index"]`` identifies the message.
             OutcomeUnknown: No answer came; all may have been published.
         """
     def read(
@@ -2942,16 +2948,16 @@ class Topics:
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> TopicReadResult:
-        """Read messages of one topic at once.
+        """Read a batch of messages from one topic.
 
         Args:
             topic: Name of the topic.
-            first: The first sequence wanted; 0 for the oldest kept.
-            limit: At most so many.
+            first: The first sequence to read; 0 for the oldest retained.
+            limit: Maximum number of messages.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
-            since: Only what was published from this time on, or since so long ago.
-            headers: Only messages that have all of these.
+            since: Only messages published since this time, or since this long ago.
+            headers: Only messages with all of these headers.
 
         Raises:
             NotFound: There is no such topic.
@@ -2964,25 +2970,25 @@ class Topics:
         timeout: float = 5.0,
         headers: Mapping[str, str] | None = None,
     ) -> TopicAnswer:
-        """Ask whoever serves a topic, and wait for the answer.
+        """Send a request to a server of a topic, and wait for the answer.
 
-        One of all those who serve it gets the request, once: it is never sent again.
+        One of the topic's servers gets the request, at most once: it is never resent.
 
         Args:
             topic: Name of the topic.
-            payload: What is asked; text is encoded as UTF-8.
-            timeout: For how many seconds to wait, an hour at most.
-            headers: Facts about it, text to text.
+            payload: The content of the request; text is encoded as UTF-8.
+            timeout: Seconds to wait, at most an hour.
+            headers: Metadata of the request, as text keys and values.
 
         Raises:
-            NotServed: Nobody serves the topic; told at once.
-            AnswerFailed: Whoever served it raised an error.
-            AnswerTimeout: No answer came in time; somebody may still be at it.
-            OutcomeUnknown: A connection broke, or whoever served it has gone: it may have been
+            NotServed: The topic has no server; raised at once.
+            AnswerFailed: The server raised an error.
+            AnswerTimeout: No answer came in time; the server may still be working on it.
+            OutcomeUnknown: A connection broke, or the server has gone; the request may have been
                 handled.
         """
     def serve(self, pattern: str, *, name: str = "", credit: int = 1024) -> Questions:
-        """Answer the requests of topics, together with all others who serve them.
+        """Answer the requests of topics, sharing them with the topics' other servers.
 
         Example::
 
@@ -2993,7 +2999,7 @@ class Topics:
         Args:
             pattern: Name or pattern of the topics.
             name: Shown to operators.
-            credit: How many requests may wait here for the reader.
+            credit: How many requests may be buffered for the reader.
 
         Returns:
             An iterator of requests; `Questions.handle` calls a function for each.
@@ -3001,15 +3007,16 @@ class Topics:
     def signal(
         self, topic: str, payload: Bytes = b"", *, headers: Mapping[str, str] | None = None
     ) -> None:
-        """Send a signal to everybody who listens at this moment; it is kept nowhere.
+        """Send a signal to all current listeners, without storing it.
 
-        It arrives at most once: whoever is away, or too slow, does not get it. Signals are quick,
-        and meant for what the next one makes obsolete. What must arrive is for `Topics.publish`.
+        Delivery is at most once: a listener that is disconnected or too slow misses it. Signals are
+        fast, and suit updates that the next one makes obsolete. For messages that must arrive, use
+        `Topics.publish`.
 
         Args:
-            topic: Name of the topic. Those who subscribe to its messages get no signals.
+            topic: Name of the topic. Subscribers to its messages do not get signals.
             payload: The signal; text is encoded as UTF-8.
-            headers: Facts about it, text to text.
+            headers: Metadata of the signal, as text keys and values.
 
         Raises:
             ConnectionLost: No answer came; it may have been sent.
@@ -3036,55 +3043,54 @@ class Topics:
 
         Args:
             pattern: Name or pattern of the topics.
-            start: ``latest`` for what is published from now on, ``earliest`` for everything
-                kept, ``last`` for the last message of each topic and all that follow,
-                ``sequence`` for messages from sequence ``position`` on, ``revision``
-                for messages written after revision ``position``.
+            start: ``latest`` for messages from now on, ``earliest`` for all retained messages,
+                ``last`` for the last message of each topic and all that follow, ``sequence`` for
+                messages from sequence ``position`` on, ``revision`` for messages written after
+                revision ``position``.
             position: See ``start``.
-            after: The last sequence already seen, by topic; wins over ``start``.
-            on_gap: What to do when messages that come next are gone by retention: ``raise``
-                `TopicTruncated`, or ``continue`` with the oldest that is left and note the
+            after: The last sequence already seen, by topic; takes precedence over ``start``.
+            on_gap: What to do if retention has removed the next messages: ``raise``
+                `TopicTruncated`, or ``continue`` with the oldest retained message and record the
                 gap in `Subscription.gaps`.
             name: Shown to operators.
             credit: How many messages the server may send ahead of the reader.
-            since: Begin with what was published at this time, or so long ago, in place of
-                ``start``.
-            headers: Only messages that have all of these; the others are not sent.
+            since: Instead of ``start``: begin with the messages published at this time, or this
+                long ago.
+            headers: Only messages with all of these headers; the server filters out the others.
 
         Returns:
-            An iterator of messages. It goes on by itself after a broken
-            connection, without gap or repetition.
+            An iterator of messages. It resumes automatically after a broken
+            connection, without gaps or duplicates.
         """
     def subscribers(self, topic: str = "") -> builtins.list[SubscriptionInfo]:
-        """List the subscriptions that the member at hand serves, with their positions."""
+        """List the subscriptions that the connected member serves, with their positions."""
 
 class Discovery:
     """Discovery; `Client.discovery`."""
     def get(self, token: str, *, revision: int = 0) -> DiscoveryInfo:
-        """Read a token: how many it waits for, and who has come.
+        """Read a token: the expected number of members, and those that have registered.
 
         Args:
             token: The token, or its URL.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
 
         Raises:
             NotFound: There is no such token.
             Gone: It has expired.
         """
     def new(self, size: int = 3) -> str:
-        """Make a token for a cluster to be; it lives for a day.
+        """Create a token for a new cluster; it is valid for a day.
 
         Args:
-            size: How many members the cluster begins with, from 1 to 9.
+            size: The initial number of members, from 1 to 9.
 
         Returns:
-            The token's URL, at the endpoint in use: what ``coordinator serve --discovery``
-            takes.
+            The token's URL at the current endpoint, for ``coordinator serve --discovery``.
         """
     def register(
         self, token: str, member: int, name: str, peer_urls: Sequence[str]
     ) -> DiscoveryInfo:
-        """Come as a member of the cluster to be; ``coordinator serve`` does it by itself.
+        """Register a member of the new cluster; ``coordinator serve`` does this automatically.
 
         Args:
             token: The token, or its URL.
@@ -3093,12 +3099,12 @@ class Discovery:
             peer_urls: Where the other members reach it.
 
         Returns:
-            The token, with who has come.
+            The token, with the members registered so far.
 
         Raises:
             NotFound: There is no such token.
             Gone: It has expired.
-            AlreadyExists: Another member has come with this name, or one of these URLs.
+            AlreadyExists: Another member has registered with this name, or one of these URLs.
             Conflict: The cluster is complete.
         """
 
@@ -3262,10 +3268,10 @@ class Schedules:
         keep: int = 20,
         ttl: float = 10.0,
     ) -> Callable[[FunctionT], FunctionT]:
-        """Have one process of the whole fleet run a function at each planned time.
+        """Run a function at each planned time, in one process of the whole fleet.
 
-        The function is an ordinary one, and runs in a thread of its own. A thread cannot be
-        cancelled: if the run is lost, the function learns that from `ScheduledRun.check`, or at a
+        The function is an ordinary one, and each run gets a new thread. A thread cannot be
+        cancelled: if the run is lost, the function learns that from `ScheduledRun.check`, or from a
         guarded write.
 
         Args:
@@ -3273,31 +3279,31 @@ class Schedules:
                 ``"30s"``, ``"1h30m"``, seconds or a ``timedelta``.
             name: Name of the schedule; the same in every process.
             zone: Time zone of the cron expression.
-            overlap: What becomes of a planned time while the run before it goes on: ``"skip"``
-                leaves it out, ``"wait"`` begins it afterwards.
-            late: Seconds after its planned time within which a run may begin. Of several that were
-                missed while the cluster was away only the latest one runs.
-            tries: How often a run may begin. With 1 it never begins again. With more, another
-                process takes over when the one that ran it is lost. An exception is no such loss.
-            keep: How many past runs can be read, at most 100.
-            ttl: Seconds after which the cluster takes a run from a process that is gone.
+            overlap: What to do if the previous run is still going at a planned time: ``"skip"``
+                skips the new run, ``"wait"`` starts it afterwards.
+            late: Seconds after its planned time within which a run may still start. Of several runs
+                missed during an outage, only the latest is made up.
+            tries: How often a run may start. With 1 it is never restarted. With more, another
+                process takes over if the running one is lost. An exception is not retried.
+            keep: Number of past runs to keep, at most 100.
+            ttl: Seconds after which the cluster takes a run from an unresponsive process.
 
         Returns:
-            A decorator, which gives the function back as it is. The function
-            takes the `ScheduledRun` or nothing.
+            A decorator that returns the function unchanged. The function takes
+            the `ScheduledRun` or no argument.
 
         Raises:
-            InvalidRequest: An argument is not acceptable, or the name has a function already. What
-                only the cluster can tell, such as a wrong expression, is raised by `ready`.
+            InvalidRequest: An argument is invalid, or the name already has a function. Errors that
+                only the cluster detects, such as a bad expression, are raised by `ready`.
         """
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> ScheduleInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -3312,65 +3318,65 @@ class Schedules:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[ScheduleInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
     def pause(self, name: str) -> ScheduleResult:
-        """Let planned times pass without a run; what is running goes on.
+        """Skip planned times until `resume`; a run in progress continues.
 
         Raises:
             NotFound: There is no such schedule.
         """
     def ready(self) -> None:
-        """Wait until this process stands ready for all schedules whose functions it has.
+        """Wait until this process is queued for all schedules that it has functions for.
 
         Raises:
-            InvalidRequest: The cluster does not accept one of them; it names the field.
+            InvalidRequest: The cluster rejected one of them; the error names the field.
             PermissionDenied: This user may not serve one of them.
         """
     def remove(self, name: str) -> ScheduleResult:
-        """Remove a schedule with its history; a run that goes on is cancelled.
+        """Remove a schedule and its history; a run in progress is cancelled.
 
-        The next process that starts with its function defines it anew.
+        The next process that starts with its function defines it again.
 
         Raises:
             NotFound: There is no such schedule.
         """
     def resume(self, name: str) -> ScheduleResult:
-        """Go on with the next planned time; those that have passed are not made up for.
+        """Continue with the next planned time; those skipped meanwhile are not made up.
 
         Raises:
             NotFound: There is no such schedule.
         """
     def run(self, name: str) -> datetime:
-        """Have a schedule run now, besides its planned times; also while it is paused.
+        """Trigger an extra run now; this also works while the schedule is paused.
 
         Returns:
-            The time by which the run is known, in UTC.
+            The planned time that identifies the run, in UTC.
 
         Raises:
             NotFound: There is no such schedule.
-            AlreadyExists: A run goes on, and ``overlap`` lets none wait.
+            AlreadyExists: A run is in progress, and ``overlap`` does not let another one wait.
         """
 
 class Latches:
-    """Who has arrived at which latch, and who is missing; `Client.latches`.
+    """Inspect and reset latches; `Client.latches`.
 
-    `Groups.latch` makes one.
+    Latches are created with `Groups.latch`.
     """
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> LatchInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -3385,24 +3391,24 @@ class Latches:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[LatchInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
     def reset(self, name: str) -> LatchResult:
-        """Forget who has arrived: the latch is closed again, and can be for another number.
+        """Clear the arrivals: the latch is closed again, and can be reused with another count.
 
-        Latches are kept until somebody does this.
+        The cluster keeps a latch until it is reset.
 
         Args:
             name: Name of the latch.
 
         Returns:
-            Whether it has ``changed`` anything: not if nobody had arrived.
+            A result whose ``changed`` is false if no party had arrived.
         """
 
 class RateLimits:
@@ -3410,11 +3416,11 @@ class RateLimits:
     def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> LimitInfo:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -3429,11 +3435,11 @@ class RateLimits:
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> builtins.list[LimitInfo]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
@@ -3446,7 +3452,7 @@ class RateLimits:
         burst: int | None = None,
         away: str = "stop",
     ) -> Budget:
-        """Make a budget that all clients share; nothing is sent yet.
+        """Create a budget that all clients share; nothing is sent until units are taken.
 
         Example::
 
@@ -3456,32 +3462,33 @@ class RateLimits:
 
         Args:
             name: Name of the limit.
-            rate: How many units come back in ``per`` seconds. All programs have to say the same, or
+            rate: Units refilled every ``per`` seconds. All programs must pass the same value, or
                 `LimitDiffers` is raised; `resize` changes it while they run.
-            per: Seconds, up to a day.
-            burst: How many units gather while nobody uses them, and can then be used at once; as
-                many as ``rate`` unless given.
-            away: What to do while the cluster is away: ``stop``, or go on with the last ``share``,
-                that is, as fast as this process was before.
+            per: The period in seconds, up to a day.
+            burst: How many unused units can accumulate and then be used at once; ``rate`` by
+                default.
+            away: What to do while the cluster is unreachable: ``stop`` waits for it; ``share``
+                continues at the rate that this process had before.
 
         Raises:
-            InvalidRequest: There is no such rate.
+            InvalidRequest: The rate or ``away`` is invalid.
         """
     def resize(
         self, name: str, rate: int, *, per: float = 1.0, burst: int | None = None
     ) -> LimitResult:
-        """Change a rate while programs use it.
+        """Change a rate, even while programs use it.
 
-        From then on it does not matter what programs say. The new rate stays until the next resize.
+        From then on the rate that programs pass is ignored, and the new rate stays until the next
+        resize.
 
         Args:
             name: Name of the limit; it need not be in use.
-            rate: How many units come back in ``per`` seconds.
-            per: Seconds, up to a day.
-            burst: How many gather; as many as ``rate`` unless given.
+            rate: Units refilled every ``per`` seconds.
+            per: The period in seconds, up to a day.
+            burst: How many unused units can accumulate; ``rate`` by default.
 
         Raises:
-            InvalidRequest: There is no such rate.
+            InvalidRequest: The rate is invalid.
         """
 
 class Cluster:
@@ -3498,19 +3505,18 @@ class Cluster:
 
         Args:
             peer_urls: Where the other members reach it, such as ``http://10.0.0.4:2380``.
-            name: What people call it until it tells its own name.
-            learner: Whether it gets everything without counting for quorums, until it is
-                promoted. A voter counts at once, even while it is not there yet.
-            promote_when_ready: Whether a learner becomes a voter by itself once it has caught
-                up.
+            name: Its display name until it publishes its own.
+            learner: Whether it replicates the log without counting for quorums until it is
+                promoted. A voter counts at once, even before it has started.
+            promote_when_ready: Whether a learner is promoted automatically once it has caught up.
 
         Returns:
             The new member, and all members after the change.
 
         Raises:
-            InvalidRequest: A URL is none.
-            AlreadyExists: A member is reached there already.
-            Conflict: There are too many learners, or too few of the members have come.
+            InvalidRequest: A URL is invalid.
+            AlreadyExists: Another member has one of the URLs.
+            Conflict: There are too many learners, or too few members have started.
             Unavailable: Not all voters can be reached.
         """
     def alarms(self) -> list[Alarm]:
@@ -3525,129 +3531,129 @@ class Cluster:
         limit: int = 0,
         before: int = 0,
     ) -> BlameResult:
-        """Ask who changed a key, or what belongs to a lock, a service, a topic or an election.
+        """Find out who changed a key, a lock, a service, a topic or an election.
 
         Args:
             key: The key, unless ``domain`` is given.
             domain: ``locks``, ``services``, ``topics``, ``elections``, ``discovery``, or ``auth``
                 for users, roles and API keys.
-            name: The name in that domain; of a user, a role or a key.
+            name: The name within that domain; for ``auth``, of a user, a role or an API key.
             namespace: Its namespace.
-            limit: The newest so many changes; 0 for as many as one answer may hold.
-            before: Only changes of revisions below this one; 0 for all.
+            limit: Maximum number of changes; 0 for as many as fit in one answer.
+            before: Only changes below this revision; 0 for all.
 
         Returns:
-            The changes that the history reaches back to, the newest first.
+            The changes that are still in the history, newest first.
 
         Raises:
             InvalidRequest: Neither a key nor a domain is given, or both.
-            PermissionDenied: The caller may not know.
+            PermissionDenied: The caller may not read this history.
         """
     def defragment(self) -> int:
-        """Have the member at hand give back the disk space that its database does not use.
+        """Make the connected member release the disk space that its database does not use.
 
-        Members do so by themselves, but for what the next writes will want. This one goes on
+        Members do this automatically, but keep some space for the next writes. The member keeps
         serving meanwhile.
 
         Returns:
-            How many bytes smaller the file of the database is.
+            The number of bytes by which the database file shrank.
 
         Raises:
-            NoSpace: There is not even room for the little that this takes.
-            Unavailable: A snapshot takes the place of the database.
+            NoSpace: The disk lacks even the little space that this needs.
+            Unavailable: A snapshot is replacing the database.
         """
     def disarm(self, member: int = 0, alarm: str = "") -> list[Alarm]:
-        """End alarms. One whose cause is still there is raised again.
+        """Clear alarms. An alarm whose cause persists is raised again.
 
         Args:
-            member: Whose; 0 for all members.
+            member: Id of the member; 0 for all members.
             alarm: ``NOSPACE`` or ``CORRUPT``; empty for both.
 
         Returns:
-            The alarms that were ended.
+            The alarms that were cleared.
 
         Raises:
             InvalidRequest: There is no such alarm.
         """
     def events(self, *, after: int = 0) -> ClusterEventsResult:
-        """Ask what happened in the last hour, as the member at hand saw it.
+        """Read the events of the last hour, as the connected member saw them.
 
         Args:
-            after: Only events with a higher id, to go on behind those of an earlier answer.
+            after: Only events with a higher id, to continue after an earlier answer.
 
         Returns:
-            The events, the oldest first, and since when the member has looked.
+            The events, oldest first, and the time since which the member has recorded them.
         """
     def findings(self) -> list[ClusterFinding]:
-        """Ask what is wrong now, and what to do about it; answered without a leader, too.
+        """Report the current problems and their remedies; this also works without a leader.
 
         Returns:
-            The worst first; nothing if all is well, as far as the member at hand knows.
+            The findings, worst first; empty if the connected member knows of no problem.
         """
     def grants(
         self, domain: str, name: str, *, namespace: str = "default", limit: int = 0, before: int = 0
     ) -> GrantHistoryResult:
-        """Ask who held something, for how long, and how that ended.
+        """Find out who held a lock or another grant, for how long, and how each grant ended.
 
         Args:
             domain: ``locks``, ``semaphores``, ``elections``, ``groups``, ``jobs`` or
                 ``schedules``.
             name: The name in that domain.
             namespace: Its namespace.
-            limit: The newest so many grants; 0 for as many as one answer may hold.
+            limit: Maximum number of grants; 0 for as many as fit in one answer.
             before: Only grants with a fencing token below this one; 0 for all.
 
         Returns:
-            The grants that the history reaches back to, the newest first.
+            The grants that are still in the history, newest first.
 
         Raises:
-            InvalidRequest: Nobody can hold anything in that domain.
-            PermissionDenied: The caller may not know.
+            InvalidRequest: The domain has no grants.
+            PermissionDenied: The caller may not read this history.
         """
     def hash_keys(self, revision: int = 0) -> HashKeysResult:
-        """Hash everything that was live at a revision, on the member at hand.
+        """Hash everything that was live at a revision, on the connected member.
 
-        Members that hold the same have the same hash at the same revision.
+        Members with the same data have the same hash at the same revision.
 
         Args:
             revision: The revision; 0 for the newest that the member has.
 
         Raises:
-            FutureRevision: The member has not come so far.
-            Compacted: The history there is gone.
+            FutureRevision: The member has not reached the revision yet.
+            Compacted: The revision has been compacted.
         """
     @property
     def header(self) -> Header:
-        """What the last frame of the member at hand said: cluster, member, term and revision."""
+        """The header of the connected member's last frame: cluster, member, term and revision."""
     def members(self) -> list[MemberInfo]:
         """List the members."""
     def metrics(self, names: Sequence[str] = (), *, after: float = 0) -> MetricHistory:
-        """Ask how figures of the member at hand went in the last hour.
+        """Read the connected member's metrics of the last hour.
 
         Args:
-            names: Which, such as ``coordinator_connections``; all that it keeps unless given.
-            after: Only samples that were taken later, in seconds of Unix time.
+            names: The metrics, such as ``coordinator_connections``; by default all that it keeps.
+            after: Only samples taken after this time, in Unix seconds.
 
         Raises:
-            InvalidRequest: One of the names is not kept; the error tells which are.
+            InvalidRequest: One of the metrics is not kept; the error lists those that are.
         """
     def move_leader(self, to: int = 0) -> LeaderMoveResult:
-        """Hand leadership over.
+        """Transfer the leadership of the cluster to another member.
 
         Args:
-            to: Id of the voter that is to lead; 0 for the one that is the most up to date.
+            to: Id of the voter that should lead; 0 for the most up-to-date one.
 
         Returns:
-            Who led before, and who leads now.
+            The previous leader and the new one.
 
         Raises:
-            Conflict: ``to`` is no voter.
-            Unavailable: Nobody takes over, or it took too long.
+            Conflict: ``to`` is not a voter.
+            Unavailable: No member took over, or it took too long.
         """
     def ping(self) -> float:
-        """Wait for a sign of life of the member at hand; returns the seconds it took."""
+        """Ping the connected member, and return the round-trip time in seconds."""
     def promote_member(self, member: int) -> MemberChangeResult:
-        """Make a voter of a learner.
+        """Promote a learner to a voter.
 
         Args:
             member: Its id.
@@ -3657,10 +3663,10 @@ class Cluster:
 
         Raises:
             NotFound: There is no such member.
-            Conflict: It is no learner, or has not caught up yet.
+            Conflict: It is not a learner, or has not caught up yet.
         """
     def remove_member(self, member: int) -> MemberChangeResult:
-        """Remove a member for good; it stops by itself. The leader hands leadership over first.
+        """Remove a member permanently; it stops by itself. A leader hands over leadership first.
 
         Args:
             member: Its id.
@@ -3670,47 +3676,46 @@ class Cluster:
 
         Raises:
             NotFound: There is no such member.
-            Conflict: Too few of those that are left have come.
-            Unavailable: Those that are left would have no quorum at the moment.
+            Conflict: Too few of the remaining members have started.
+            Unavailable: The remaining members would have no quorum at the moment.
         """
     def revision_at(self, moment: float = 0) -> RevisionAtResult:
-        """Tell which revision was the newest at a moment, for reads of the past.
+        """Return the revision that was the latest at a given time, for reading the past.
 
         Args:
             moment: Unix time in seconds; 0 for now.
 
         Returns:
-            The revision, 0 if the history does not reach back so far; when it happened; and what
-            time it is at the member at hand.
+            The revision (0 if the history does not reach back that far), its time, and the
+            connected member's current time.
         """
     def search(self, text: str, *, namespace: str = "default", limit: int = 20) -> SearchResult:
-        """Find names of services, locks, topics, sessions, keys and all else.
+        """Search the names of services, locks, topics, sessions, keys and everything else.
 
         Args:
-            text: A part of the name, in any letter case.
-            namespace: Where services, locks and so on are looked for.
-            limit: How many names to give.
+            text: A part of the name; case-insensitive.
+            namespace: The namespace to search for services, locks and the like.
+            limit: Maximum number of names.
 
         Returns:
             The names that the caller may see, the best match first.
 
         Raises:
-            InvalidRequest: There is no text.
+            InvalidRequest: The text is empty.
         """
     def snapshot(
         self, target: str | os.PathLike[str] | BinaryIO, *, on_progress: Progress | None = None
     ) -> SnapshotInfo:
-        """Back up everything into one file: a SQLite database that proves itself unaltered.
+        """Back up the whole state into one file: a SQLite database with a checksum.
 
-        It comes from the member at hand and holds every change acknowledged before the call. No
-        time limit holds for it.
+        The backup comes from the connected member, and contains every change acknowledged before
+        the call. No timeout applies.
 
         Args:
-            target: The file; it appears under its name once it is complete and checked, in place
-                of a former one. What is a pipe, a device or /dev/stdout is written to as it comes,
-                and so is an open binary file: those are right only if this returns.
-            on_progress: Takes the bytes that have come and those there will be; called from a
-                thread.
+            target: The file. It appears under its name, replacing an existing one, only once it is
+                complete and verified. A pipe, a device, /dev/stdout or an open binary file is
+                written as the data arrives, and is valid only if this call returns.
+            on_progress: Called from another thread with the bytes received and the total.
 
         Returns:
             Size, digest and revision of the backup.
@@ -3718,38 +3723,37 @@ class Cluster:
         Raises:
             ConnectFailed: The member can't be reached, or the connection broke.
             ClusterMismatch: It belongs to another cluster.
-            ClientError: What came is damaged.
+            ClientError: The backup arrived damaged.
             NoSpace: The disk of the member is full.
-            Exhausted: Another backup is being made there.
+            Exhausted: The member is already making another backup.
             OSError: The file can't be written.
         """
     def status(self) -> ClusterStatusResult:
-        """How the member at hand stands."""
+        """Read the status of the connected member."""
     def update_member(self, member: int, peer_urls: Sequence[str]) -> MemberChangeResult:
-        """Change where the other members reach a member.
+        """Change the peer URLs of a member.
 
         Args:
             member: Its id.
-            peer_urls: All its peer URLs from now on.
+            peer_urls: The complete new list of its peer URLs.
 
         Returns:
             The member, and all members after the change.
 
         Raises:
-            InvalidRequest: A URL is none.
+            InvalidRequest: A URL is invalid.
             NotFound: There is no such member.
-            AlreadyExists: Another member is reached there.
+            AlreadyExists: Another member has one of the URLs.
         """
     def waits(self, *, namespace: str = "default", limit: int = 50) -> WaitListResult:
-        """Tell who waits for whom, over all locks and semaphores.
+        """Report who waits for whom, across all locks and semaphores.
 
         Args:
-            namespace: Where.
-            limit: How many locks and semaphores to give.
+            namespace: The namespace to report on.
+            limit: Maximum number of locks and semaphores.
 
         Returns:
-            Locks and semaphores with their holders and the first of those who wait, the longest
-            wait first.
+            Locks and semaphores with their holders and first waiters, longest wait first.
 
         Raises:
             InvalidRequest: The limit is too high.
@@ -3758,14 +3762,14 @@ class Cluster:
 class Auth:
     """Users, roles, permissions and API keys; `Client.auth`.
 
-    Once authentication is on, all of it needs the permission ``auth:admin``, except that users may
-    ask about themselves and make and revoke their own API keys.
+    Once authentication is on, these calls need the permission ``auth:admin``, except that users may
+    read their own records, and create and revoke their own API keys.
     """
     def add_role(self, role: str) -> int:
-        """Add a role, which allows nothing yet.
+        """Add a role without any permissions.
 
         Raises:
-            AlreadyExists: There is one of that name.
+            AlreadyExists: The role already exists.
         """
     def add_user(
         self,
@@ -3775,30 +3779,31 @@ class Auth:
         no_password: bool = False,
         certificate_names: Sequence[str] = (),
     ) -> int:
-        """Add a user, which has no roles yet.
+        """Add a user without any roles.
 
         Args:
             user: Its name.
             password: Its password.
-            no_password: Whether it has none, and comes with a certificate or an API key only.
-            certificate_names: Names in client certificates that stand for it, beside its own.
+            no_password: Whether it has no password, and authenticates only by certificate or API
+                key.
+            certificate_names: Names in client certificates that identify it, besides its own name.
 
         Raises:
-            AlreadyExists: There is one of that name.
-            InvalidRequest: A name or the password is not acceptable.
+            AlreadyExists: The user already exists.
+            InvalidRequest: A name or the password is invalid.
         """
     def allow(self, role: str, action: str, namespace: str = "*", name: str = "*") -> int:
-        """Let a role do something besides reading and writing keys.
+        """Let a role perform an action other than reading and writing keys.
 
         Args:
             role: The role.
-            action: Such as ``lock:acquire``, or ``lock:*`` for all that begin so.
-            namespace: Where; with ``*`` at its end all that begin so.
-            name: The lock, service, topic or election; with ``*`` at its end likewise.
+            action: Such as ``lock:acquire``, or ``lock:*`` for all actions with that prefix.
+            namespace: The namespace; a trailing ``*`` matches any suffix.
+            name: The lock, service, topic or election; a trailing ``*`` matches any suffix.
 
         Raises:
             NotFound: There is no such role.
-            InvalidRequest: There is no such action, or ``*`` stands elsewhere.
+            InvalidRequest: There is no such action, or a ``*`` is not at the end.
         """
     def allow_keys(
         self,
@@ -3809,65 +3814,65 @@ class Auth:
         prefix: Bytes | None = None,
         range_end: Bytes | None = None,
     ) -> int:
-        r"""Let a role read or write keys. A right on the very same keys is replaced.
+        r"""Let a role read or write keys; this replaces a permission on exactly the same keys.
 
         Args:
             role: The role.
             access: ``read``, ``write`` or ``readwrite``.
             key: One key, or the first of a range.
-            prefix: In its place: all keys that begin so; empty for all there are.
-            range_end: The end of the range, which is not in it; ``b"\0"`` for no end.
+            prefix: Instead of ``key``: all keys with this prefix; empty for all keys.
+            range_end: The exclusive end of the range; ``b"\0"`` for no end.
 
         Raises:
             NotFound: There is no such role.
-            InvalidRequest: The access or the keys are not acceptable.
+            InvalidRequest: The access or the keys are invalid.
         """
     def change_password(self, user: str, password: str) -> int:
-        """Change a password. Tokens of the user count no more; its API keys do.
+        """Change a password. The user's tokens become invalid; its API keys stay valid.
 
         Raises:
             NotFound: There is no such user.
-            InvalidRequest: The password is not acceptable.
+            InvalidRequest: The password is invalid.
         """
     def create_key(
         self, user: str, *, role: str = "", ttl: float | None = None, label: str = ""
     ) -> ApiKeyCreateResult:
-        """Make an API key that stands for a user.
+        """Create an API key for a user.
 
         Args:
-            user: Whom it stands for.
-            role: The one role of the user that it is limited to; all of them unless given.
-            ttl: Seconds until it is void; None for never.
-            label: For people.
+            user: The user that the key authenticates as.
+            role: Limit the key to this one of the user's roles; by default it has all of them.
+            ttl: Seconds until it expires; None for never.
+            label: A description for people.
 
         Returns:
-            The key; its ``secret`` is what `ApiKey` takes. Nobody can read that again.
+            The key. Pass its ``secret`` to `ApiKey`; the secret cannot be read again.
 
         Raises:
             NotFound: There is no such user, or it does not have that role.
-            InvalidRequest: The time or the label is not acceptable.
+            InvalidRequest: The TTL or the label is invalid.
         """
     def delete_role(self, role: str) -> int:
-        """Delete a role; whoever has it loses it.
-
-        Raises:
-            NotFound: There is none of that name.
-        """
-    def delete_user(self, user: str) -> int:
-        """Delete a user and its API keys. What it has open ends within seconds.
-
-        Raises:
-            NotFound: There is none of that name.
-            Conflict: It is ``root``, and authentication is on.
-        """
-    def disable(self) -> int:
-        """Turn authentication off: everybody may do everything again."""
-    def disallow(self, role: str, action: str, namespace: str = "*", name: str = "*") -> int:
-        """Take exactly this right from a role; see `allow`.
+        """Delete a role, and revoke it from all users.
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no right of exactly these words.
+        """
+    def delete_user(self, user: str) -> int:
+        """Delete a user and its API keys. What it has open, such as streams, ends within seconds.
+
+        Raises:
+            NotFound: There is no such user.
+            Conflict: It is ``root``, and authentication is on.
+        """
+    def disable(self) -> int:
+        """Turn authentication off: every client may do everything again."""
+    def disallow(self, role: str, action: str, namespace: str = "*", name: str = "*") -> int:
+        """Revoke exactly this permission from a role; see `allow`.
+
+        Raises:
+            NotFound: There is no such role.
+            Conflict: It has no permission with exactly these arguments.
         """
     def disallow_keys(
         self,
@@ -3877,11 +3882,11 @@ class Auth:
         prefix: Bytes | None = None,
         range_end: Bytes | None = None,
     ) -> int:
-        """Take the right on exactly these keys from a role; see `allow_keys`.
+        """Revoke a role's permission on exactly these keys; see `allow_keys`.
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no right on exactly these keys.
+            Conflict: It has no permission on exactly these keys.
         """
     def enable(self) -> int:
         """Turn authentication on: deny by default from now on.
@@ -3891,7 +3896,7 @@ class Auth:
                 log in.
         """
     def grant_role(self, user: str, role: str) -> int:
-        """Give a user a role; nothing happens if it has it.
+        """Give a user a role; does nothing if it already has it.
 
         Raises:
             NotFound: There is no such user, or no such role.
@@ -3900,7 +3905,7 @@ class Auth:
         """Create the user and the role ``root`` and turn authentication on, in one step.
 
         Args:
-            password: Of the user ``root``; a new one if there is one already.
+            password: The password of ``root``; it replaces the old one if the user exists.
 
         Returns:
             The revision of users and roles.
@@ -3910,69 +3915,69 @@ class Auth:
             InvalidRequest: The password is empty or too long.
         """
     def keys(self, user: str = "") -> list[ApiKeyInfo]:
-        """List the API keys of a user, or of all users; their secrets are known to nobody."""
+        """List the API keys of a user, or of all users, without their secrets."""
     def revoke_key(self, key: int) -> int:
-        """Make an API key void at once.
+        """Revoke an API key, with immediate effect.
 
         Args:
             key: Its id.
 
         Raises:
-            NotFound: There is none of that id.
+            NotFound: There is no key with this id.
         """
     def revoke_role(self, user: str, role: str) -> int:
-        """Take a role from a user. What it has open and may not have ends within seconds.
+        """Revoke a user's role. Open streams that are no longer permitted end within seconds.
 
         Raises:
             NotFound: There is no such user.
             Conflict: It does not have the role, or is ``root`` while authentication is on.
         """
     def role(self, role: str) -> RoleInfo:
-        """Read a role and what it allows.
+        """Read a role and its permissions.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such role.
         """
     def roles(self) -> list[str]:
         """List the names of the roles, sorted."""
     def set_certificate_names(self, user: str, names: Sequence[str]) -> int:
-        """Set the names in client certificates that stand for a user, beside its own.
+        """Set the names in client certificates that identify a user, besides its own name.
 
         Raises:
             NotFound: There is no such user.
         """
     def status(self) -> AuthStatusResult:
-        """Tell whether authentication is on, and the revision of users and roles."""
+        """Return whether authentication is on, and the revision of users and roles."""
     def token(self) -> str:
-        """Give the bearer token or API key that this client goes by, for requests over HTTP.
+        """Return this client's bearer token or API key, for use in HTTP requests.
 
-        `whoami` tells when it expires.
+        `whoami` reports when it expires.
 
         Raises:
-            Conflict: It goes by none: it has no credential, or authentication is off.
+            Conflict: It has none: the client has no credential, or authentication is off.
         """
     def user(self, user: str) -> UserInfo:
         """Read a user.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such user.
         """
     def users(self) -> list[str]:
         """List the names of the users, sorted."""
     def whoami(self) -> Identity:
-        """Tell whom the cluster takes this client for; a user without a name is nobody."""
+        """Return this client's identity as the cluster sees it; an empty user means anonymous."""
 
 class Client:
-    """A client for ordinary threads; any number of them may share it.
+    """A synchronous client; any number of threads may share it.
 
     Example::
 
         with Client("http://127.0.0.1:2379") as client:
             client.kv.put("greeting", "hello")
 
-    Arguments and attributes are those of `coordinator_sdk.Client`. It connects at its first call,
-    if nobody has done so before. It works in forked children too: each has a connection of its own,
-    and none of the locks and sessions of its parent.
+    Its arguments and attributes are those of `coordinator_sdk.Client`. It connects at the first
+    call unless it is already connected. It also works in forked children: each gets its own
+    connection, and inherits none of the parent's locks and sessions.
     """
 
     kv: KV
@@ -4090,7 +4095,7 @@ class Client:
     def closed(self) -> bool:
         """Whether the client has been closed."""
     def connect(self) -> Self:
-        """Connect; does nothing if that has happened already."""
+        """Connect; does nothing if already connected."""
     @property
     def connected(self) -> bool:
         """Whether the client is connected right now."""

@@ -74,10 +74,10 @@ Start = Literal["latest", "earliest", "last", "sequence", "revision"]
 
 
 class Subscription(Reader[TopicMessage]):
-    """The messages of the topics that match a pattern; made by `Topics.subscribe`.
+    """An iterator over the messages of matching topics; created by `Topics.subscribe`.
 
     Attributes:
-        gaps: The last gaps that were passed over, with ``on_gap="continue"``.
+        gaps: The most recent gaps that were skipped, with ``on_gap="continue"``.
     """
 
     def __init__(
@@ -97,8 +97,8 @@ class Subscription(Reader[TopicMessage]):
 class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
     """Topics; `Client.topics`.
 
-    Names are tokens joined by ``.``; in a pattern ``*`` stands for one token and ``>``, at
-    the end, for one or more.
+    A name consists of tokens joined by ``.``. In a pattern, ``*`` matches one token, and a final
+    ``>`` matches one or more.
     """
 
     _kind = "topics"
@@ -124,28 +124,26 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             await client.topics.publish("reminders", "pay order 42", id="order-42", delay=3600)
 
         Args:
-            topic: Name of the topic; an unknown one is created.
+            topic: Name of the topic; it is created if it does not exist.
             payload: The message; text is encoded as UTF-8.
-            headers: Facts about the message, text to text.
-            guard: A held lock or leadership; the message is refused if it is not held any
-                more.
-            id: Makes it safe to publish the message again, for any program and at any time while
-                the topic remembers the id: it is there once, and each call gives its sequence.
-            expected_sequence: Append it only if this is the last sequence of the topic; 0 if
-                nothing has been published there.
-            delay: Seconds after which it is published, up to 366 days.
-            at: When it is published, a time with its zone; at once if that is past.
+            headers: Metadata of the message, as text keys and values.
+            guard: A held lock or leadership; the message is refused if it is no longer held.
+            id: An idempotency key. While the topic remembers the id, any program can publish the
+                message again: it is stored once, and every call returns its sequence.
+            expected_sequence: Append only if this is the topic's last sequence; 0 for a topic to
+                which nothing has been published.
+            delay: Seconds after which to publish it, up to 366 days.
+            at: When to publish it, as a timezone-aware time; at once if that is in the past.
 
         Returns:
-            The sequence of the message within the topic, and the revision of the write. A message
-            that is still to be published has no sequence, but an ``id`` by which `cancel` takes it
-            back.
+            The message's sequence within the topic, and the revision of the write. A message
+            planned for later has no sequence yet, but an ``id`` for `cancel`.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was published.
-            SequenceDiffers: Another message is the last one; nothing was published.
+            SequenceDiffers: The topic has another last sequence; nothing was published.
             AlreadyExists: A message with another payload has this id.
-            TopicFull: A consumer group holds the messages that would have to go.
+            TopicFull: The topic is full of messages that a consumer group holds.
             OutcomeUnknown: No answer came; it may have been published.
         """
         if not id and expected_sequence is None and not delay and at is None:
@@ -173,16 +171,17 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             await client.topics.publish_many([("orders", "42 is paid"), ("bills", "42")])
 
         Args:
-            messages: Up to 250, for any topics: each a `NewMessage`, or topic and payload.
+            messages: Up to 250 messages for any topics, each a `NewMessage` or a pair of topic and
+                payload.
             guard: As for `publish`.
 
         Returns:
-            What `publish` gives, for each of the messages, and the revision of the write.
+            The result of `publish` for each message, and the revision of the write.
 
         Raises:
-            GuardFailed: As `publish` does; like all errors, it means that nothing was published.
-            SequenceDiffers: As `publish` does; ``details["index"]`` tells which message.
-            AlreadyExists: As `publish` does; ``details["index"]`` tells which message.
+            GuardFailed: As for `publish`; nothing was published.
+            SequenceDiffers: As for `publish`; ``details["index"]`` identifies the message.
+            AlreadyExists: As for `publish`; ``details["index"]`` identifies the message.
             OutcomeUnknown: No answer came; all may have been published.
         """
         return await self._publish_drafts(to_drafts(messages), guard)
@@ -190,14 +189,14 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
     async def _publish_drafts(
         self, drafts: list[MessageDraft], guard: Guarding | Guard | None
     ) -> TopicPublishManyResult:
-        """Publish messages in a way that older members refuse: they would overlook what is new."""
+        """Publish with a request that older members reject; they would ignore the new fields."""
         try:
             return await self._link.call(TopicPublishMany(self._namespace, drafts, to_guard(guard)))
         except UnknownOperation as error:
             raise UpgradeNeeded("the member has to be upgraded to publish like this") from error
 
     async def planned(self, pattern: str = ">") -> list[PlannedMessage]:
-        """List the messages that are still to be published, by topic and id.
+        """List the messages that are planned for later, sorted by topic and id.
 
         Args:
             pattern: Name or pattern of the topics.
@@ -206,14 +205,14 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         return await whole_list(self._link, request, "messages")
 
     async def cancel(self, topic: str, id: str) -> TopicResult:
-        """Take back a message that is still to be published.
+        """Cancel a message that is planned for later.
 
         Args:
             topic: Its topic.
-            id: Its id, as `publish` and `planned` tell it.
+            id: Its id, as returned by `publish` and `planned`.
 
         Raises:
-            NotFound: There is none: it was published or cancelled.
+            NotFound: There is no such message; it may have been published or cancelled.
         """
         return await self._link.call(PlannedMessageCancel(self._namespace, topic, id))
 
@@ -225,13 +224,13 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         max_messages: int | None = None,
         max_bytes: int | None = None,
     ) -> TopicResult:
-        """Create a topic, or change what it keeps. The oldest messages go first.
+        """Create a topic, or change its retention. The oldest messages are removed first.
 
         Args:
             topic: Name of the topic.
             max_age: Seconds to keep a message; 0 for no limit, None for the default of a day.
-            max_messages: How many to keep; 0 for no limit, None for the default of 100,000.
-            max_bytes: How much to keep; 0 for no limit, None for the default of 256 MiB.
+            max_messages: Messages to keep; 0 for no limit, None for the default of 100,000.
+            max_bytes: Bytes to keep; 0 for no limit, None for the default of 256 MiB.
         """
         retention = Retention()
         if max_age is not None:
@@ -268,24 +267,24 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
 
         Args:
             pattern: Name or pattern of the topics.
-            start: ``latest`` for what is published from now on, ``earliest`` for everything
-                kept, ``last`` for the last message of each topic and all that follow,
-                ``sequence`` for messages from sequence ``position`` on, ``revision``
-                for messages written after revision ``position``.
+            start: ``latest`` for messages from now on, ``earliest`` for all retained messages,
+                ``last`` for the last message of each topic and all that follow, ``sequence`` for
+                messages from sequence ``position`` on, ``revision`` for messages written after
+                revision ``position``.
             position: See ``start``.
-            after: The last sequence already seen, by topic; wins over ``start``.
-            on_gap: What to do when messages that come next are gone by retention: ``raise``
-                `TopicTruncated`, or ``continue`` with the oldest that is left and note the
+            after: The last sequence already seen, by topic; takes precedence over ``start``.
+            on_gap: What to do if retention has removed the next messages: ``raise``
+                `TopicTruncated`, or ``continue`` with the oldest retained message and record the
                 gap in `Subscription.gaps`.
             name: Shown to operators.
             credit: How many messages the server may send ahead of the reader.
-            since: Begin with what was published at this time, or so long ago, in place of
-                ``start``.
-            headers: Only messages that have all of these; the others are not sent.
+            since: Instead of ``start``: begin with the messages published at this time, or this
+                long ago.
+            headers: Only messages with all of these headers; the server filters out the others.
 
         Returns:
-            An asynchronous iterator of messages. It goes on by itself after a broken
-            connection, without gap or repetition.
+            An asynchronous iterator of messages. It resumes automatically after a broken
+            connection, without gaps or duplicates.
         """
         if on_gap not in ("raise", "continue"):
             raise InvalidRequest("on_gap: is 'raise' or 'continue'", field="on_gap")
@@ -314,7 +313,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
     ) -> Consumer:
-        """Share the messages of topics with the other members of a group: each has one of them.
+        """Join a consumer group, which delivers each message of its topics to one of its members.
 
         Example::
 
@@ -323,34 +322,35 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                     async with message:
                         message.put(f"bills/{message.sequence}", b"...")
 
-        A message is acknowledged at the end of its ``async with``, in one revision with what it
-        writes. It comes again if the body raises, if its member is lost, or if ``ack_within``
-        passes without a sign. So a handler can run more than once for a message; what it writes
-        with `ReceivedMessage.put` and the like counts once.
+        A message is acknowledged at the end of its ``async with``, in the same revision as its
+        writes. It is redelivered if the body raises, if its member is lost, or if ``ack_within``
+        expires. So a handler can run more than once for a message, but what it writes with
+        `ReceivedMessage.put` and the like is applied once.
 
         Args:
             pattern: Name or pattern of the topics.
-            group: Name of the group, which is made with its first member. What is told of the
-                settings below holds for all members from then on, and the log says what that has
-                changed; what is left out stays as the group has it.
-            ack_within: Seconds without a sign after which a message comes again, 30 unless told.
-                Work that takes longer calls `ReceivedMessage.extend`.
-            tries: How often a message is tried before it is a dead letter, 5 unless told.
-            start: Where a new group begins: ``earliest`` for all messages that there are,
-                ``latest`` for those to come.
-            ordered_by: A header. Messages with equal values of it are handled one after the other.
-            ttl: Seconds after which the messages of a member that is gone come again.
-            since: A new group begins with what was published at this time, or so long ago, in place
-                of ``start``.
-            headers: The group has only messages that have all of these.
-            hold: Whether retention leaves what the group has still to handle. If the topic is full
-                of that, publishing raises `TopicFull`.
+            group: Name of the group; its first member creates it. Settings that you pass below
+                apply to all members from then on, and changes are logged. Omitted settings keep the
+                group's values.
+            ack_within: Seconds after which an unacknowledged message is redelivered; 30 by default.
+                Longer work calls `ReceivedMessage.extend`.
+            tries: How often a message is tried before it becomes a dead letter; 5 by default.
+            start: Where a new group begins: ``earliest`` for all retained messages, ``latest`` for
+                future ones.
+            ordered_by: Name of a header. Messages with the same value in it are handled one after
+                another.
+            ttl: Seconds after which the messages of an unresponsive member are redelivered.
+            since: Instead of ``start``: a new group begins with the messages published at this
+                time, or this long ago.
+            headers: The group gets only messages with all of these headers.
+            hold: Whether retention spares the messages that the group has yet to handle. If they
+                fill the topic, publishing raises `TopicFull`.
 
         Returns:
             An asynchronous iterator of messages, which any number of tasks can share.
 
         Raises:
-            InvalidRequest: One of the arguments is not acceptable.
+            InvalidRequest: An argument is invalid.
         """
         settings = group_settings(
             self._namespace,
@@ -370,11 +370,11 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
     async def get(
         self, topic: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> TopicInfo:
-        """Read what a topic keeps and how much it holds.
+        """Read a topic's retention settings and size.
 
         Args:
             topic: Name of the topic.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
@@ -396,16 +396,16 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> TopicReadResult:
-        """Read messages of one topic at once.
+        """Read a batch of messages from one topic.
 
         Args:
             topic: Name of the topic.
-            first: The first sequence wanted; 0 for the oldest kept.
-            limit: At most so many.
+            first: The first sequence to read; 0 for the oldest retained.
+            limit: Maximum number of messages.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
-            since: Only what was published from this time on, or since so long ago.
-            headers: Only messages that have all of these.
+            since: Only messages published since this time, or since this long ago.
+            headers: Only messages with all of these headers.
 
         Raises:
             NotFound: There is no such topic.
@@ -424,7 +424,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             self._check_selecting()
         result = await self._link.call(body)
         while body.headers and len(result.messages) < limit:
-            # A member looks at so many messages at once, whether it finds some or not.
+            # A member scans a bounded number of messages per request, however few match.
             if not 0 < result.next_sequence <= result.last_sequence:
                 break
             body.first, body.limit = result.next_sequence, limit - len(result.messages)
@@ -434,10 +434,10 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         return result
 
     def _check_selecting(self) -> None:
-        """See that the member at hand knows how to select messages.
+        """Check that the connected member can filter messages.
 
         Raises:
-            UpgradeNeeded: It would overlook which ones are wanted.
+            UpgradeNeeded: It runs an older release, and would ignore the filter.
         """
         hello = self._link.hello
         if hello is not None and SELECTING not in hello.features:
@@ -456,16 +456,16 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
     ) -> list[TopicMessage]:
         """Read the last message of each topic that matches a pattern.
 
-        To go on with what follows, subscribe with ``start="last"``.
+        To also get the messages that follow, subscribe with ``start="last"``.
 
         Args:
             pattern: Name or pattern of the topics.
-            headers: Only last messages that have all of these.
+            headers: Only last messages with all of these headers.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 
         Returns:
-            The messages, in the order of their topics.
+            The messages, sorted by topic.
         """
         self._check_selecting()
         request = TopicLast(
@@ -478,7 +478,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         return await whole_list(self._link, request, "messages")
 
     async def subscribers(self, topic: str = "") -> list[SubscriptionInfo]:
-        """List the subscriptions that the member at hand serves, with their positions."""
+        """List the subscriptions that the connected member serves, with their positions."""
         answer = await self._link.call(TopicSubscribers(self._namespace, topic))
         return answer.subscriptions
 
@@ -494,7 +494,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
 
         Args:
             pattern: Name or pattern of the topics.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """

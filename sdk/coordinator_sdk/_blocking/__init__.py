@@ -1,1 +1,1 @@
-"""What makes the client without ``await`` of the asynchronous one."""
+"""The machinery that turns the asynchronous client into the synchronous one."""

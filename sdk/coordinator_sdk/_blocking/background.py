@@ -1,8 +1,8 @@
-"""A thread with an event loop, and what other threads want of it.
+"""The background thread with the client's event loop, and the jobs that other threads submit.
 
-An exception out of a signal handler may hit a thread between any two steps. So nothing here is
-taken or given back by the thread itself: the loop does it, and what the thread only wanted is
-taken back when the loop sees that nobody waits for it any more.
+An exception from a signal handler, such as `KeyboardInterrupt`, can hit a thread between any two
+steps. So a calling thread never acquires or releases anything itself: the loop does, and it undoes
+a job when it sees that the caller no longer waits for it.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 SWEEP_SECONDS = 0.25
-"""How long something may stay that was left without a word."""
+"""Longest delay before an object that was dropped without its exit is cleaned up."""
 
 
 class CleanupRef(weakref.ref[Any]):
-    """Tells the loop that something has gone, whatever happened to the thread that had it.
+    """A weak reference that queues a cleanup for the loop when its referent is collected.
 
-    Its callback is ``deque.append``: no line of Python, which an exception could prevent.
+    Its callback is ``deque.append``, which runs no line of Python, so no exception can interrupt
+    it.
     """
 
     __slots__ = ("cleanup", "is_in_use")
@@ -39,11 +40,11 @@ class CleanupRef(weakref.ref[Any]):
 
 
 class Job(Generic[T]):
-    """Work for the loop, and its outcome for the thread that waits.
+    """A piece of work for the loop, and its outcome for the waiting thread.
 
     Attributes:
-        value: What it gave.
-        error: Why it failed, if it did.
+        value: The result.
+        error: The exception, if it failed.
     """
 
     value: T
@@ -62,16 +63,16 @@ class Job(Generic[T]):
         self._is_begun = False
         self._is_answered = False
         self._task: asyncio.Task[T] | None = None
-        # One lock for one answer: an interrupted thread can't keep the loop from giving it.
+        # A bare lock for each job: an interrupted thread cannot keep the loop from releasing it.
         self._unanswered = threading.Lock()
         self._unanswered.acquire()
 
     def wait(self) -> None:
-        """Wait for the outcome, in the thread that wants it."""
+        """Wait for the outcome; runs in the calling thread."""
         self._unanswered.acquire()
 
     def begin(self, background: Background) -> None:
-        """Do the work, in the loop."""
+        """Start the work; runs in the loop."""
         background.jobs.discard(self)
         if self._is_begun or self._is_abandoned:
             return
@@ -94,7 +95,7 @@ class Job(Generic[T]):
             self._answer()
 
     def fail(self, error: BaseException) -> None:
-        """Answer with an error, unless there is an answer."""
+        """Answer with an error, unless already answered."""
         if not self._is_answered:
             self.error = error
             self._answer()
@@ -104,7 +105,7 @@ class Job(Generic[T]):
         self._unanswered.release()
 
     def abandon(self, background: Background) -> None:
-        """Its thread was interrupted: take back what it has done, or will have; in the loop."""
+        """Cancel or undo the work of an interrupted thread, unless it must finish; in the loop."""
         if self._must_finish:
             self.begin(background)
         elif not self._is_abandoned:
@@ -137,7 +138,7 @@ class Job(Generic[T]):
 
 
 def closed_error() -> ClientClosed:
-    """The error of whatever comes too late."""
+    """Return the error for a call that comes after the client was closed."""
     return ClientClosed("the client has been closed")
 
 
@@ -148,14 +149,14 @@ class ClientThread(threading.Thread):
 class Background:
     """A thread with an event loop.
 
-    It does not know who uses it, so that a client that is dropped can be noticed.
+    It holds no reference to its users, so that a dropped client can be garbage collected.
 
     Attributes:
         loop: Its event loop.
         thread: The thread.
-        generation: The process that it belongs to.
-        jobs: What threads wait for.
-        is_stopped: Whether nothing new is begun.
+        generation: Identifies the process that it belongs to.
+        jobs: The jobs that threads are waiting for.
+        is_stopped: Whether the loop has stopped accepting work.
     """
 
     def __init__(self) -> None:
@@ -172,7 +173,7 @@ class Background:
 
     @property
     def is_inherited(self) -> bool:
-        """Whether it belongs to the process that this one was forked from."""
+        """Whether it belongs to the parent of this forked process."""
         return self.generation != PROCESS.generation
 
     def run(
@@ -182,12 +183,12 @@ class Background:
         *,
         must_finish: bool = False,
     ) -> T:
-        """Do something in the loop, and wait for the outcome.
+        """Run work in the loop, and wait for its result.
 
         Args:
-            work: What to do.
-            undo: Takes the result back, should the waiting thread be interrupted.
-            must_finish: Whether it is done even then.
+            work: The function to call; if it returns a coroutine, that is awaited.
+            undo: Undoes the result if the waiting thread is interrupted.
+            must_finish: Whether the work runs even if the waiting thread is interrupted.
 
         Raises:
             ClientClosed: The client has been closed, or the interpreter is shutting down.
@@ -198,7 +199,7 @@ class Background:
         if threading.current_thread() is self.thread:
             if not must_finish:
                 raise ClientClosed("the sync client cannot be used from its own event loop")
-            job.begin(self)  # a finalizer that the collector runs here; nobody can wait
+            job.begin(self)  # a finalizer that the garbage collector runs here cannot wait
             return cast("T", None)
         try:
             self._submit(job)
@@ -213,7 +214,7 @@ class Background:
         try:
             raise error
         finally:
-            del job, error  # its traceback leads here
+            del job, error  # break the reference cycle through the traceback
 
     def _submit(self, job: Job[Any]) -> None:
         self.jobs.add(job)
@@ -226,7 +227,7 @@ class Background:
             raise closed_error() from None
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> None:
-        """Do something that nobody waits for; in the loop."""
+        """Start a task that nobody waits for; runs in the loop."""
         if self.is_stopped:
             work.close()
             return
@@ -239,17 +240,18 @@ class Background:
         if not task.cancelled():
             task.exception()
 
-    # ------------------------------------------------------------- what may be left
+    # ------------------------------------------------------------- cleanup of dropped objects
 
     def on_collected(
         self, referent: object, cleanup: Callable[[], None], is_in_use: Callable[[], bool] = bool
     ) -> CleanupRef:
-        """Have the loop do something once ``thing`` has gone.
+        """Run a cleanup in the loop once ``referent`` has been garbage collected.
 
         Args:
-            referent: What may go.
-            cleanup: What to do.
-            is_in_use: Whether it may go at any moment, so that `watch` has to look.
+            referent: The object to track.
+            cleanup: The function to call.
+            is_in_use: Returns whether it may be dropped at any moment, so that sweeping must
+                continue.
         """
         ref = CleanupRef(referent, self._collected.append)
         ref.cleanup, ref.is_in_use = cleanup, is_in_use
@@ -257,16 +259,16 @@ class Background:
         return ref
 
     def cancel_cleanup(self, ref: CleanupRef) -> None:
-        """Take `tie` back."""
+        """Undo `on_collected`."""
         self._cleanup_refs.pop(id(ref), None)
 
     def start_sweeping(self) -> None:
-        """Look for what has gone, as long as something may; in the loop."""
+        """Call `sweep` periodically while a tracked object is in use; runs in the loop."""
         if self._sweeper is None:
             self._sweeper = self.loop.call_later(SWEEP_SECONDS, self._tick)
 
     def start_sweeping_threadsafe(self) -> None:
-        """Begin to `watch`, from any thread."""
+        """Call `start_sweeping` from any thread."""
         with contextlib.suppress(RuntimeError):  # the loop has been closed
             self.loop.call_soon_threadsafe(self.start_sweeping)
 
@@ -277,13 +279,13 @@ class Background:
             self.start_sweeping()
 
     def sweep(self) -> None:
-        """See to what has gone; in the loop."""
+        """Run the cleanups of collected objects; runs in the loop."""
         while self._collected:
             ref = self._collected.popleft()
             if self._cleanup_refs.pop(id(ref), None) is not None:
                 ref.cleanup()
 
-    # ------------------------------------------------------------- its end
+    # ------------------------------------------------------------- shutdown
 
     def end(self, close: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Close the client, then end the thread; does not wait."""

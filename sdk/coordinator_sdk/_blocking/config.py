@@ -1,4 +1,4 @@
-"""A document that a program without ``await`` follows; see `coordinator_sdk.live_config`."""
+"""Live configuration of the synchronous client; see `coordinator_sdk.live_config`."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ T = TypeVar("T")
 
 
 class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
-    """A document of the configuration, as this process has it; made by `Configuration.follow`.
+    """This process's live copy of a configuration document; created by `Configuration.follow`.
 
-    Any thread may read it, and a forked child follows it by itself, from when it first reads it. It
-    is followed until it or its client is closed.
+    Any thread may read it. A forked child starts following the document itself when it first reads
+    it. The copy is updated until it or its client is closed.
     """
 
     reached = blocking(_config.LiveConfig.reached)
@@ -33,12 +33,12 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
     @explained_by(_config.LiveConfig.close)
     def close(self) -> None:
         """See the asynchronous method."""
-        if not self._portal.is_closed:  # which has ended it
+        if not self._portal.is_closed:  # closing the client has closed it
             self._close()
 
     @property
     def value(self) -> T:
-        """The document, as the type that it was asked for with; replaced as a whole."""
+        """The document, as an instance of the requested type; replaced as a whole on a change."""
         return self._inner.value
 
     @property
@@ -48,7 +48,7 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
 
     @property
     def on_trial(self) -> bool:
-        """Whether it is the one that only some of the instances have."""
+        """Whether it is a trial version, which only some of the instances get."""
         return self._inner.on_trial
 
     @property
@@ -82,19 +82,19 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
             except StopAsyncIteration:
                 return
             except ClientClosed:
-                if self._portal.is_closed:  # which ends it, too
+                if self._portal.is_closed:  # closing the client ends the iteration, too
                     return
                 raise
             yield value
 
 
 def follow(portal: Portal, name: str, model: type[T], **options: Any) -> LiveConfig[T]:
-    """Follow a document; a forked child does so by itself, when it first reads it."""
+    """Follow a document; a forked child follows it again when it first reads it."""
     in_children: dict[int, _config.LiveConfig[T]] = {}
 
     def prepare() -> Callable[[], Coroutine[Any, Any, _config.LiveConfig[T]]]:
-        """Look at the arguments in the thread that asks: pydantic may import something for that."""
-        portal.background()  # A forked child has a client of its own from then on.
+        """Validate the arguments in the calling thread, as pydantic may import modules for that."""
+        portal.background()  # In a forked child, this creates the child's own client.
         opening = portal.client.config.follow(name, model, **options)
 
         async def open_it() -> _config.LiveConfig[T]:
@@ -103,7 +103,7 @@ def follow(portal: Portal, name: str, model: type[T], **options: Any) -> LiveCon
         return open_it
 
     def factory() -> _config.LiveConfig[T]:
-        """Follow it in a forked child: once, however many threads ask."""
+        """Follow the document in a forked child, once for all its threads."""
         with PROCESS.lock_of(portal):
             if PROCESS.generation not in in_children:
                 in_children[PROCESS.generation] = portal.run(prepare())

@@ -1,4 +1,4 @@
-"""Consumer groups for programs without ``await``; see `coordinator_sdk.consumers`."""
+"""Consumer groups of the synchronous client; see `coordinator_sdk.consumers`."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Consumer(SyncIterator[ReceivedMessage]):
 
     @property
     def gaps(self) -> list[TopicGap]:
-        """The last messages that retention removed before the group had handled them."""
+        """The most recent ranges of messages that retention removed before they were handled."""
         return list(self._read("gaps"))
 
     @explained_by(_consumers.Consumer.handle)

@@ -1,4 +1,4 @@
-"""Functions without await that the client calls: each call runs in a thread of its own."""
+"""Run users' synchronous functions in threads, for schedules and message handlers."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 def run_on_schedule(
     portal: Portal, wrap: Callable[[Any], Any], args: Any, options: Any
 ) -> Callable[[FunctionT], FunctionT]:
-    """Give a decorator that has a function run by a schedule.
+    """Return a decorator that runs a function on a schedule, each run in a new thread.
 
     Args:
-        portal: Where the asynchronous client lives.
-        wrap: Makes a run one without await.
-        args: Those of `Schedules.every`.
-        options: Those of `Schedules.every`.
+        portal: The portal to the asynchronous client.
+        wrap: Wraps a run for synchronous use.
+        args: Positional arguments of `Schedules.every`.
+        options: Keyword arguments of `Schedules.every`.
     """
 
     def decorate(function: FunctionT) -> FunctionT:
@@ -44,7 +44,7 @@ def run_on_schedule(
 def handle_messages(
     portal: Portal, wrap: Callable[[Any], Any], args: Any, options: Any
 ) -> Callable[[FunctionT], FunctionT]:
-    """Give a decorator that has a function handle messages; with arguments of `Topics.handler`."""
+    """Like `run_on_schedule`, for a message handler and the arguments of `Topics.handler`."""
 
     def decorate(function: FunctionT) -> FunctionT:
         check_function(function, is_async=False)
@@ -78,6 +78,6 @@ def run_workers(work: Callable[[], None], workers: int) -> None:
 
 
 def _register(portal: Portal, register: Callable[[Client], object]) -> None:
-    """Do something to the asynchronous client, and to that of a forked process."""
+    """Register a function with the asynchronous client, and remember it for forked children."""
     portal.run_now(lambda: register(portal.client))
     portal.registrations.append(register)

@@ -1,4 +1,4 @@
-"""From ordinary threads to an asynchronous client, also in forked children and at the end."""
+"""Connect ordinary threads to an asynchronous client; handles forks and interpreter exit."""
 
 from __future__ import annotations
 
@@ -23,23 +23,23 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 JOIN_SECONDS = 5.0
 EXIT_SECONDS = 1.0
-"""How long the end of the process waits for clients that nobody has closed."""
+"""How long an exiting process waits for its unclosed clients to close."""
 
 _inherited: list[object] = []
-"""What a child has of its parent's clients. It is never touched, nor freed: that would unregister
-sockets from the selector which both share."""
+"""The parent's clients in a forked child. They are never used or freed, because that would
+unregister sockets from the selector that both processes share."""
 
 
 class Portal:
-    """The way from any thread to an asynchronous client, which lives in a thread of its own.
+    """Lets any thread call an asynchronous client that runs in a background thread.
 
-    In a forked child it leads to a client of the child's own.
+    In a forked child it creates a new client for the child.
 
     Attributes:
         client: The asynchronous client of this process.
-        is_connected: Whether it was connected, and is to be in a child too.
+        is_connected: Whether the client was connected; a child's client then connects, too.
         is_closed: Whether it has been closed.
-        is_entered: Whether a ``with`` closes it.
+        is_entered: Whether a ``with`` will close it.
     """
 
     _background: Background | None = None
@@ -51,11 +51,11 @@ class Portal:
         self.is_entered = False
         self.generation = PROCESS.generation
         self.registrations: list[Callable[[Client], object]] = []
-        """What has been done to the client before it was connected: a child's needs it too."""
+        """Register schedules and handlers again in the child of an unconnected parent."""
         self._make = make
 
     def renew_after_fork(self) -> None:
-        """Begin anew after a fork, with a client as the parent's was.
+        """Replace the client with a new one like it, if this process has been forked.
 
         Raises:
             ConnectFailed: No endpoint answered; the next use tries again.
@@ -69,7 +69,7 @@ class Portal:
                 _inherited.append((self.client, self._background))
                 self._background = None
             client = self._make()
-            if not self.is_connected:  # Else the parent goes on with it.
+            if not self.is_connected:  # Otherwise the parent keeps serving them.
                 for register in self.registrations:
                     register(client)
             if self.is_connected and not self.is_closed:
@@ -77,7 +77,7 @@ class Portal:
             self.client, self.generation = client, PROCESS.generation
 
     def background(self) -> Background:
-        """The thread, started if need be.
+        """Return the background thread, starting it if necessary.
 
         Raises:
             ClientClosed: The client has been closed.
@@ -94,7 +94,7 @@ class Portal:
         return background
 
     def _start_thread(self, client: Client) -> None:
-        """Start the thread of a client, whole or not at all; in a child it is connected too."""
+        """Start the client's thread, all or nothing; in a connected parent's child, connect too."""
         if sys.is_finalizing():
             raise ClientClosed("the interpreter is shutting down: nothing can be sent any more")
         background = Background()
@@ -111,7 +111,7 @@ class Portal:
             if background.thread.ident is None:
                 background.loop.close()
             background.end(client.close)
-            if isinstance(error, RuntimeError):  # as of a process that is about to end
+            if isinstance(error, RuntimeError):  # say, in a process that is exiting
                 raise ClientClosed(f"the client has no thread: {error}") from None
             raise
 
@@ -122,7 +122,7 @@ class Portal:
         self.is_connected = True
 
     def closer(self) -> Callable[[], None]:
-        """Give a function that closes the client, and does not keep this portal alive."""
+        """Return a function that closes the client, and does not keep this portal alive."""
         return partial(self.background().end, self.client.close)
 
     def run(
@@ -132,9 +132,9 @@ class Portal:
         *,
         must_finish: bool = False,
     ) -> T:
-        """Do something in the loop, and wait for the outcome; see `Background.run`.
+        """Run a coroutine function in the loop, and wait for its result; see `Background.run`.
 
-        The first time it connects the client, unless that has been done.
+        The first call connects the client if necessary.
         """
         background = self.background()
         if not self.is_connected:
@@ -143,13 +143,13 @@ class Portal:
         return background.run(work, undo, must_finish=must_finish)
 
     def run_now(self, work: Callable[[], T]) -> T:
-        """Call a function that does not wait: in the loop, or here as long as there is none.
+        """Call a non-blocking function in the loop, or in this thread if there is no loop yet.
 
-        So a program can prepare locks and the like before it forks, and has no thread by then.
+        So a program can create locks and the like before it forks, without starting a thread.
         """
         self.renew_after_fork()
         if self._background is None and not self.is_closed:
-            with PROCESS.lock_of(self):  # under which a thread is started
+            with PROCESS.lock_of(self):  # the lock that guards starting the thread
                 if self._background is None:
                     return work()
         run: Any = self.background().run
@@ -161,14 +161,14 @@ class Portal:
         self.join(JOIN_SECONDS)
 
     def leave(self) -> None:
-        """Close the client, and do not wait."""
+        """Start closing the client, without waiting."""
         background = self._background
         if background is not None and not background.is_inherited:
             background.end(self.client.close)
         self.is_closed = True
 
     def join(self, within: float) -> None:
-        """Wait for the end of the thread, where that is possible."""
+        """Wait for the thread to end, unless that is impossible from here."""
         background = self._background
         if background is None or background.is_inherited or sys.is_finalizing():
             return
@@ -188,7 +188,7 @@ _open_portals: weakref.WeakSet[Portal] = weakref.WeakSet()
 
 
 def _close_at_exit_of_child() -> None:
-    """Have `multiprocessing` close what is open at the end of its children: it skips `atexit`."""
+    """Make a `multiprocessing` child close its clients on exit, since it skips `atexit`."""
     processes: Any = sys.modules.get("multiprocessing.process")
     if processes is None or processes.parent_process() is None or PROCESS.closes_at_exit:
         return
@@ -199,7 +199,7 @@ def _close_at_exit_of_child() -> None:
 
 
 def _close_all() -> None:
-    """Close what is open when the process ends, unless another thread may still rely on it."""
+    """Close all open clients at exit, unless another thread may still use them."""
     for thread in threading.enumerate():
         if thread is not threading.current_thread() and not isinstance(thread, ClientThread):
             return

@@ -1,4 +1,4 @@
-"""Signals and requests for programs without ``await``; see `coordinator_sdk.signals`."""
+"""Signals and request-reply of the synchronous client; see `coordinator_sdk.signals`."""
 
 from __future__ import annotations
 

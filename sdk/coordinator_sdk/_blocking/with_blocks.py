@@ -29,12 +29,12 @@ InnerT = TypeVar("InnerT")
 
 
 class WithBlock:
-    """One ``with``, as the loop knows it: entered, and left once.
+    """The state of one ``with`` in the event loop, which enters it and leaves it at most once.
 
     Attributes:
-        background: Where its loop runs.
+        background: The thread of the event loop.
         is_begun: Whether ``__enter__`` has begun.
-        is_inside: Whether there is something to leave.
+        is_inside: Whether it has been entered and not yet left.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class WithBlock:
         enter: Callable[[], Coroutine[Any, Any, Any]] | None,
         leave: Callable[[], Coroutine[Any, Any, Any]],
     ) -> None:
-        """Prepare it; what has no ``enter`` is entered already."""
+        """Create the block; without ``enter`` it counts as already entered."""
         self.background = background
         self.is_begun = False
         self.is_inside = enter is None
@@ -51,24 +51,24 @@ class WithBlock:
         self._leave = leave
         self._cleanup_ref: CleanupRef | None = None
         self.has_exited: bool = False
-        """Whether the ``with`` has told how it ended, before it was left."""
+        """Whether ``__exit__`` ran, so that `error` is known."""
         self.error: BaseException | None = None
-        """What ended it."""
+        """The exception that ended the body."""
         self._is_over = False
         self._task: asyncio.Task[Any] | None = None
 
     def exit(self, leave: Callable[..., None]) -> Callable[..., None]:
-        """Make what a ``with`` calls at its end; once it has gone, the ``with`` has ended."""
+        """Create the ``__exit__`` of this ``with``; once it is collected, the ``with`` is over."""
         exit = partial(leave, self)
         self._cleanup_ref = self.background.on_collected(exit, self.drop, self.is_in_use)
         return exit
 
     def is_in_use(self) -> bool:
-        """Whether its ``with`` may end at any moment."""
+        """Return whether the ``with`` may end at any moment, so that sweeping must continue."""
         return True
 
     def is_running(self) -> bool:
-        """Whether its ``with`` still runs."""
+        """Return whether the ``with`` still holds its ``__exit__``."""
         return self._cleanup_ref is not None and self._cleanup_ref() is not None
 
     async def enter(self) -> None:
@@ -83,19 +83,19 @@ class WithBlock:
                 self._task = None
 
     async def leave(self, *_: object) -> None:
-        """Leave, unless that has happened."""
+        """Leave, unless already left."""
         if self.is_inside:
             self.forget()
             await self._leave()
 
     def forget(self) -> None:
-        """There is nothing to leave any more."""
+        """Mark the block as left, without running its exit."""
         self.is_inside = False
         if self._cleanup_ref is not None:
             self.background.cancel_cleanup(self._cleanup_ref)
 
     def drop(self) -> None:
-        """Its ``with`` has ended, and may not have said so."""
+        """Clean up after a ``with`` that has ended, possibly without calling ``__exit__``."""
         self._is_over = True
         if self._task is not None:
             self._task.cancel()
@@ -106,7 +106,7 @@ class WithBlock:
 def _leave(
     block: WithBlock, kind: object = None, error: BaseException | None = None, trace: object = None
 ) -> None:
-    if block.background.is_inherited:  # in a forked child: it is the parent's
+    if block.background.is_inherited:  # in a forked child, the block is the parent's
         return
     block.has_exited, block.error = True, error
     try:
@@ -117,25 +117,26 @@ def _leave(
 
 
 class TrackedExit(property):
-    """``__exit__`` of something that must be left, whatever happens.
+    """An ``__exit__`` whose cleanup happens even if the call itself is interrupted.
 
-    A ``with`` asks for ``__exit__`` before it enters, and lets go of it when it has ended. What it
-    gets is its own, so the loop sees when it has gone: an exception out of a signal handler can
-    prevent every line of ``__exit__``, but not that.
+    A ``with`` statement looks up ``__exit__`` before it enters, and drops the reference when it
+    ends. This property returns a new callable for each ``with``, which the event loop tracks by a
+    weak reference. An exception from a signal handler can keep every line of ``__exit__`` from
+    running, but not the callable from being collected.
     """
 
     def __call__(self, wrapper: Any, *exc: Any) -> None:
-        """Leave, as `contextlib.ExitStack` does it, which asks the class."""
+        """Leave when called on the class, as `contextlib.ExitStack` does."""
         wrapper._exit_directly(*exc)
 
 
 def tracked_exit(exit_of: Callable[[Any], Callable[..., None]]) -> Callable[..., None]:
-    """Make an ``__exit__`` of what gives one for each ``with``; see `TrackedExit`."""
+    """Build a `TrackedExit` from a function that returns an exit for each ``with``."""
     return cast("Callable[..., None]", TrackedExit(exit_of))
 
 
 class EnteredWrapper(SyncWrapper[InnerT]):
-    """Wraps something that is taken by ``with``, and given back at its end."""
+    """Wraps something that a ``with`` acquires on entry and releases on exit."""
 
     def _prepare(self) -> None:
         self._prepared_blocks: dict[int, WithBlock] = {}
@@ -165,7 +166,7 @@ class EnteredWrapper(SyncWrapper[InnerT]):
     def __enter__(self) -> Self:
         block = self._prepared_blocks.pop(threading.get_ident(), None)
         if block is None or not block.is_running():
-            block = self._block()  # whoever enters by hand has not asked for `__exit__` yet
+            block = self._block()  # a direct call of `__enter__` has not looked up `__exit__`
         block.is_begun = True
         self._portal.run(block.enter, block.leave)
         self._current = block
@@ -175,7 +176,7 @@ class EnteredWrapper(SyncWrapper[InnerT]):
 
 
 class MessageBlock(WithBlock):
-    """The ``with`` of a message or request, whose end tells whether it was handled."""
+    """The ``with`` of a message or request; how it ends decides whether that was handled."""
 
     def __init__(self, background: Background, message: ReceivedMessage | Question) -> None:
         super().__init__(background, message.__aenter__, self._settle)
@@ -189,14 +190,14 @@ class MessageBlock(WithBlock):
 
 
 class OpenedWithBlock(WithBlock):
-    """A ``with`` over something that was opened before.
+    """The ``with`` of an object that is already open.
 
-    Its exit is made with it and only handed out by ``__exit__``, so that no line of Python lies
-    between the two. Not everybody who asks for ``__exit__`` is a ``with``: a debugger shows it. So
-    before ``__enter__`` has begun, it ends no sooner than the wrapper.
+    Its exit callable is created in advance, and the lookup of ``__exit__`` only pops it from a
+    list, so no interruptible line of Python runs in between. A debugger may look up ``__exit__``,
+    too; so until ``__enter__`` has begun, cleanup waits for the wrapper itself to be collected.
 
     Attributes:
-        exits: What ``__exit__`` hands out.
+        exits: The exit callables that the lookup of ``__exit__`` hands out.
     """
 
     def __init__(
@@ -219,7 +220,7 @@ class OpenedWithBlock(WithBlock):
 
 
 class OpenedWrapper(SyncWrapper[InnerT]):
-    """Wraps something that was opened, and is ended by ``with``; made in the loop."""
+    """Wraps an open object that the end of a ``with`` closes; created in the event loop."""
 
     def _prepare(self) -> None:
         background = self._portal.background()
@@ -238,7 +239,7 @@ class OpenedWrapper(SyncWrapper[InnerT]):
     def __enter__(self) -> Self:
         block = self._block
         if not block.exits:
-            block.is_begun = block.is_running()  # else somebody only looked at the exit
+            block.is_begun = block.is_running()  # false if `__exit__` was only inspected
             block.exits.append(partial(_leave, block))  # for another `with`
             block.background.start_sweeping_threadsafe()
         return self
@@ -250,7 +251,7 @@ class OpenableWrapper(EnteredWrapper[InnerT]):
     """Wraps something with ``open`` and ``close``, which ``with`` calls."""
 
     def open(self) -> Self:
-        """Open it, and wait until it is."""
+        """Open it, and wait until it is ready."""
         return self._open_with()
 
     def _open_with(self, **options: Any) -> Self:
@@ -258,7 +259,7 @@ class OpenableWrapper(EnteredWrapper[InnerT]):
         return self
 
     def close(self) -> None:
-        """End it."""
+        """Close it."""
         inner: Any = self._inner
         if not self._portal.is_closed:
             self._portal.run(inner.close, must_finish=True)
@@ -269,7 +270,7 @@ class OpenableWrapper(EnteredWrapper[InnerT]):
 
 
 class SyncIterator(OpenableWrapper[Any], Generic[T]):
-    """A plain iterator over what an asynchronous one gives."""
+    """An ordinary iterator over an asynchronous one."""
 
     def _prepare(self) -> None:
         super()._prepare()
@@ -279,7 +280,7 @@ class SyncIterator(OpenableWrapper[Any], Generic[T]):
         return self
 
     def __next__(self) -> T:
-        self._inner  # noqa: B018 - it is used, even if it can't be reached
+        self._inner  # noqa: B018 - marks it as used, even if the cluster is unreachable
         try:
             return self._portal.run(self._next, self._keep_undelivered)
         except StopAsyncIteration:
@@ -291,16 +292,16 @@ class SyncIterator(OpenableWrapper[Any], Generic[T]):
         return self._wrap(await self._inner.__anext__())
 
     def _wrap(self, item: Any) -> T:
-        """Make of an item what a thread gets; runs in the loop."""
+        """Convert an item for the calling thread; runs in the event loop."""
         return cast("T", item)
 
     def _keep_undelivered(self, item: T) -> None:
-        """Keep what an interrupted thread did not get, for its next look."""
+        """Keep an item that an interrupted thread did not get, for its next call."""
         self._undelivered.append(item)
 
 
 class SyncStream(SyncIterator[T], Generic[T]):
-    """A plain iterator over a stream."""
+    """An ordinary iterator over a stream."""
 
     resumes = Attribute(int)
     stands_still = Attribute(bool)
@@ -308,7 +309,7 @@ class SyncStream(SyncIterator[T], Generic[T]):
 
 
 async def _open(stream: Any, **options: Any) -> None:
-    """Open something, whole or not at all."""
+    """Open something, and close it again if that fails."""
     try:
         await stream.open(**options)
     except BaseException:

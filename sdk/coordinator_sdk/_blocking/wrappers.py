@@ -1,7 +1,6 @@
 """Wrap asynchronous objects for ordinary threads: the same methods without ``await``.
 
-A wrapper holds no state of its own. What is entered with ``with`` is left when the ``with`` has
-ended, whatever an exception out of a signal handler prevented: see `TrackedExit`.
+A wrapper holds no state of its own. Wrappers that are used in a ``with`` are in `with_blocks`.
 """
 
 from __future__ import annotations
@@ -32,14 +31,14 @@ OpenedT = TypeVar("OpenedT", bound="OpenedWrapper[Any]")
 
 
 class SyncWrapper(Generic[InnerT]):
-    """Gives ordinary threads an asynchronous object.
+    """Makes an asynchronous object usable from ordinary threads.
 
-    With ``covers``, the class of that object, a subclass has all its public methods that are
-    awaited; else those that it names.
+    A subclass that passes the object's class as ``covers`` gets a blocking version of each of its
+    public coroutine methods. Other methods, and attributes, are declared one by one.
     """
 
     def __init_subclass__(cls, *, covers: type[Any] | None = None, **options: Any) -> None:
-        """Give a subclass the methods of the class that it covers."""
+        """Add the blocking methods for ``covers`` that the subclass does not define itself."""
         super().__init_subclass__(**options)
         if covers is not None:
             for name, method in inspect.getmembers(covers, inspect.iscoroutinefunction):
@@ -49,7 +48,7 @@ class SyncWrapper(Generic[InnerT]):
     def __init__(
         self, portal: Portal, inner: InnerT, factory: Callable[[], InnerT] | None = None
     ) -> None:
-        """Wrap ``inner``; ``again`` makes its like in a forked child."""
+        """Wrap ``inner``; ``factory`` creates its replacement in a forked child."""
         self._portal = portal
         self._wrapped = inner
         self._factory = factory
@@ -57,14 +56,14 @@ class SyncWrapper(Generic[InnerT]):
         self._prepare()
 
     def _prepare(self) -> None:
-        """Make what the kind of wrapper needs besides."""
+        """Set up the state of a subclass."""
 
     @property
     def _inner(self) -> InnerT:
-        """The asynchronous object of this process.
+        """The asynchronous object for this process.
 
         Raises:
-            ClientClosed: It belongs to the process that this one was forked from.
+            ClientClosed: It belongs to the parent process, and cannot be recreated after a fork.
         """
         if self._generation != PROCESS.generation:
             self._portal.renew_after_fork()
@@ -79,7 +78,7 @@ class SyncWrapper(Generic[InnerT]):
         return self._wrapped
 
     def _read(self, name: str) -> Any:
-        """Read an attribute of the inner object, in the loop while there is one."""
+        """Read an attribute of the inner object, in the event loop if that is running."""
         inner = self._inner
         if self._portal.is_closed:
             return getattr(inner, name)
@@ -90,14 +89,14 @@ class SyncWrapper(Generic[InnerT]):
 
 
 def bare(value: Any) -> Any:
-    """The asynchronous object behind a wrapper; anything else as it is."""
+    """Return the asynchronous object behind a wrapper, and any other value unchanged."""
     return value._inner if isinstance(value, SyncWrapper) else value
 
 
 def bind_call(
     method: Callable[..., T], wrapper: SyncWrapper[Any], args: Any, kwargs: Any
 ) -> partial[T]:
-    """A call of the asynchronous object's own method of that name; wrapped arguments are bared."""
+    """Bind the inner object's method of the same name to the unwrapped arguments."""
     own: Callable[..., T] = getattr(wrapper._inner, method.__name__)
     return partial(own, *map(bare, args), **{name: bare(value) for name, value in kwargs.items()})
 
@@ -105,7 +104,7 @@ def bind_call(
 def arguments_of(
     method: Callable[Concatenate[Any, P], T],
 ) -> Callable[[Callable[..., T]], Callable[Concatenate[Any, P], T]]:
-    """Decorate a method that takes the arguments of another one, and is checked with them."""
+    """Give a method that takes ``*args, **options`` the signature of another one."""
 
     def decorate(function: Callable[..., T]) -> Callable[Concatenate[Any, P], T]:
         function.__wrapped__ = method  # type: ignore[attr-defined]
@@ -131,7 +130,7 @@ _WITHOUT_AWAIT = {
 
 
 def without_await(text: str) -> str:
-    """Tell the users of threads what a docstring tells those of asyncio."""
+    """Rewrite a docstring of the asynchronous client for the synchronous one."""
     for phrase, plain in _WITHOUT_AWAIT.items():
         text = text.replace(phrase, plain)
     return text
@@ -140,7 +139,7 @@ def without_await(text: str) -> str:
 def _mirrors(
     method: Callable[..., Any], result: type[Any] | None = None
 ) -> Callable[[Callable[P, T]], Callable[P, T]]:
-    """Decorate what has the name and the arguments of an asynchronous method, and explain it."""
+    """Give a function the name, signature and rewritten docstring of an asynchronous method."""
 
     def decorate(function: Callable[P, T]) -> Callable[P, T]:
         functools.update_wrapper(function, method)
@@ -154,9 +153,9 @@ def _mirrors(
 
 
 def explained_by(twin: object) -> Callable[[T], T]:
-    """Decorate what is explained as its asynchronous twin is, a method or a class.
+    """Give a method or class the rewritten docstring of its asynchronous twin.
 
-    What it says by itself, beyond a single line, takes the place of all but the arguments.
+    If its own docstring has more than one line, that replaces the twin's text before ``Args``.
     """
 
     def decorate(member: T) -> T:
@@ -171,7 +170,7 @@ def explained_by(twin: object) -> Callable[[T], T]:
 def blocking(
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]], *, must_finish: bool = False
 ) -> Callable[Concatenate[Any, P], T]:
-    """The same method without ``await``; a firm one is done even if its thread is interrupted."""
+    """Wrap a coroutine method; with ``must_finish`` it runs even if the thread is interrupted."""
 
     @_mirrors(method)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -181,7 +180,7 @@ def blocking(
 
 
 def in_loop(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
-    """The same method, which does not wait, run in the loop."""
+    """Wrap an ordinary method that must run in the event loop."""
 
     @_mirrors(method)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -191,7 +190,7 @@ def in_loop(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[An
 
 
 def direct(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
-    """The same method, which any thread may call, without a way through the loop."""
+    """Wrap a thread-safe method, which runs in the calling thread."""
 
     @_mirrors(method)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -203,7 +202,7 @@ def direct(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any
 def creating(
     method: Callable[Concatenate[Any, P], Any], wrapper: type[WrapperT]
 ) -> Callable[Concatenate[Any, P], WrapperT]:
-    """The same method; what it makes gets a wrapper. Nothing is awaited."""
+    """Wrap an ordinary method, and wrap the object that it returns in ``wrapper``."""
 
     @_mirrors(method, wrapper)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> WrapperT:
@@ -219,7 +218,7 @@ def creating(
 def opening(
     method: Callable[Concatenate[Any, P], Any], wrapper: type[OpenedT]
 ) -> Callable[Concatenate[Any, P], OpenedT]:
-    """The same method; what it makes is opened at once, and gets a wrapper."""
+    """Wrap a method that returns something to open: open it at once, and wrap it in ``wrapper``."""
 
     @_mirrors(method, wrapper)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> OpenedT:
@@ -236,7 +235,7 @@ def opening(
 def closing(
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Any, P], T]:
-    """The same method, which ends what was opened, even if its thread is interrupted."""
+    """Wrap the method that closes an opened object; it runs even if the thread is interrupted."""
 
     @_mirrors(method)
     def call(self: OpenedWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -262,7 +261,7 @@ class Attribute(Generic[T]):
         self._name = name
 
     def __get__(self, wrapper: SyncWrapper[Any] | None, owner: type[Any] | None = None) -> T:
-        if wrapper is None:  # whoever asks the class, as `help` and mocks do
+        if wrapper is None:  # access on the class, as by `help` and mocks
             return cast("T", self)
         return self._value(wrapper)
 
@@ -274,11 +273,11 @@ class Signal(SyncWrapper[Any]):
     """An event of the background loop, such as the loss of a lock."""
 
     def is_set(self) -> bool:
-        """Whether it has happened."""
+        """Return whether the event is set."""
         return bool(self._wrapped.is_set())
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait until it happens, for ``timeout`` seconds at most; returns whether it has."""
+        """Wait at most ``timeout`` seconds for the event, and return whether it is set."""
         signal = self._inner
         check_timeout(timeout)
 

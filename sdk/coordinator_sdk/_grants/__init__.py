@@ -1,1 +1,1 @@
-"""What locks, permits, leaderships and memberships have in common: they are granted and held."""
+"""The queueing and holding that locks, permits, leaderships and group memberships share."""

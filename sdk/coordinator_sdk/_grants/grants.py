@@ -1,6 +1,8 @@
-"""Locks, permits and leaderships are grants: asked for, queued for, held, then given back or lost.
+"""The life cycle of a grant: requested, queued, held, then released or lost.
 
-`Grant` is the one mechanism. A kind of grant adds its requests and the words of its users.
+Locks, permits and leaderships are all a `Grant`; each subclass adds its requests and its public
+methods. The *caller* of a grant is the task, or the id of the thread, that acquires it; its *body*
+is the code inside the ``with``.
 """
 
 from __future__ import annotations
@@ -51,12 +53,12 @@ if TYPE_CHECKING:
 InfoT = TypeVar("InfoT")
 
 GRACE_SECONDS = 1.0
-"""How much longer than the cluster the client itself waits."""
+"""How long the client waits for an answer beyond the timeout that the cluster enforces."""
 
 FOLLOW_GRANT_AFTER_SECONDS = 0.05
-"""How long a grant is held before a member without `GRANTS` is asked to tell how it ends."""
+"""How long a grant is held before a member without `GRANTS` is asked to report its end."""
 OWNER_PREFIX_BYTES_MAX = 200
-"""Of a name that a number follows: an owner has at most 256 bytes."""
+"""Leaves room for the serial number: an owner's name has at most 256 bytes."""
 
 _serial = count(1)
 FREE, _WAITING, HELD, _RELEASING = "free", "waiting", "held", "releasing"
@@ -69,12 +71,12 @@ def may_ask_again(error: CoordinatorError) -> bool:
 
 
 class Held:
-    """Something that this process holds for a while, such as a lock, a leadership or a run.
+    """Something that this process holds with a fencing token: a lock, a leadership, a run.
 
     Attributes:
         name: Its name.
-        lost: Set when it is lost while it is held.
-        reason_lost: Why; empty before.
+        lost: Set if it is lost while held.
+        reason_lost: Why it was lost; empty until then.
     """
 
     _kind: ClassVar[str]
@@ -94,17 +96,17 @@ class Held:
 
     @property
     def _full_name(self) -> str:
-        """What errors call it."""
+        """Its description in error messages."""
         return f"{self._noun} {self.name!r}"
 
     @property
     def token(self) -> int:
-        """The fencing token: higher for every grant. 0 if it is not held."""
+        """The fencing token, which rises with every grant; 0 while it is not held."""
         return self._token
 
     @property
     def held(self) -> bool:
-        """Whether it is held for certain at this moment."""
+        """Whether it is certainly held at this moment."""
         session = self._session
         return (
             bool(self._token) and not self.lost.is_set() and session is not None and session.alive
@@ -112,27 +114,27 @@ class Held:
 
     @property
     def _title(self) -> str:
-        """What people call it; empty while it is not held."""
+        """Its description in reports of a loss; empty while it is not held."""
         return self._full_name if self._token else ""
 
     def check(self) -> None:
-        """Make sure that it is held; costs nothing but a look at the clock.
+        """Raise unless it is still held; this only reads the clock, and sends nothing.
 
-        Call it before a step that must not happen without it. Between this call and the step it
-        can still be lost: a write to the cluster is safe only with ``guard=``.
+        Call it before a step that must not run without it. It can still be lost between this call
+        and the step, so a write to the cluster is safe only with ``guard=``.
 
         Raises:
-            SessionLost: It was lost; `LockLost`, `LeadershipLost` or `JobLost`, by what it is.
-            NotHeld: It was not taken, or has been given back.
+            SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
+            NotHeld: It was never acquired, or has been released.
         """
         if not self.held:
             raise self._lost_error() if self.lost.is_set() else self._not_held_error()
 
     def guard(self) -> Guard:
-        """The proof that it is held, for `KV.put` and other writes.
+        """Return the proof that it is held, for `KV.put` and other writes.
 
         Raises:
-            NotHeld: It was never taken.
+            NotHeld: It was never acquired.
         """
         if not self._token or self._session is None:
             raise self._not_held_error()
@@ -156,10 +158,10 @@ class Held:
 
 
 class Grant(Held, Unused):
-    """A lock or leadership, from the wish to have it until it is given back.
+    """Something that is waited for in a queue and then held, such as a lock or a leadership.
 
-    One object is one owner: while it is held or awaited, taking it again raises
-    `WouldDeadlock`. It can be used again after it was given back or lost.
+    One object is one owner: acquiring it again while it is held or awaited raises `WouldDeadlock`.
+    It can be reused after it was released or lost.
     """
 
     reason_lost: str
@@ -182,71 +184,71 @@ class Grant(Held, Unused):
         self._session_or_ttl = session_or_ttl(session, ttl)
         self._given_owner = owner
         self._owner_prefix = ""
-        """What the name of its owner begins with; that of the task if empty."""
+        """Prefix of the generated owner name; the task's name if empty."""
         self._serial = next(_serial)
 
         self._state = FREE
         self._is_unanswered = False
         self._holds: list[Guard] = []
-        """What the body that asks for it holds."""
+        """What the caller already holds, for the cluster's deadlock detection."""
         self._blocked_by: Grant | None = None
-        """What that body holds of the same name, so that this can't be granted."""
+        """The caller's own grant of the same name, which keeps this one from succeeding."""
         self._is_token_in_doubt = False
-        """Whether the cluster may have given it another token, and the answer was lost."""
+        """Whether the cluster may have issued a new token in an answer that was lost."""
         self._leave_request: LeaveRequest | None = None
         self._health: HealthCheck | None = None
-        """What its holder has to pass."""
+        """The health check that the holder must keep passing."""
 
-        # The place in the queue, and the stream that tells what becomes of it.
+        # The place in the queue, and the stream that reports its changes.
         self._ticket = ""
         self._position = 0
         self._outcome: asyncio.Future[TicketState] | None = None
         self._stream: TicketStream | None = None
         self._follow_timer: asyncio.TimerHandle | None = None
 
-        # The `async with` or `with` that holds it: a task, or the number of a thread.
+        # The `async with` or `with` that holds it: a task, or the id of a thread.
         self._caller: object = None
         self._task: asyncio.Task[object] | None = None
         self._cancelling = 0
         self._has_cancelled_body = False
 
-    # ------------------------------------------------------------- what users see
+    # ------------------------------------------------------------- public attributes
 
     @property
     def owner(self) -> str:
-        """Who holds it within the session."""
+        """The name of its owner within the session."""
         return self._owner
 
     @property
     def session(self) -> Session | None:
-        """The session that keeps it: when the session ends, so does the grant."""
+        """The session that holds it; when the session ends, so does the grant."""
         return self._session
 
     @property
     def position(self) -> int:
-        """Place in the queue while waiting, 1 for the next; 0 otherwise."""
+        """The place in the queue while waiting, 1 for the next in line; 0 otherwise."""
         return self._position if self._state == _WAITING else 0
 
     @property
     def held(self) -> bool:
-        """Whether it is held for certain at this moment."""
+        """Whether it is certainly held at this moment."""
         return self._state == HELD and super().held
 
-    # ------------------------------------------------------------- taking it
+    # ------------------------------------------------------------- acquiring
 
     def _left_undone(self) -> str:
         return f"{self._full_name} was never asked for: use it in `async with`"
 
     def _make_acquire(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
-        """Make the request that joins the queue, and follows the ticket."""
+        """Build the request that joins the queue and follows the ticket."""
         raise NotImplementedError
 
     async def _acquire(self, timeout: float | None = None, caller: object = None) -> None:
         """Wait in the queue until it is granted.
 
         Args:
-            timeout: Seconds to wait at most; None for what this object was made with.
-            caller: Who wants it, as a task or thread; the current task unless given.
+            timeout: Maximum seconds to wait; None for this object's own timeout.
+            caller: The task or thread that wants it; the current task by default.
         """
         self._made_at = None
         timeout = self._timeout if timeout is None else timeout
@@ -282,10 +284,10 @@ class Grant(Held, Unused):
                 self._state = FREE
 
     async def _wait_until_healthy(self, check: HealthCheck, deadline: float | None) -> None:
-        """Wait until the health check passes: whoever can't do the work does not ask for it.
+        """Wait until the health check passes, so that an unhealthy process does not queue.
 
         Raises:
-            AcquireTimeout: It does not pass in time.
+            AcquireTimeout: It did not pass in time.
         """
         reason = "it has not answered"
         try:
@@ -305,7 +307,7 @@ class Grant(Held, Unused):
             check.stop()
 
     async def _on_health_change(self, reason: str) -> None:
-        """Lose it if its health check fails; the next in the queue has it in the same moment."""
+        """Give the grant up to the next waiter if the health check fails; ``reason`` says why."""
         if reason and self._state == HELD:
             self._lose(f"its health check fails: {reason}")
             self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
@@ -336,22 +338,22 @@ class Grant(Held, Unused):
 
     @property
     def _names(self) -> tuple[str, ...]:
-        """The names of all that is taken at once."""
+        """The names of everything that is acquired together."""
         return (self.name,)
 
     def _overlaps(self, other: Grant) -> bool:
-        """Tell whether this and another one are of the same name, or have one in common."""
+        """Return whether both are of the same kind and namespace, and have a name in common."""
         place = other._kind, other._namespace
         return place == (self._kind, self._namespace) and any(
             name in other._names for name in self._names
         )
 
     def _is_blocked_by(self, held: list[Grant]) -> bool:
-        """Whether this can't be granted while the body around it holds these of the same name."""
+        """Return whether the caller's own overlapping grants keep this one from being granted."""
         return bool(held)
 
     def _deadlock_error(self, holder: Grant) -> WouldDeadlock:
-        """Make the error for a body that would wait for its own ``holder``."""
+        """Build the error for a caller that would wait for ``holder``, which it holds itself."""
         name = next(name for name in self._names if name in holder._names)
         return WouldDeadlock(
             f"{self._noun} {name!r} is held by the body around this one: "
@@ -360,11 +362,11 @@ class Grant(Held, Unused):
         )
 
     def _advice(self, holder: Grant) -> str:
-        """Say what to do instead of waiting for what the body around has as ``holder``."""
+        """Return a hint for the error of a caller that waits for its own grant ``holder``."""
         return ""
 
     def _with_own_owner(self) -> Self:
-        """Let this serve one call of a function: each is an owner, named after the one of all."""
+        """Prepare for one call of a decorated function: the given owner becomes a prefix."""
         prefix = (self._given_owner or "").encode(errors="replace")[:OWNER_PREFIX_BYTES_MAX]
         self._owner_prefix, self._given_owner = prefix.decode(errors="ignore"), None
         return self
@@ -384,7 +386,7 @@ class Grant(Held, Unused):
             self._owner = f"{name}#{self._serial}"
 
     async def _enqueue(self, deadline: float | None) -> tuple[Session, TicketState]:
-        """Join the queue with a session that lives, and wait for the decision."""
+        """Join the queue with a live session, and wait for the outcome."""
         while True:
             session = self._session_or_ttl
             if isinstance(session, int | float):
@@ -416,7 +418,7 @@ class Grant(Held, Unused):
         except BaseException as error:
             self._stop_following(session)
             if not isinstance(error, NotApplied) and not self._link.closed:
-                # However long the cluster is away: else it grants what nobody awaits any more.
+                # Retry without limit, or the cluster would grant a ticket that nobody awaits.
                 self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
             raise
         if ticket.state != GRANTED:
@@ -439,10 +441,10 @@ class Grant(Held, Unused):
         within = "" if timeout is None else f" within {timeout:g} s"
         return AcquireTimeout(f"{self._full_name} was not granted{within}{why}", name=self.name)
 
-    # ------------------------------------------------------------- what becomes of its ticket
+    # ------------------------------------------------------------- ticket updates
 
     def _ticket_changed(self, ticket: TicketState) -> None:
-        """Take in what the cluster tells of the ticket."""
+        """Handle a new state of the ticket."""
         self._position = ticket.position
         if ticket.state == GRANTED and (ticket.reason or self._leave_request):
             self._on_leave_request(ticket.reason)
@@ -452,27 +454,27 @@ class Grant(Held, Unused):
         elif ticket.state != GRANTED:
             self._lose_soon(ticket.reason or ticket.state)
         elif self._state == HELD:
-            self._token = max(self._token, ticket.token)  # A lock has another once it is shared.
+            self._token = max(self._token, ticket.token)  # Sharing a lock changes its token.
 
     def _on_leave_request(self, reason: str) -> None:
-        """Take in why the holder is asked to leave; empty if nobody asks any more."""
+        """Handle a hand-over request; an empty reason withdraws it."""
 
     def _ticket_failed(self, error: Exception) -> None:
-        """The cluster tells no more of the ticket."""
+        """Handle the failure of the ticket's stream."""
         if self._outcome is not None and not self._outcome.done():
             self._outcome.set_exception(error)
         elif isinstance(error, NotFound):
             self._lose_soon("the cluster does not know the grant any more")
 
     def _lose_soon(self, reason: str) -> None:
-        """Lose it; but first let the task that waited for the grant take it."""
+        """Lose the grant, but let a task that is still waiting for it take it first."""
         if self._state == _WAITING:
             self._link.loop.call_soon(self._lose, reason)
         else:
             self._lose(reason)
 
     def session_lost(self, reason: str) -> None:
-        """Lose it with the session that keeps it, or stop waiting."""
+        """Handle the loss of the session: lose the grant, or stop waiting for it."""
         if self._state == _WAITING:
             if self._outcome is not None and not self._outcome.done():
                 is_closing = self._link.closing
@@ -481,11 +483,11 @@ class Grant(Held, Unused):
             return
         session = self._session
         if self._state == HELD and session is not None and not session.is_ended:
-            self._link.send_and_forget(self._make_release(session))  # before the session goes
+            self._link.send_and_forget(self._make_release(session))  # before the session ends
         self._lose(f"its session was lost: {reason}")
 
     def _follow_grant(self) -> None:
-        """Ask how the grant ends: this member has said all that it says by itself."""
+        """Open a second stream to learn how the grant ends; an older member does not report it."""
         self._follow_timer = None
         if self._state == HELD and self._stream is not None and not self._link.closed:
             self._link.close_stream(self._stream)
@@ -503,7 +505,7 @@ class Grant(Held, Unused):
             self._link.close_stream(self._stream)
             self._stream = None
 
-    # ------------------------------------------------------------- losing it
+    # ------------------------------------------------------------- losing
 
     def _lose(self, reason: str) -> None:
         if self._state != HELD or self._session is None:
@@ -514,11 +516,11 @@ class Grant(Held, Unused):
         self._state = FREE
         self.reason_lost = reason
         self.lost.set()
-        if self._session.state != LOST:  # Else that is told, with all that is lost.
+        if self._session.state != LOST:  # A lost session reports all its losses together.
             text = f"{self._title} was taken away: {reason}"
             self._link.journal.tell("taken_away", text, lost=[self._title], reason=reason)
         if self._task is not None:
-            if self._task is asyncio.current_task():  # the body itself has found out
+            if self._task is asyncio.current_task():  # the body itself noticed the loss
                 self._link.loop.call_soon(self._cancel_body)
             else:
                 self._cancel_body()
@@ -529,7 +531,7 @@ class Grant(Held, Unused):
             self._has_cancelled_body = True
             self._task.cancel(f"{self._full_name} was lost: {self.reason_lost}")
 
-    # ------------------------------------------------------------- giving it back
+    # ------------------------------------------------------------- releasing
 
     def _make_release(self, session: Session) -> ChangeRequest[Any]:
         return self._release_request(
@@ -537,7 +539,7 @@ class Grant(Held, Unused):
         )
 
     async def _release(self, *, wait: bool = True) -> bool:
-        """Give it back; returns whether the cluster has confirmed it, or nobody waits for that."""
+        """Release the grant; return False if a confirmation was awaited and did not come."""
         self._made_at = None
         session = self._session
         if self._state != HELD or session is None:
@@ -546,7 +548,7 @@ class Grant(Held, Unused):
         if not wait and self._given_owner is None and not self._is_token_in_doubt:
             ReleaseRetry(self._link, self._make_release(session), lambda: session.alive).send()
             self._state, self._token = FREE, 0
-            # Who asks again is another owner: the former one may still have it for a moment.
+            # Use a new owner next time: the old one may still hold the grant for a moment.
             self._serial = next(_serial)
             return True
         self._state = _RELEASING
@@ -563,10 +565,10 @@ class Grant(Held, Unused):
             self._token = 0
 
     async def _release_or_raise(self, *, wait: bool = True) -> None:
-        """Give it back; without ``wait`` whatever the cluster answers.
+        """Release the grant, and raise if a confirmation was awaited and did not come.
 
         Raises:
-            OutcomeUnknown: No answer came; it is given back as soon as one can.
+            OutcomeUnknown: No answer came; the release is retried in the background.
         """
         if not await self._release(wait=wait):
             raise OutcomeUnknown(
@@ -575,10 +577,10 @@ class Grant(Held, Unused):
                 name=self.name,
             )
 
-    # ------------------------------------------------------------- the body that holds it
+    # ------------------------------------------------------------- with and async with
 
     async def _enter(self, caller: object) -> None:
-        """Take it for the length of a ``with`` in a task or thread."""
+        """Acquire it for a ``with`` in a task or thread."""
         await self._acquire(caller=caller)
         self._register_caller(caller)
 
@@ -599,10 +601,10 @@ class Grant(Held, Unused):
             bodies.pop(caller, None)
 
     async def _leave(self, *_: object) -> None:
-        """Give it back at the end of a thread's ``with``, if it is held.
+        """Release it at the end of a thread's ``with``, if it is held.
 
         Raises:
-            LockLost: It was lost before; likewise `LeadershipLost`.
+            LockLost: It had already been lost; likewise `LeadershipLost`.
         """
         self._unregister_caller()
         if self._token:
@@ -628,7 +630,7 @@ class Grant(Held, Unused):
             if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):
                 raise self._lost_error() from error
             return
-        if self._state != HELD:  # given back in the body
+        if self._state != HELD:  # released in the body
             return
         try:
             await self._release()
@@ -643,10 +645,11 @@ class Grant(Held, Unused):
 
 
 class TicketStream(ClientStream[TicketState]):
-    """What becomes of a ticket: its place in the queue, its grant, and how that ends.
+    """Follows a ticket: its place in the queue, its grant, and the end of the grant.
 
-    It is opened by the request that joins the queue. That is a change, but one that can be sent
-    again while the ticket waits, as it names the ticket. Once granted, the ticket is only read.
+    The request that joins the queue opens the stream. That request is a change, but it names the
+    ticket, so it is safe to resend while the ticket waits. After the grant, a reconnect only reads
+    the ticket.
     """
 
     ends_itself = True
@@ -654,7 +657,7 @@ class TicketStream(ClientStream[TicketState]):
     def __init__(
         self, grant: Grant, acquire: Callable[[], ChangeRequest[TicketState]] | None = None
     ) -> None:
-        """Follow the ticket of ``grant``; without ``acquire`` it has been granted before."""
+        """Follow the ticket of ``grant``; without ``acquire`` it is already granted."""
         super().__init__()
         self.mode = READ if acquire is None else CHANGE
         self.decode = LockTicket.decode_answer
@@ -663,7 +666,7 @@ class TicketStream(ClientStream[TicketState]):
 
     @property
     def awaited(self) -> asyncio.Future[TicketState] | None:
-        """The decision, unless the ticket has been granted before."""
+        """The outcome that the acquiring task waits for; None if already granted."""
         return None if self._acquire is None else self._grant._outcome
 
     def request(self) -> BaseRequest[Any]:
@@ -693,7 +696,7 @@ class TicketStream(ClientStream[TicketState]):
 
 
 class Listing(ClientPart, Generic[InfoT]):
-    """How `Client.locks`, `services`, `jobs` and the like are listed."""
+    """Provides ``list`` for `Client.locks`, `services`, `jobs` and the like."""
 
     _kind: ClassVar[str]
     _list_request: Callable[[str, str, int, bool, int], RepeatableRequest[Any]]
@@ -706,11 +709,11 @@ class Listing(ClientPart, Generic[InfoT]):
         serializable: bool = False,
         max_staleness: float = 0,
     ) -> list[InfoT]:
-        """List the locks that are held, the elections with a leader, the services, and so on.
+        """List what currently exists: held locks, elections with a leader, services, and so on.
 
         Args:
-            prefix: Only names that begin with it.
-            revision: As it was at this revision; 0 for now.
+            prefix: Only names with this prefix.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
@@ -720,18 +723,18 @@ class Listing(ClientPart, Generic[InfoT]):
 
 
 class Grants(Listing[InfoT]):
-    """How `Client.locks`, `elections`, `jobs` and the like read who holds, runs and waits."""
+    """Provides ``get`` and ``list`` for `Client.locks`, `elections`, `jobs` and the like."""
 
     _get_request: Callable[[str, str, int, bool, int], RepeatableRequest[InfoT]]
 
     async def get(
         self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
     ) -> InfoT:
-        """Read who holds or runs it, who waits in the order of service, and how past runs ended.
+        """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
-            revision: As it was at this revision; 0 for now.
+            revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
 

@@ -1,4 +1,4 @@
-"""Planned hand-over: the holder is asked to leave, and hears of it while it works."""
+"""Planned hand-over: ask the holder of a lock or leadership to leave for a chosen successor."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ if TYPE_CHECKING:
 
 
 class LeaveRequest(asyncio.Event):
-    """Whether a holder is asked to leave: true once it is, and `wait` waits for that.
+    """An event that is set, and true, while the holder is asked to leave.
 
     Attributes:
-        reason: Why; empty as long as nobody asks.
+        reason: The reason given for the request; empty while there is none.
     """
 
     reason: str = ""
@@ -28,7 +28,7 @@ class LeaveRequest(asyncio.Event):
         return self.is_set()
 
     def take(self, reason: str) -> None:
-        """Take in what the cluster says; nobody asks any more if the reason is empty."""
+        """Update it from the ticket; an empty reason withdraws the request."""
         self.reason = reason
         if reason:
             self.set()
@@ -41,10 +41,10 @@ class Replaceable(Grant):
 
     @property
     def asked_to_leave(self) -> LeaveRequest:
-        """Whether somebody wants it to be handed over: true once `hand_over` was called for it.
+        """Whether a hand-over was requested: true once `hand_over` has been called for it.
 
-        End the body soon then, and the successor goes on in the same moment. Whoever stays is
-        replaced when the time that was given has passed, as if it had been lost.
+        Leave the body soon; the successor then takes over in the same revision. A holder that stays
+        beyond the time allowed loses it.
         """
         if self._leave_request is None:
             self._leave_request = LeaveRequest()
@@ -55,19 +55,19 @@ class Replaceable(Grant):
 
 
 class HandsOver(Grants[InfoT]):
-    """Locks or elections, as somebody sees them who wants another holder."""
+    """Provides ``hand_over`` for locks and elections."""
 
     _hand_over_request: Callable[[str, str, str, int, str, int], ChangeRequest[HandOverResult]]
 
     async def hand_over(
         self, name: str, *, to: str = "", within: float = 30, reason: str = "", token: int = 0
     ) -> HandOverResult:
-        """Ask the holder to leave, and settle who follows; returns once it is asked.
+        """Ask the holder to leave, and choose its successor; does not wait for it to leave.
 
-        The holder sees it in ``asked_to_leave`` and ends its work; the successor is granted in the
-        same moment. Should the successor be gone by then, the next in the queue follows. A holder
-        that is still there after ``within`` seconds is replaced, as if it had been lost. Asking
-        again begins the time anew.
+        The holder sees the request in ``asked_to_leave`` and finishes its work; the successor takes
+        over in the revision of the release. If the successor is gone by then, the next waiter takes
+        over. A holder that has not left after ``within`` seconds loses it. Calling this again
+        restarts that time.
 
         Example::
 
@@ -75,19 +75,19 @@ class HandsOver(Grants[InfoT]):
 
         Args:
             name: Name of the lock or election.
-            to: Host of the waiter that is to follow; the next in the queue unless given.
+            to: Host of the waiter that should take over; by default the next in the queue.
             within: Seconds that the holder has to leave.
-            reason: Why, for the holder and for the record.
-            token: Only if it is still held with this token; 0 for whoever holds it.
+            reason: Explanation for the holder and for the history.
+            token: Only if it is still held with this token; 0 for any holder.
 
         Returns:
-            Who follows.
+            The chosen successor.
 
         Raises:
-            NotFound: Nobody holds it, or nobody waits who could follow: then it stays as it is.
-            NotHeld: Somebody holds it, but not with this token.
+            NotFound: There is no holder, or no suitable waiter; nothing changes.
+            NotHeld: It is held, but not with this token.
             Conflict: The queue has been reordered too often.
-            UpgradeNeeded: A member of the cluster does not know this yet.
+            UpgradeNeeded: A member of the cluster runs a release without hand-overs.
         """
         within_ms = to_milliseconds(within, "within")
         request = self._hand_over_request(self._namespace, name, to, within_ms, reason, token)

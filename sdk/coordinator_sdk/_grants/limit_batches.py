@@ -1,4 +1,4 @@
-"""What a process may use of a rate limit without asking: batches of units, and who spends them."""
+"""The client side of a rate limit: fetches units in batches, and hands them to local tasks."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ if TYPE_CHECKING:
     from ..sessions import Session
 
 SPENDING_SECONDS: Final = 1.0
-"""For how long a batch is spent at most; what is left then goes back."""
+"""Longest time that a batch is spent; its unused units are then returned."""
 TIMEOUT_SECONDS_MIN: Final = 0.5
-"""How long the cluster may take to say whether there is enough."""
+"""Shortest timeout of a caller: the cluster needs time to answer even a single try."""
 RETRY_SECONDS: Final = 0.5
-"""When to ask again after the cluster could not answer."""
+"""Pause before retrying after a transient error."""
 ENDED_MAX: Final = 100
-"""How many former batches a request can end."""
+"""Most ended batches that one request can report."""
 OFFLINE_POLL_SECONDS: Final = 0.05
-"""How often a process that goes on alone looks whether the next may go on."""
+"""How often waiters are checked for release while the cluster may be unreachable."""
 
 
 class LimitRate(Struct, frozen=True):
-    """So many units in so long, and how many of them gather: what a program says of a limit."""
+    """A limit's settings: ``rate`` units every ``per_ms``, of which ``burst`` can accumulate."""
 
     rate: int
     per_ms: int
@@ -43,12 +43,12 @@ class LimitRate(Struct, frozen=True):
 
     @property
     def per_second(self) -> float:
-        """How many units come back in a second."""
+        """Units refilled per second."""
         return self.rate * 1000 / self.per_ms
 
     @property
     def burst_seconds(self) -> float:
-        """How long it takes until the whole burst has come back."""
+        """Time to refill the whole burst."""
         return self.burst / self.per_second
 
 
@@ -56,11 +56,11 @@ class Batch(Grant):
     """Units that the cluster has deducted for this process.
 
     Attributes:
-        units: How many it had at first.
-        free: How many nobody has taken, or somebody has given back.
-        calls: How many have taken some and have not ended.
+        units: Its initial size.
+        free: Units that are not taken, or were returned.
+        calls: Number of running calls that took units from it.
         granted_at: When it was granted.
-        timer: Ends its time.
+        timer: Fires when its spending time, and later its refund time, is over.
     """
 
     _kind = "limits"
@@ -106,7 +106,7 @@ class Batch(Grant):
         return LimitSettle(self._namespace, self.name, session.id, self._owner, token, used)
 
     def end(self) -> LimitSettle | None:
-        """Give it up; returns what the cluster has to be told, unless it was lost."""
+        """End the batch; return the settlement to send to the cluster, or None if it was lost."""
         session = self._session
         if self._state != HELD or session is None:
             return None
@@ -117,9 +117,9 @@ class Batch(Grant):
 
 
 class Demand(Struct, eq=False):
-    """Units to get from the cluster: for a task that awaits the answer, or without one, owed.
+    """Units to fetch for a waiting task or, without ``answer``, to pay off a debt.
 
-    A call owes units if it has used more than it took.
+    A call leaves a debt if it used more units than it took.
     """
 
     units: int
@@ -127,13 +127,13 @@ class Demand(Struct, eq=False):
 
 
 class BatchPool:
-    """Takes batches of one rate limit, and gives them to the tasks of this process in their order.
+    """Fetches batches of one rate limit, and serves this process's tasks from them in order.
 
     Args:
-        limits: The part of the client that it works for.
+        limits: The part of the client that it belongs to.
         name: Name of the limit.
-        pace: What the program says of it.
-        continues_offline: Whether to go on as before while the cluster is away.
+        pace: The rate as the program declares it.
+        continues_offline: Whether to keep the recent rate while the cluster is unreachable.
     """
 
     def __init__(
@@ -141,42 +141,42 @@ class BatchPool:
     ) -> None:
         self._limits = limits
         self._link = limits._link
-        self._loop = limits._link.loop  # Timers run out after the client was closed, too.
+        self._loop = limits._link.loop  # Timers may still fire after the client is closed.
         self._name = name
         self._requested_pace = pace
         self._pace = pace
-        """What the program says, unless the cluster has told that an operator says otherwise."""
+        """The declared rate, unless the cluster reported that an operator has lowered it."""
         self._refund_seconds = pace.burst_seconds / 2
-        """What is in batches can come back, so no more than the burst can be. Half the time in
-        which the burst comes back leaves enough for others."""
+        """How long a batch stays open for refunds. Open batches may hold at most the burst, as
+        their units can be returned; half of its refill time leaves enough for other clients."""
         self._continues_offline = continues_offline
         self._batch: Batch | None = None
-        """The one that is spent."""
+        """The batch that is being spent."""
         self._last: Batch | None = None
         self._waiting: deque[Demand] = deque()
         self._fetch_task: asyncio.Task[None] | None = None
         self._ended: list[LimitSettle] = []
-        """What the cluster is to be told of former batches, with the next request or soon."""
+        """Settlements to report, with the next request or by the timer."""
         self._report_timer: asyncio.Handle | None = None
-        # For a process that goes on alone: how fast, and when the next may go on.
+        # While the cluster is unreachable: the rate to keep, and when the next waiter is due.
         self._per_second = 0.0
         self._next_at = 0.0
         self._offline_timer: asyncio.TimerHandle | None = None
 
     def uses(self, link: ClusterConnection) -> bool:
-        """Tell whether it works over a connection; forked processes have another one."""
+        """Return whether it belongs to this connection; a forked process has a new one."""
         return self._link is link
 
-    # ------------------------------------------------------------- what tasks want
+    # ------------------------------------------------------------- serving tasks
 
     async def take(self, units: int, timeout: float | None) -> Batch | None:
-        """Take units, waiting for them if need be.
+        """Take units, waiting for them if necessary.
 
         Returns:
-            The batch that they are from; None if the cluster is away.
+            The batch that they came from; None if the cluster is unreachable.
 
         Raises:
-            AcquireTimeout: There were not enough in time.
+            AcquireTimeout: Not enough units became free in time.
         """
         batch = self._batch
         if batch is not None and not self._waiting and self._spend(batch, units):
@@ -200,13 +200,13 @@ class BatchPool:
             raise
 
     def finish_call(self, batch: Batch | None, units: int, used: int) -> None:
-        """End a call that took units, and has used fewer of them, or more."""
+        """Settle a call that took ``units``: refund what it did not use, or record its debt."""
         if batch is not None:
             batch.calls -= 1
             batch.free += max(0, units - used)
             self._end_if_done(batch)
         owed = used - units
-        while owed > 0:  # Before anybody else of this process takes more.
+        while owed > 0:  # Debts are paid before any other task gets units.
             self._waiting.appendleft(Demand(min(owed, self._pace.burst), None))
             owed -= self._pace.burst
         if used > units:
@@ -220,7 +220,7 @@ class BatchPool:
         return True
 
     def _withdraw(self, demand: Demand, answer: asyncio.Future[Batch | None]) -> None:
-        """Forget that somebody waits, or take back what it just got."""
+        """Remove a waiter, or return the units that it has just been given."""
         if demand in self._waiting:
             self._waiting.remove(demand)
             if not self._waiting and self._fetch_task is not None:
@@ -228,10 +228,10 @@ class BatchPool:
         elif answer.done() and not answer.cancelled() and answer.exception() is None:
             self.finish_call(answer.result(), demand.units, 0)
 
-    # ------------------------------------------------------------- what the cluster gives
+    # ------------------------------------------------------------- fetching batches
 
     def _ensure_fetching(self) -> None:
-        """See that those who wait get a batch."""
+        """Start the task that fetches batches, and the offline timer, unless they are running."""
         if self._fetch_task is None or self._fetch_task.cancelling():
             work = self._fetch_batches()
             self._fetch_task = self._loop.create_task(work, name=f"limit {self._name}")
@@ -239,7 +239,7 @@ class BatchPool:
             self._offline_timer = self._loop.call_later(OFFLINE_POLL_SECONDS, self._serve_offline)
 
     async def _fetch_batches(self) -> None:
-        """Take one batch after the other, as long as somebody waits."""
+        """Fetch batches one after another while there are waiters."""
         try:
             while self._waiting:
                 if self._batch is not None:
@@ -251,7 +251,7 @@ class BatchPool:
                 try:
                     await batch._acquire()
                 except BaseException as error:
-                    self._ended += ended  # Nobody knows whether the cluster has heard of them.
+                    self._ended += ended  # The cluster may not have received them.
                     self._report_ended()
                     if not isinstance(error, CoordinatorError):
                         raise
@@ -263,7 +263,7 @@ class BatchPool:
                 self._fetch_task = None
 
     def _next_batch_size(self) -> int:
-        """Give how many units to ask for: for those who wait, and as many as came lately."""
+        """Return how many units to request: those of the waiters, plus the recent consumption."""
         first, last = self._waiting[0].units, self._last
         most = max(first, min(self._pace.burst // 2, math.ceil(self._pace.per_second)))
         units = sum(demand.units for demand in islice(self._waiting, most))
@@ -272,7 +272,7 @@ class BatchPool:
         return min(units, most)
 
     def _begin(self, batch: Batch) -> None:
-        """Spend a batch from now on."""
+        """Start spending a new batch."""
         at, last, pace = now(), self._last, self._pace
         if last is None:
             per_second = batch.units / pace.burst_seconds
@@ -296,9 +296,9 @@ class BatchPool:
         self._end_if_done(batch)
 
     async def _handle_refusal(self, error: CoordinatorError, units: int) -> None:
-        """Wait until it is worth asking again; those who can never be served get the error."""
+        """Fail the waiters that can never be served, or pause before the next try."""
         if isinstance(error, LimitDiffers) and error.details.get("burst", units) < units:
-            # An operator has made the limit smaller than the program says.
+            # An operator has lowered the limit below what the program declares.
             details = error.details
             self._pace = pace = LimitRate(details["rate"], details["per_ms"], details["burst"])
             self._fail(error, [each for each in self._waiting if each.units > pace.burst])
@@ -313,10 +313,10 @@ class BatchPool:
             if demand.answer is not None and not demand.answer.done():
                 demand.answer.set_exception(error)
 
-    # ------------------------------------------------------------- what the cluster gets back
+    # ------------------------------------------------------------- settling batches
 
     def _stop_spending(self, batch: Batch) -> None:
-        """Let nobody take more of a batch, and wait for a while for the calls that have some."""
+        """Stop handing out a batch's units, and give its running calls some time to finish."""
         self._batch = None
         if batch.timer is not None:
             batch.timer.cancel()
@@ -325,12 +325,12 @@ class BatchPool:
         self._end_if_done(batch)
 
     def _end_if_done(self, batch: Batch) -> None:
-        """End a batch of which nobody has or can get anything any more."""
+        """End a batch that has no running calls and nothing more to hand out."""
         if not batch.calls and (batch is not self._batch or not batch.free):
             self._end(batch)
 
     def _end(self, batch: Batch) -> None:
-        """Tell the cluster what was used of a batch; at once if others can use the rest."""
+        """End a batch and schedule its settlement; at once if others can use the rest."""
         if self._batch is batch:
             self._batch = None
         if batch.timer is not None:
@@ -347,7 +347,7 @@ class BatchPool:
             self._report_timer = self._loop.call_later(seconds, self._report_ended)
 
     def flush(self) -> None:
-        """End the batch that is spent, unless calls have some of it, and tell the cluster now."""
+        """End the current batch unless calls are using it, and send all settlements now."""
         if self._batch is not None:
             self._stop_spending(self._batch)
         if self._report_timer is not None:
@@ -359,10 +359,10 @@ class BatchPool:
         for settle in ended:
             self._link.send_and_forget(settle, NO_TIMEOUT)
 
-    # ------------------------------------------------------------- while the cluster is away
+    # ------------------------------------------------------------- while the cluster is unreachable
 
     def _serve_offline(self) -> None:
-        """Let tasks go on as fast as before, if the cluster is away."""
+        """Release waiters at the recent rate if the cluster is unreachable or has no leader."""
         self._offline_timer = None
         if not self._waiting:
             return

@@ -37,25 +37,25 @@ if TYPE_CHECKING:
 
 
 class GroupMember(Grant):
-    """A member of a group; made by `Groups.join`.
+    """A member of a group; created by `Groups.join`.
 
-    Use it in ``async with``: it joins at the start, waits until the group is whole, and leaves at
-    the end. All members then have one `generation`, and each has a `rank` of its own.
+    Use it in ``async with``: on entry it joins and waits until the group is complete, and on exit
+    it leaves. All members then share one `generation`, and each has its own `rank`.
 
-    When somebody joins or leaves, or its process is lost, `changed` is set, and every barrier of
-    the generation raises `GenerationChanged` instead of waiting for a member that is gone. `rank`,
-    `size` and `generation` stay as they are until `regroup` goes on with the members there are.
+    When a member joins, leaves or is lost, `changed` is set, and every barrier of the generation
+    raises `GenerationChanged` instead of waiting for a member that is gone. `rank`, `size` and
+    `generation` keep their values until you call `regroup` to continue with the current members.
 
-    A member can be lost as a lock can: its process stood still, the cluster was out of reach for
-    longer than the TTL, or an operator has removed it. Then the body is cancelled, and
-    ``async with`` raises `MembershipLost`. A write with ``guard=member`` is refused once the rank
-    may be somebody else's.
+    A membership can be lost like a lock: if the process is paused, the cluster is unreachable for
+    longer than the TTL, or an operator removes it. Then the body is cancelled, and ``async with``
+    raises `MembershipLost`. A write with ``guard=member`` is refused once the rank may belong to
+    another process.
 
     Attributes:
         rank: From 0 to ``size - 1``.
-        size: How many members there are.
-        generation: Higher with every change of the members, and the same for all of them.
-        changed: Set when the members are not the same any more.
+        size: The number of members.
+        generation: Rises with every change of membership; the same for all members.
+        changed: Set when the membership has changed.
     """
 
     rank: int
@@ -86,10 +86,10 @@ class GroupMember(Grant):
         self._waiters: list[asyncio.Future[None]] = []
 
     def check(self) -> None:
-        """Make sure that the members are the same; costs nothing but a look at the clock.
+        """Raise if the membership has changed; this only reads the clock, and sends nothing.
 
         Raises:
-            GenerationChanged: Somebody has come or gone.
+            GenerationChanged: A member has joined or left.
             MembershipLost: This member was lost.
             NotHeld: It has not joined, or has left.
         """
@@ -98,7 +98,7 @@ class GroupMember(Grant):
             raise self._changed_error()
 
     async def barrier(self, name: str = "", *, timeout: float | None = None) -> None:
-        """Wait until all members have come here.
+        """Wait until all members have reached this barrier.
 
         Example::
 
@@ -106,19 +106,19 @@ class GroupMember(Grant):
                 await train(epoch, member.rank, member.size)
                 await member.barrier(f"epoch-{epoch}")
 
-        All members have to come to the same barriers in the same order. End with one: whoever
-        leaves earlier changes the members for the others.
+        All members must reach the same barriers in the same order. Finish with a barrier, because a
+        member that leaves early changes the membership for the others.
 
         Args:
-            name: What the others have to call it, too; this finds members that are elsewhere.
-            timeout: Seconds to wait at most. Who gives up has arrived all the same, and can wait on
-                with the same call.
+            name: All members must pass the same name; this detects members that are out of step.
+            timeout: Maximum seconds to wait. A member that times out still counts as arrived, and
+                can resume waiting with the same call.
 
         Raises:
-            GenerationChanged: Somebody has come or gone before all were here.
-            AcquireTimeout: Some are still missing; ``coordctl group show`` tells who.
-            Conflict: The others wait at a barrier of another name.
-            WouldDeadlock: Another task of this member waits already.
+            GenerationChanged: A member joined or left before all had arrived.
+            AcquireTimeout: Some members are still missing; ``coordctl group show`` lists them.
+            Conflict: The others wait at a barrier with another name.
+            WouldDeadlock: Another task is already waiting at a barrier with this member.
         """
         check_timeout(timeout)
         if not self.held or self._session is None:
@@ -141,7 +141,7 @@ class GroupMember(Grant):
             self._is_at_barrier = False
 
     async def regroup(self, *, timeout: float | None = None) -> None:
-        """Go on with the members there are now, once there are enough of them.
+        """Continue with the current members, waiting until there are enough of them.
 
         Example::
 
@@ -153,13 +153,14 @@ class GroupMember(Grant):
                     except GenerationChanged:
                         await member.regroup()
 
-        `rank`, `size` and `generation` are new then. It does nothing if the members are the same.
+        This updates `rank`, `size` and `generation`. It does nothing if the membership is
+        unchanged.
 
         Args:
-            timeout: Seconds to wait at most.
+            timeout: Maximum seconds to wait.
 
         Raises:
-            AcquireTimeout: Some are still missing.
+            AcquireTimeout: Some members are still missing.
         """
         check_timeout(timeout)
         super().check()
@@ -185,13 +186,14 @@ class GroupMember(Grant):
         )
 
     def _make_release(self, session: Session) -> ChangeRequest[Any]:
-        return super()._make_release(session) if self._token else self._make_cancel()  # In reserve.
+        # A member in reserve has no token.
+        return super()._make_release(session) if self._token else self._make_cancel()
 
     def _is_blocked_by(self, held: list[Grant]) -> bool:
         return False
 
     async def _acquire(self, timeout: float | None = None, caller: object = None) -> None:
-        """Join, and wait until the group is whole."""
+        """Join, and wait until the group is complete."""
         timeout = self._timeout if timeout is None else timeout
         deadline = deadline_after(timeout)
         await super()._acquire(timeout, caller)
@@ -217,7 +219,8 @@ class GroupMember(Grant):
         )
         state = self._group_state
         if state.generation != self.generation:
-            self._barriers_passed = 0  # No barrier of it has passed without this member.
+            # No barrier of a new generation can have passed without this member.
+            self._barriers_passed = 0
         self.rank, self.size, self.generation = state.rank, state.members, state.generation
         self._token = state.token
         self.changed.clear()
@@ -271,14 +274,14 @@ class GroupMember(Grant):
             raise self._changed_error()
 
     def _send_arrival(self, arrival: GroupArrive) -> None:
-        """Tell the cluster, even if nobody waits for the answer any more."""
+        """Report the arrival, even if the caller stops waiting for the answer."""
 
         def answered(answer: asyncio.Future[GroupState]) -> None:
             error = None if answer.cancelled() else answer.exception()
             if error is None:
                 self._on_state(answer.result())
             elif self._arrival is not arrival or isinstance(error, GenerationChanged):
-                return  # the stream tells of the change
+                return  # the stream reports the change
             elif isinstance(error, OutcomeUnknown) and self.held:
                 self._send_arrival(arrival)  # arriving twice counts once
             elif isinstance(error, NotHeld):
@@ -296,10 +299,10 @@ class GroupMember(Grant):
             name=self.name,
         )
 
-    # ------------------------------------------------------------- what becomes of the group
+    # ------------------------------------------------------------- group updates
 
     def _on_state(self, state: GroupState) -> None:
-        """Take in how the group stands, unless something newer is known."""
+        """Handle a state of the group, unless a newer one has already arrived."""
         if state.revision >= self._group_state.revision:
             self._group_state = state
             if self.generation and state.generation != self.generation:
@@ -307,7 +310,6 @@ class GroupMember(Grant):
             self._wake()
 
     def _on_stream_error(self, error: Exception) -> None:
-        """The cluster tells no more of the group."""
         if isinstance(error, NotHeld):
             self._lose(error.details.get("reason") or str(error))
         else:
@@ -315,7 +317,7 @@ class GroupMember(Grant):
             self._wake()
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
-        """Wait until something holds that news of the group can change.
+        """Wait until a condition holds, checking it after every update of the group.
 
         Raises:
             MembershipLost: This member was lost meanwhile.

@@ -1,4 +1,4 @@
-"""Release something in the cluster, and go on trying while the cluster is away."""
+"""Send a release, and keep retrying in the background while the cluster is unreachable."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ RETRY_SECONDS = 0.5
 async def give_back(
     link: ClusterConnection, request: ChangeRequest[Any], is_wanted: Callable[[], bool]
 ) -> bool:
-    """Send a release, and wait a moment for its answer.
+    """Send a release, and wait briefly for its answer.
 
-    Without an answer within `LEAVE_SECONDS` the request goes on in the background until it has
-    one, or is not wanted any more.
+    Without an answer within `LEAVE_SECONDS`, the request is retried in the background until it is
+    answered or ``is_wanted`` returns False.
 
     Returns:
-        Whether the cluster has confirmed it.
+        Whether the cluster confirmed it.
 
     Raises:
-        CoordinatorError: The cluster refuses it for good.
+        CoordinatorError: The cluster refused it, and a retry would not help.
     """
     try:
         await link.firm_call(request, LEAVE_SECONDS)
@@ -48,7 +48,7 @@ def _is_transient(error: BaseException) -> bool:
 
 
 class ReleaseRetry(Sink):
-    """Sends a release again and again, until it is answered or not wanted any more."""
+    """Resends a release until it is answered or no longer wanted."""
 
     def __init__(
         self, link: ClusterConnection, request: ChangeRequest[Any], is_wanted: Callable[[], bool]
@@ -56,7 +56,7 @@ class ReleaseRetry(Sink):
         self._link, self._request, self._is_wanted = link, request, is_wanted
 
     def send(self) -> None:
-        """Send it (again)."""
+        """Send the release, unless it is no longer wanted."""
         if self._is_wanted() and not self._link.closed:
             self._link.submit(call_for(self._request, self, NO_TIMEOUT))
 
