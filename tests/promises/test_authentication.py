@@ -18,7 +18,7 @@ from tests.api.users import KEYS, PASSWORD, guarded
 
 
 def test_38_rights_count_when_a_write_is_made():
-    """A right that is taken away while a write is on its way is no right any more."""
+    """A permission that is revoked while a write is in flight no longer applies to it."""
     member = people.guarded()
     people.allow(member, "ana", KeyPermission(2, b"k"))
     known = people.who(member, "ana")
@@ -30,7 +30,7 @@ def test_38_rights_count_when_a_write_is_made():
 
 
 async def test_38_streams_end_with_the_right_to_them(tmp_path: Path):
-    """Whoever loses a right loses the streams that needed it, and nobody else does."""
+    """Revoking a permission ends the streams that needed it, and no others."""
     async with running(tmp_path, domains=apis()) as member, asyncio.timeout(50):
         await member.node.execute(auth.AuthInit(password_hash="hash"))
         opened = []
@@ -45,8 +45,8 @@ async def test_38_streams_end_with_the_right_to_them(tmp_path: Path):
 
 
 async def test_39_nothing_is_answered_without_proof(tmp_path: Path):
-    """With authentication on, every route and every operation that is not in the list of open ones
-    is refused to whoever does not say who it is."""
+    """With authentication on, anonymous callers are refused every route and operation that is not
+    listed as open."""
     async with guarded(tmp_path, domains=apis()) as house, asyncio.timeout(50):
         await house.add_user("nothing")
         walk = test_walk.Walk((await house.member.ask("GET", "/openapi.json")).json)
@@ -57,8 +57,8 @@ async def test_39_nothing_is_answered_without_proof(tmp_path: Path):
 
 
 async def test_40_what_was_withdrawn_is_void(tmp_path: Path):
-    """Tokens end with a logout and with the password that gave them, API keys when they are
-    revoked, and all of them with their user, also if another one has the name later."""
+    """Tokens end with a logout or a change of password, API keys when they are revoked, and both
+    with their user, even if a later user has the same name."""
     async with guarded(tmp_path) as house, asyncio.timeout(50):
 
         async def is_good(token: str) -> bool:

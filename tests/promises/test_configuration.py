@@ -30,7 +30,7 @@ class Pair:
 
 
 async def change(writer: Client, client: Client, what: str, number: int) -> None:
-    """Change the document in one of the ways that there are, or cut off who follows it."""
+    """Change the document in one of the possible ways, or disconnect its followers."""
     with suppress(NotFound, UnreadableConfig):
         if what == "all":
             await writer.config.put("pair", Pair(number, number))
@@ -49,7 +49,7 @@ async def change(writer: Client, client: Client, what: str, number: int) -> None
 
 
 def wanted(version: ConfigVersion | None, name: str, former: Pair) -> Pair:
-    """What an instance is to have: what is meant for it if that fits, or what it had."""
+    """Return what an instance should have: its version if that is valid, or else what it had."""
     if version is None:
         return former
     document: dict[str, Any] = version.value
@@ -59,8 +59,9 @@ def wanted(version: ConfigVersion | None, name: str, former: Pair) -> Pair:
 
 
 async def test_51_programs_go_on_with_what_fits(tmp_path: Path) -> None:
-    """Whatever is written, tried out, taken back, spoilt or deleted, each instance has the newest
-    document that is meant for it and fits, also after its connection broke and during an outage."""
+    """Through writes, trials, rollbacks, invalid versions and deletions, each instance has the
+    newest valid document that is meant for it, also after a broken connection and during an
+    outage."""
     chance = random.Random(1)
     async with running(tmp_path, domains=apis()) as member:
         url = f"http://127.0.0.1:{member.port}"

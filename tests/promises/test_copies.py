@@ -17,9 +17,8 @@ from tests.api.member import running
 async def test_48_a_local_copy_is_of_one_revision(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Two ranges of keys and a service change one after the other, and no look at the copy sees
-    them out of step, also when its connection breaks. Without the cluster it stays, and grows old.
-    """
+    """Two ranges of keys and a service change in turn, and no read of the copy sees them out of
+    step, even when its connection breaks. Without the cluster the copy stays, and ages."""
     chance = random.Random(1)
 
     def look(near: cache.Cache) -> tuple[int, int]:

@@ -65,8 +65,8 @@ async def test_32_an_altered_bit_is_told(tmp_path: Path):
 
 @pytest.mark.parametrize("leads", [False, True])
 def test_33_a_member_that_differs_answers_nobody(leads: bool):
-    """While others write, a member whose state went another way is found within its bound, refuses
-    whatever it is asked, and has the state of the others soon after."""
+    """While others write, a member whose state has diverged is detected within the bound, refuses
+    all requests, and has the state of the others soon after."""
 
     async def scene(members: Members) -> None:
         await write(members)
@@ -111,5 +111,5 @@ def test_34_full_space_stops_only_what_needs_it():
 
 
 async def test_35_disk_space_comes_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """A state database of which little is left shrinks while others read and write."""
+    """A mostly empty state database shrinks while others read and write."""
     await test_upkeep.test_what_compaction_took_comes_back(tmp_path, monkeypatch)

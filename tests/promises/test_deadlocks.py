@@ -22,7 +22,7 @@ TURNS = 400
 
 
 class Worker:
-    """Somebody who takes some things one inside the other, and gives all of them back.
+    """A worker that acquires several things, nested, and releases them all.
 
     Attributes:
         rounds: How often it has had all that it wanted.
@@ -75,7 +75,8 @@ class Worker:
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_43_nobody_waits_for_ever_in_a_circle(seed: int) -> None:
-    """Workers take things in any order and wait without a timeout, and all get on all the time."""
+    """Workers acquire things in any order and wait without a timeout, and all keep making
+    progress."""
     rng, member = random.Random(seed), Member()
     member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:2380"]))
     workers = [Worker(member, session, rng) for session in range(1, 5)]

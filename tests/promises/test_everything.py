@@ -40,8 +40,8 @@ async def test_36_bad_input_never_reaches_the_log(tmp_path: Path):
 
 
 async def test_37_what_is_over_a_limit_is_told(tmp_path: Path):
-    """One thing too many is refused with the name of the limit, harms nothing that is there, and
-    makes room when it goes."""
+    """A request over a limit is refused with the limit's name, harms nothing that exists, and
+    succeeds once there is room."""
     limits = few(streams_per_connection=3, leases=4, leases_reserve=0)
     async with (
         running(tmp_path, domains=apis(), limits=limits) as member,

@@ -77,8 +77,8 @@ class Crew:
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_44_nobody_waits_at_a_barrier_for_who_is_gone(seed: int):
-    """Whoever comes, goes and is lost, also with restarts: a barrier passes when all members are
-    there and not before, and who waits with a member that is gone is told so."""
+    """Through joins, leaves, losses and restarts, a barrier passes exactly when all members have
+    arrived, and members that wait for one that is gone are notified."""
     crew = Crew(seed)
     passed = changed = 0
     for number in range(200):
@@ -109,8 +109,8 @@ def test_44_nobody_waits_at_a_barrier_for_who_is_gone(seed: int):
 
 
 async def test_45_a_part_has_one_owner():
-    """While processes come and go, nobody works on a part that another one works on; in the end the
-    last one has them all."""
+    """While processes come and go, no two work on the same part; in the end the last one has
+    all."""
     owners: Counter[int] = Counter()
     steps: list[int] = []
 

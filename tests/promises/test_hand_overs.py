@@ -22,13 +22,13 @@ WITHIN_MS = 2_000
 
 
 def stand(member: Member, session: int) -> TicketState:
-    """Stand for election, or ask how that stands."""
+    """Campaign, or read the state of the campaign."""
     state: TicketState = member.execute(ElectionCampaign(*NAME, session, "me", b"", f"t{session}"))
     return state
 
 
 def passes(member: Member, session: int, token: int) -> bool:
-    """Tell whether a write goes through that is guarded by a term."""
+    """Return whether a write guarded by a term is accepted."""
     guard = Guard("elections", *NAME, token, session, "me")
     try:
         member.execute(Put(b"k", b"v", guard=guard))

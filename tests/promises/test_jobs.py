@@ -20,8 +20,8 @@ JOB = ("default", "schema")
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_42_one_run_leaves_one_outcome(seed: int) -> None:
-    """Whoever comes, goes, dies or speaks too late, also over restarts: one run lives at a time,
-    only that one leaves an outcome, and what is done is not run until somebody forgets it."""
+    """Through arrivals, departures, deaths, late requests and restarts, one run is live at a time,
+    only that run leaves an outcome, and a finished job is not run again until it is forgotten."""
     rng, member = random.Random(seed), Member()
     live, outcome = (0, 0), b""
     past: list[tuple[int, int]] = []

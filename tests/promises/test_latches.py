@@ -17,8 +17,8 @@ COUNT = 3
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_47_a_latch_opens_when_all_have_arrived(seed: int):
-    """Whoever arrives, in whatever order and however often, also with restarts: it is open from the
-    last arrival to the next reset, and whoever waits for that looks now and then only."""
+    """For any order and number of arrivals, and across restarts, a latch is open from the last
+    arrival to the next reset, even for a waiter that checks only now and then."""
     rng, member = random.Random(seed), Member()
     arrived: set[str] = set()
     waiting: list[int] = []

@@ -114,7 +114,7 @@ def test_18_what_is_not_renewed_ends_in_time(heartbeat_ms: int):
 
 
 def test_18_a_leader_that_stutters_ends_leases():
-    """Of every standstill a little counts, so that nothing lives for ever."""
+    """A little of every pause counts against a lease, so that none lives forever."""
     member, pauses = Member(), 0
     member.grant(5, 2000)
     while member.machine.keyspace.leases.get(5) is not None:
@@ -127,8 +127,8 @@ def test_18_a_leader_that_stutters_ends_leases():
 
 
 def test_19_a_process_that_was_replaced_changes_nothing():
-    """What a former process still says of an instance is refused; an operator's maintenance lasts
-    through new processes, sessions and the absence of the instance."""
+    """An earlier process's updates to an instance are refused; an operator's maintenance outlasts
+    new processes, new sessions and the absence of the instance."""
     member = upgraded()
     for session in (5, 6, 7):
         member.open_session(session, 600_000)

@@ -21,7 +21,7 @@ RATE, BURST = 20, 50
 
 
 class Crowd(Member):
-    """A member that leads, as the node of its duty, and many that use a limit.
+    """A leader that runs the duty of limits, and many clients that use one limit.
 
     Attributes:
         wanted: The sessions that have or want a batch, in the order of asking, and how much.
@@ -108,8 +108,8 @@ class Crowd(Member):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_50_all_together_keep_to_the_rate(seed: int):
-    """Whoever comes, dies or leads, in no time more is used than the burst and what comes back in
-    it; and what comes back is used, by whoever asked first."""
+    """Through arrivals, deaths and changes of leader, no interval uses more than the burst plus its
+    refill; and refilled units are used, in the order of asking."""
     crowd = Crowd(seed)
     for _ in range(250):
         crowd.step()

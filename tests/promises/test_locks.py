@@ -43,7 +43,7 @@ SHORTEST_TTL = 2.0
 
 
 class Queue:
-    """A lock or an election that many want, who come and go at random.
+    """A lock or an election with many contenders, who come and go at random.
 
     Attributes:
         wanted: The sessions that want it, in the order in which they asked.
@@ -91,7 +91,7 @@ class Queue:
 
 
 def passes(queue: Queue, token: int, session: int) -> bool:
-    """Tell whether a write goes through that is guarded by a grant."""
+    """Return whether a write guarded by a grant is accepted."""
     guard = Guard(queue.kind, *NAME, token, session, "me")
     bodies = (
         Put(b"k", b"v", guard=guard),
@@ -111,8 +111,8 @@ def passes(queue: Queue, token: int, session: int) -> bool:
 @pytest.mark.parametrize("kind", ["locks", "elections"])
 @pytest.mark.parametrize("seed", [1, 2])
 def test_11_one_live_token(kind: str, seed: int):
-    """Whatever holders do, tokens grow, and of all that were ever given out only that of the one
-    who holds it now lets a write through, also after restarts."""
+    """Whatever holders do, tokens grow, and only the current holder's token lets a write through,
+    also after restarts."""
     queue, grants = Queue(kind, seed), [(0, 0)]
     for number in range(60):
         queue.step()
@@ -136,8 +136,8 @@ def test_11_one_live_token(kind: str, seed: int):
 @pytest.mark.parametrize("kind", ["locks", "elections"])
 @pytest.mark.parametrize("seed", [3, 4])
 def test_12_first_come_first_served(kind: str, seed: int):
-    """Through releases, withdrawals and deaths anywhere in the queue, the first of those who still
-    want it has it, and all others wait in the order in which they asked."""
+    """Through releases, withdrawals and deaths anywhere in the queue, the first remaining contender
+    holds it, and the others wait in the order in which they asked."""
     queue = Queue(kind, seed)
     for _ in range(60):
         queue.step()
@@ -148,7 +148,7 @@ def test_12_first_come_first_served(kind: str, seed: int):
 
 
 class Readers(Queue):
-    """A lock that many want, most of them to share it.
+    """A lock with many contenders, most of which want it shared.
 
     Attributes:
         sharing: The sessions that share it, or would.
@@ -175,8 +175,8 @@ class Readers(Queue):
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_11_a_lock_is_held_alone_or_shared(seed: int):
-    """Whatever they do, either one holds it or some who all share it, and only they can write. Who
-    goes over to sharing it lets the others in with that, and its former token ends."""
+    """The lock has either one exclusive holder or only shared ones, and only holders can write. A
+    downgrade admits the shared waiters, and ends the old token."""
     queue, tokens, most = Readers(seed), dict[int, int](), 0
     for number in range(60):
         queue.step()
@@ -201,7 +201,8 @@ def test_11_a_lock_is_held_alone_or_shared(seed: int):
 
 @pytest.mark.parametrize("seed", [5, 6])
 def test_11_a_transaction_takes_only_a_free_lock(seed: int):
-    """Whoever comes and goes, it is made just when nobody has the lock, alone or shared."""
+    """A transaction under a lock runs in one step exactly when the lock has no holder of either
+    kind."""
     queue, made = Readers(seed), 0
     request = LockTxn(*NAME, Txn(success=[Put(b"k", b"v")]))
     for _ in range(60):
@@ -217,7 +218,7 @@ def test_11_a_transaction_takes_only_a_free_lock(seed: int):
 
 @pytest.mark.parametrize("seed", [3, 4])
 def test_12_nobody_overtakes_who_wants_a_lock_alone(seed: int):
-    """Readers that come after a writer wait behind it, and go on together after it."""
+    """Readers that come after a writer wait behind it, and are granted together after it."""
     queue = Readers(seed)
     for _ in range(60):
         queue.step()
@@ -261,7 +262,7 @@ def test_13_a_loss_is_told_before_the_next_grant(ttl_ms: int, chance: random.Ran
 @settings(max_examples=60)
 @given(st.floats(SHORTEST_TTL, 60), st.floats(0, 1), st.randoms(use_true_random=False))
 def test_14_a_short_outage_costs_no_lock(ttl: float, phase: float, chance: random.Random):
-    """A cluster that goes away at any moment, for a third of the TTL, finds the client trying again
+    """If the cluster is unreachable for a third of the TTL, from any moment, the client retries
     while it still trusts its lock."""
     renewals, policy = LeaseRenewals(), RetryPolicy()
     lock = renewals.add(1, ttl, 0.0, lambda renewal: None)
@@ -311,7 +312,7 @@ async def test_15_no_body_waits_long_at_its_end(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_16_an_interrupted_program_leaves_nothing_held():
-    """Wherever a signal hits a `with` of the sync client, what it took is given back."""
+    """Wherever a signal hits a `with` of the sync client, what it acquired is released."""
     for kind in ("lock", "registration"):
         with Background() as server, sync.Client(server.url) as client:
             test_interrupted.test_an_interrupted_with_leaves_nothing(server, client, kind)

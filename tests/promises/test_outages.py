@@ -23,8 +23,8 @@ from tests.simulation.lives import restores
 
 @pytest.mark.parametrize("size", [3, 5])
 def test_26_a_minority_may_fail(size: int):
-    """Whichever members are lost, as long as more than half are left these go on by themselves;
-    with fewer nothing is acknowledged, and all goes on when enough are back."""
+    """Whichever members are lost, a majority continues by itself; a minority acknowledges nothing,
+    and service resumes when enough members are back."""
 
     async def scene(members: Members) -> None:
         rng, may_fail = random.Random(size), (size - 1) // 2
@@ -58,8 +58,8 @@ def test_26_a_minority_may_fail(size: int):
 
 
 async def test_27_a_backup_holds_what_was_acknowledged(tmp_path: Path):
-    """Asked of any member while others write, a backup has every change acknowledged before; a
-    member that can't know them refuses."""
+    """A backup from any member, taken while others write, has every change acknowledged before it;
+    a member that can't be sure of that refuses."""
     async with together(tmp_path) as cluster, asyncio.timeout(50):
         acknowledged = 0
         urls = [cluster.url(name) for name in NAMES]
@@ -94,8 +94,8 @@ def test_28_a_restore_gives_nothing_out_twice(seed: int):
 
 @pytest.mark.parametrize("seed", range(20))
 def test_29_consumers_go_on_after_a_restore(seed: int):
-    """Whatever a consumer had read before the restore, it gets every message published since, and
-    is told of a gap if it had read more than the backup has."""
+    """Whatever a consumer had read before the restore, it gets every message published since, and a
+    gap is reported if it had read more than the backup has."""
     rng, bench = random.Random(seed), Bench()
     saved = rng.randrange(0, 10)
     for _ in range(saved):

@@ -40,7 +40,7 @@ def mib(size: int) -> str:
 
 
 def life_after(seconds: int) -> int:
-    """Give the first revision of a cluster that was restored at some time."""
+    """Return the first revision of a cluster that was restored at some time."""
     machine = Machine(DOMAINS)
     machine.begin(1, 1, ConfState(voters=(1,)))
     machine.clock_ms = 1_800_000_000_000 + 1000 * seconds
@@ -49,7 +49,7 @@ def life_after(seconds: int) -> int:
 
 
 def figures() -> dict[int, list[str]]:
-    """What the program says, by the number of the promise."""
+    """Return the program's figures, by the number of the promise."""
     config, topic = Config(), Retention()
     assert config.auto_compaction_mode == "periodic"
     assert UNUSED_PART == 8

@@ -15,9 +15,9 @@ from tests.replica.member import Member
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_53_a_message_with_an_id_comes_once(seed: int):
-    """Programs publish again what they and others have published, at once or for later, and the
-    cluster restarts: each message is there once, with the sequence that all were told, and none
-    before its time."""
+    """Programs republish their own and each other's messages, at once or for later, and the cluster
+    restarts: each message is stored once, with the sequence that all callers got, and none
+    early."""
     rng, member = random.Random(seed), Member()
     planned_ms: dict[bytes, int] = {}
     sequences: dict[bytes, int] = {}

@@ -21,13 +21,13 @@ from tests.simulation.cluster import Host
 
 
 def is_new(members: Members, old: Host) -> bool:
-    """Tell whether there is another leader."""
+    """Return whether there is another leader."""
     return members.cluster.leader not in (None, old)
 
 
 def test_07_reads_see_what_was_acknowledged_before():
-    """Whoever is asked, also a leader that was cut off and does not know it yet: an answer holds
-    every write that was acknowledged before the question."""
+    """Any member's answer, even from a leader that does not know yet that it is cut off, includes
+    every write that was acknowledged before the read."""
 
     async def scene(members: Members) -> None:
         cut, late, answers = members.cluster.switchboard, [], []
@@ -59,8 +59,8 @@ def test_07_reads_see_what_was_acknowledged_before():
 
 
 def test_08_any_member_answers_without_a_leader():
-    """A member that is alone answers serializable reads, tells for how long it has been, and
-    refuses them where a lower age is asked for. So it does after a restart."""
+    """An isolated member answers serializable reads, reports for how long it has been isolated, and
+    refuses reads that ask for a lower age, also after a restart."""
 
     async def scene(members: Members) -> None:
         await members.leader().execute(Put(b"k", b"v"))
@@ -95,8 +95,8 @@ def test_08_any_member_answers_without_a_leader():
 
 
 async def test_09_keys_never_go_back_for_one_client():
-    """A client asks every member for a state that is no older than what it has seen, and a member
-    that is behind does not answer from its own."""
+    """A client asks every member for a state no older than what it has seen, and a lagging member
+    does not answer from its own state."""
     asked: list[Range] = []
     async with fake_server() as server, Client(server.url) as client:
         server.cluster.refuse = lambda body: asked.append(body) if type(body) is Range else None
@@ -108,7 +108,7 @@ async def test_09_keys_never_go_back_for_one_client():
 
 
 def test_09_a_member_that_is_behind_does_not_answer():
-    """Cut off from what was written since, it refuses, or waits until it has caught up."""
+    """A member that is cut off from newer writes refuses, or waits until it has caught up."""
 
     async def scene(members: Members) -> None:
         behind = members.followers()[0]
@@ -135,7 +135,7 @@ def test_09_a_member_that_is_behind_does_not_answer():
 
 
 def test_10_the_past_can_be_read():
-    """Every revision shows what was there then, until it is compacted, which is told."""
+    """Every revision can be read as it was until it is compacted; after that the error says so."""
 
     async def scene(members: Members) -> None:
         rng, node = random.Random(1), members.leader()

@@ -28,7 +28,7 @@ DAY_MS = 86_400_000
 
 
 class Leader(Member):
-    """A member that leads with whatever clock it has, and is the node of its planner."""
+    """A leader with an arbitrary clock, which serves as the node of its planner."""
 
     def __init__(self) -> None:
         super().__init__()

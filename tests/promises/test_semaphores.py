@@ -23,7 +23,7 @@ LIMIT = 4
 
 
 class Crowd:
-    """Many that want permits, who come and go at random.
+    """Many contenders for permits, who come and go at random.
 
     Attributes:
         wanted: The sessions that have or want permits, in the order of asking, and how many.
@@ -90,8 +90,8 @@ class Crowd:
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_11_no_more_permits_than_there_are(seed: int):
-    """Whoever comes and goes, permits stay within the limit, also after restarts, and of all grants
-    that ever were only those that live let a write through."""
+    """The permits held stay within the limit, also after restarts, and only live grants let a write
+    through."""
     crowd, most = Crowd(seed), 0
     for number in range(80):
         crowd.step()
@@ -108,8 +108,7 @@ def test_11_no_more_permits_than_there_are(seed: int):
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_12_permits_are_granted_in_the_order_of_asking(seed: int):
-    """Nobody has permits while somebody waits who asked before, and nobody waits for what is
-    free."""
+    """No holder has overtaken an earlier waiter, and no waiter waits for permits that are free."""
     crowd = Crowd(seed)
     for _ in range(80):
         crowd.step()

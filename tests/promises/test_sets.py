@@ -18,7 +18,7 @@ NAMES = ("a", "b", "c")
 
 
 class Crowd:
-    """Many who want some of three locks, who come and go at random.
+    """Many contenders for some of three locks, who come and go at random.
 
     Attributes:
         wanted: The locks that each session has or wants, in the order of asking.
@@ -77,8 +77,8 @@ class Crowd:
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_49_several_locks_are_held_all_or_none(seed: int):
-    """However somebody loses one of them, and after restarts: either each of its locks guards its
-    writes or none does, nobody else has any of them, and the first in the queues has all."""
+    """However a set loses a lock, and after restarts, either all its locks guard its writes or none
+    does, no other owner holds any of them, and the first in the queues holds all."""
     crowd, most = Crowd(seed), 0
     for number in range(80):
         crowd.step()

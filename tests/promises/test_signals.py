@@ -98,7 +98,7 @@ class Cluster:
 
 
 class Server:
-    """A program that serves: it has begun with some questions, and not looked at the others."""
+    """A serving program, which has started on some questions and not read the others."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.name = name
@@ -114,8 +114,8 @@ class Server:
 
 @pytest.mark.parametrize("seed", range(10))
 async def test_54_a_request_is_handled_once_at_most(seed: int):
-    """Servers come, go and die, and links between members break: whoever is told that a request was
-    answered, or was not handled, is told the truth, and nobody handles it a second time."""
+    """While servers come, go and die, and links between members break, "answered" and "not handled"
+    are always true, and no request is handled twice."""
     cluster = Cluster(seed)
     rng = cluster.rng
     await turns()
@@ -172,8 +172,8 @@ async def test_54_a_request_is_handled_once_at_most(seed: int):
 
 @pytest.mark.parametrize("seed", range(10))
 async def test_54_signals_come_in_order_and_never_twice(seed: int):
-    """While links break and readers are slow, a listener gets what each sender sent in its order,
-    with gaps at most; who lost some for being slow knows how many."""
+    """While links break and readers are slow, a listener gets each sender's signals in order, at
+    worst with gaps; a slow listener knows how many it has dropped."""
     cluster = Cluster(seed)
     rng = cluster.rng
     await turns()

@@ -31,8 +31,8 @@ def break_off(client: Client, rng: random.Random) -> None:
 
 
 async def test_20_a_watch_sees_everything_once(tmp_path: Path):
-    """With its connection broken again and again a watch tells each change once, in order, those of
-    one transaction in one revision; one whose history is gone is told so."""
+    """With its connection broken again and again, a watch reports each change once, in order, and
+    those of one transaction in one revision; if its history is compacted, it gets an error."""
     rng = random.Random(1)
     async with (
         running(tmp_path, domains=apis()) as member,
@@ -66,8 +66,8 @@ async def test_20_a_watch_sees_everything_once(tmp_path: Path):
 
 
 async def test_21_a_subscription_sees_every_message_once(tmp_path: Path):
-    """With its connection broken again and again a subscription gets each message of all its topics
-    once, in the order of their revisions; what retention took first is told."""
+    """With its connection broken again and again, a subscription gets each message of its topics
+    once, in revision order; messages that retention removed first are reported."""
     rng = random.Random(2)
     async with (
         running(tmp_path, domains=apis()) as member,
@@ -103,8 +103,8 @@ async def test_21_a_subscription_sees_every_message_once(tmp_path: Path):
 
 
 def test_22_messages_stay_for_their_age():
-    """Whatever wall clocks say, a message goes no earlier than the maximum age of its topic, and no
-    later than an eighth of that, or a second, afterwards."""
+    """Whatever wall clocks say, a message is removed no earlier than the maximum age of its topic,
+    and no later than an eighth of that, or a second, afterwards."""
     rng, member, age_ms = random.Random(3), Member(), 16_000
     member.execute(TopicCreate("default", "t", Retention(max_age_ms=age_ms)))
     published: dict[bytes, int] = {}
@@ -133,8 +133,8 @@ def test_22_messages_stay_for_their_age():
 
 
 async def test_23_streams_outlive_the_loss_of_the_leader(tmp_path: Path):
-    """While nobody leads, watches and subscriptions stay open and say that they stand still; then
-    they go on, and have missed nothing."""
+    """Without a leader, watches and subscriptions stay open and report that they are stalled; then
+    they continue, and have missed nothing."""
     async with together(tmp_path, apis()) as cluster, asyncio.timeout(50):
         async with Client(*map(cluster.url, NAMES), retry=QUICK) as client:
             async with client.kv.watch("k") as watch, client.topics.subscribe("t") as messages:

@@ -30,12 +30,12 @@ CLIENT = 77
 
 
 def are_serving(hosts: list[Host]) -> bool:
-    """Tell whether members serve clients."""
+    """Return whether members serve clients."""
     return all(host.is_serving for host in hosts)
 
 
 def ask(node: Node, body: Any, **who: Any) -> list[Outcome]:
-    """Ask a member for a change, and go on; gives the list that the outcome comes to."""
+    """Propose a change at a member without waiting; return the list that receives the outcome."""
     outcomes: list[Outcome] = []
     node.propose(body, done=outcomes.append, **who)
     return outcomes
@@ -67,8 +67,8 @@ def test_01_an_acknowledged_write_survives():
 
 
 def test_02_a_retry_is_applied_once():
-    """A change that is sent to every member, also after its leader is gone, happens once, and each
-    try is told what the first one did."""
+    """A change that is sent to every member, even after its leader is gone, is applied once, and
+    every retry gets the outcome of the first try."""
 
     async def scene(members: Members) -> None:
         await members.leader().execute(ClientRegister(CLIENT))
@@ -94,8 +94,8 @@ def test_02_a_retry_is_applied_once():
 
 @pytest.mark.parametrize("over", [False, True])
 def test_02_large_results_are_kept_up_to_their_bounds(over: bool):
-    """A retry gets back what its first try took, up to the bounds of the page; beyond them it is
-    told that the change was applied, and at which revision. Nothing happens twice."""
+    """A retry gets the result of its first try, within the documented bounds; beyond them it learns
+    that the change was applied, and at which revision. Nothing is applied twice."""
     member = upgraded()
     member.register(CLIENT)
     size = LARGE_RESULT_BYTES_MAX // 2 + (1 if over else -1000)
@@ -115,8 +115,8 @@ def test_02_large_results_are_kept_up_to_their_bounds(over: bool):
 
 
 def test_03_who_is_connected_is_never_forgotten(monkeypatch: pytest.MonkeyPatch):
-    """However many clients come and go, one that only stays connected is known, and one that broke
-    off is known until three quarters of the bound have come after it."""
+    """However many clients come and go, a connected one stays known, and a disconnected one stays
+    known until three quarters of the bound have connected after it."""
     most = 80
     monkeypatch.setattr(requests, "CLIENTS_MAX", most)
     member = upgraded()
@@ -196,8 +196,8 @@ def test_04_not_applied_is_true():
 
 @pytest.mark.parametrize("stands", ["at a member alone", "in the log of the leader"])
 def test_05_what_is_in_doubt_ends(stands: str):
-    """With the others away for a minute, a change that was given up is either never made, or, if it
-    lies in a log, decided before whatever is written later."""
+    """With the others away for a minute, an abandoned change is either never applied or, if it is
+    in a log, decided before any later write."""
 
     async def scene(members: Members) -> None:
         await members.leader().execute(ClientRegister(CLIENT))
@@ -229,8 +229,8 @@ def test_05_what_is_in_doubt_ends(stands: str):
 
 
 def test_06_all_or_nothing():
-    """A transaction that fails at any of its operations leaves no trace, and a session ends with
-    all that hangs on it in one revision."""
+    """A transaction that fails at any of its operations leaves no trace, and a session ends in one
+    revision with everything attached to it."""
     member = Member()
     for session in (5, 6):
         member.open_session(session)

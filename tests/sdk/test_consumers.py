@@ -60,14 +60,14 @@ async def publish(client: Client, count: int, topic: str = "orders.new") -> None
 
 
 async def is_done(client: Client, name: str = "billing") -> ConsumerGroupInfo:
-    """Wait until nobody has a message of a group."""
+    """Wait until no member holds a message of a group."""
     while (group := await client.consumers.get(name)).under_way or group.waiting:  # noqa: ASYNC110
         await asyncio.sleep(0)
     return group
 
 
 async def test_workers_share_the_messages(workers: list[Client]) -> None:
-    """Each message is handled by one of them, and new ones come by themselves."""
+    """Each message is handled by one worker, and new messages arrive without polling."""
     handled: Counter[bytes] = Counter()
     have_all = asyncio.Event()
 
@@ -96,7 +96,7 @@ async def test_workers_share_the_messages(workers: list[Client]) -> None:
 async def test_what_a_message_writes_counts_with_its_acknowledgement(
     workers: list[Client],
 ) -> None:
-    """Keys and messages are written in one revision with it."""
+    """Attached writes and publishes share the revision of the acknowledgement."""
     client = workers[0]
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing") as consumer:
@@ -113,7 +113,7 @@ async def test_what_a_message_writes_counts_with_its_acknowledgement(
 
 
 async def test_a_message_that_cannot_be_acknowledged_comes_again(workers: list[Client]) -> None:
-    """At once, when what it brings is refused; of several writes of a key the last one counts."""
+    """A message whose writes are refused is redelivered at once; the last write of a key wins."""
     client, nobody = workers[0], Guard("locks", "default", "nobody", 1, 1, "")
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing") as consumer:
@@ -133,7 +133,7 @@ async def test_a_message_that_cannot_be_acknowledged_comes_again(workers: list[C
 
 
 async def test_a_backlog_keeps_no_other_topic_waiting(workers: list[Client]) -> None:
-    """Who has much to do in one topic gets to what is published in another one."""
+    """A backlog in one topic does not starve the messages of another."""
     client = workers[0]
     await publish(client, 1000, "orders.a")
     async with client.topics.consume("orders.>", group="billing") as consumer:
@@ -147,8 +147,8 @@ async def test_a_backlog_keeps_no_other_topic_waiting(workers: list[Client]) -> 
 
 
 async def test_a_message_whose_body_raises_comes_again(workers: list[Client]) -> None:
-    """With a higher fencing token; after its tries it is a dead letter with the reason, and can be
-    replayed."""
+    """A failed message is redelivered with a higher fencing token; after its last try it is a dead
+    letter with the reason, and can be replayed."""
     client, token = workers[0], 0
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing", tries=2) as consumer:
@@ -171,7 +171,7 @@ async def test_a_message_whose_body_raises_comes_again(workers: list[Client]) ->
 async def test_what_a_worker_has_not_handled_goes_to_others_when_it_leaves(
     workers: list[Client],
 ) -> None:
-    """At the end of the consumer, and without the loss of a try."""
+    """Closing a consumer returns its messages without using up a try."""
     first, second = workers
     await publish(first, 3)
     async with first.topics.consume("orders.new", group="billing", tries=1) as consumer:
@@ -185,7 +185,7 @@ async def test_what_a_worker_has_not_handled_goes_to_others_when_it_leaves(
 
 
 async def test_a_worker_that_takes_too_long_loses_its_message(workers: list[Client]) -> None:
-    """Its body is cancelled; one that extends its time is not."""
+    """A body that exceeds `ack_within` is cancelled, unless it extends its time."""
     client = workers[0]
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing", ack_within=1) as consumer:
@@ -202,7 +202,7 @@ async def test_a_worker_that_takes_too_long_loses_its_message(workers: list[Clie
 
 
 async def test_a_session_tells_whose_messages_it_has(workers: list[Client]) -> None:
-    """Operators see that they belong to a consumer group, and not to a topic of its name."""
+    """Operators see a group's records under the consumer group, not under a topic of that name."""
     client = workers[0]
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing") as consumer:
@@ -212,7 +212,7 @@ async def test_a_session_tells_whose_messages_it_has(workers: list[Client]) -> N
 
 
 async def test_messages_can_be_given_back_and_rejected(workers: list[Client]) -> None:
-    """Inside of their bodies, which end as usual."""
+    """Messages can be settled inside their bodies, which then end as usual."""
     client = workers[0]
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing") as consumer:
@@ -230,8 +230,8 @@ async def test_messages_can_be_given_back_and_rejected(workers: list[Client]) ->
 async def test_what_retention_removes_before_it_comes_again_is_told(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Nobody can handle it any more; the next message comes, and the gap before it, which the log
-    tells to those who let a function handle messages."""
+    """A message that retention removed is skipped: the next one is delivered, and the gap is
+    recorded, and logged for users of `handle`."""
     client = workers[0]
     await client.topics.create("orders.new", max_messages=1)
     await publish(client, 1)
@@ -249,7 +249,7 @@ async def test_what_retention_removes_before_it_comes_again_is_told(
 async def test_a_message_waits_for_room_for_what_it_brings(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """That uses up none of its tries, whether its body or its acknowledgement was refused."""
+    """A refusal for lack of room uses up no try, whether it hit the body or the acknowledgement."""
     monkeypatch.setattr(_received, "NO_ROOM_DELAY_MS", 1)
     client = workers[0]
     await client.topics.create("billed", max_messages=1)
@@ -277,7 +277,7 @@ async def test_a_message_waits_for_room_for_what_it_brings(
 async def test_a_consumer_goes_on_after_an_overload(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """If the cluster has no time to give messages, they come later, and the log says why."""
+    """If the cluster is too busy to hand out messages, they come later, and the log says why."""
     client, refusals = workers[0], [Exhausted("too many requests", limit="proposals")]
     link, firm_call = client._link, client._link.firm_call
 
@@ -327,7 +327,7 @@ async def test_handle_goes_on_after_errors(
 async def test_the_log_tells_when_a_message_is_given_up(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
-    """After its last try it does not come again."""
+    """A message is not redelivered after its last try."""
 
     async def fail(message: ReceivedMessage) -> None:
         raise RuntimeError("never")
@@ -348,7 +348,7 @@ async def test_the_log_tells_when_a_message_is_given_up(
 async def test_handle_waits_for_no_acknowledgement(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """One worker has messages acknowledged many at a time; one whose answer is lost is logged."""
+    """One worker's acknowledgements are batched; one whose answer is lost is logged."""
     monkeypatch.setattr(_consumer, "PREFETCH_SECONDS", 1000)
     client, link, answers = workers[0], workers[0]._link, list[int]()
     firm_call: Any = link.firm_call
@@ -386,7 +386,7 @@ async def test_handle_waits_for_no_acknowledgement(
 
 
 async def test_messages_of_a_lost_session_come_again(workers: list[Client]) -> None:
-    """The body is cancelled, and the consumer goes on with another session."""
+    """A lost session cancels the body, and the consumer continues with a new session."""
     client = workers[0]
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing") as consumer:
@@ -406,7 +406,7 @@ async def read(consumer: Consumer) -> ReceivedMessage:
 
 
 async def reading(consumer: Consumer, count: int = 1) -> list[asyncio.Task[ReceivedMessage]]:
-    """Begin to read, and wait until all wait for messages."""
+    """Start readers, and wait until all of them wait for messages."""
     tasks = [asyncio.create_task(read(consumer)) for _ in range(count)]
     while len(consumer._readers) < count:  # noqa: ASYNC110
         await asyncio.sleep(0)
@@ -414,7 +414,7 @@ async def reading(consumer: Consumer, count: int = 1) -> list[asyncio.Task[Recei
 
 
 async def test_what_is_settled_is_forgotten(workers: list[Client]) -> None:
-    """A consumer keeps nothing of the messages that it has had."""
+    """A consumer keeps no state for settled messages."""
     client = workers[0]
     await publish(client, 5)
     async with client.topics.consume("orders.new", group="billing") as consumer:
@@ -430,7 +430,8 @@ async def test_what_is_settled_is_forgotten(workers: list[Client]) -> None:
 async def test_a_message_goes_past_a_reader_that_is_cancelled(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """To another reader, or back to the group; nobody loses a try for it."""
+    """A cancelled reader's message goes to another reader or back to the group, at no cost of a
+    try."""
     client, other = workers
     settings: dict[str, Any] = {"group": "billing", "tries": 1}
     async with client.topics.consume("orders.new", **settings) as consumer:
@@ -467,7 +468,8 @@ async def test_a_message_goes_past_a_reader_that_is_cancelled(
 
 
 async def test_tasks_share_a_consumer_that_none_has_opened(workers: list[Client]) -> None:
-    """The first opens it for all; whoever closes it ends the others, and leaves nothing open."""
+    """The first reader opens the consumer for all; closing it ends the others, and leaks
+    nothing."""
     client = workers[0]
     consumer = client.topics.consume("orders.new", group="billing")
     tasks = [asyncio.create_task(read(consumer)) for _ in range(2)]
@@ -485,7 +487,8 @@ async def test_tasks_share_a_consumer_that_none_has_opened(workers: list[Client]
 async def test_a_consumer_that_closes_takes_messages_from_their_bodies(
     workers: list[Client],
 ) -> None:
-    """They are cancelled, and write nothing; only who closes it keeps what it has."""
+    """Closing cancels running bodies, which write nothing; only the closing task keeps its
+    message."""
     client, other = workers
     await publish(client, 2)
     consumer, is_begun = client.topics.consume("orders.new", group="billing"), asyncio.Event()
@@ -512,7 +515,7 @@ async def test_a_consumer_that_closes_takes_messages_from_their_bodies(
 
 
 async def test_wrong_settings_are_named(workers: list[Client]) -> None:
-    """At once, by the name of the argument."""
+    """An invalid argument is refused at once, by name."""
     usual: dict[str, Any] = {"pattern": "orders.new", "group": "billing"}
     wrong: dict[str, list[Any]] = {
         "group": ["", None],
@@ -533,7 +536,7 @@ async def test_wrong_settings_are_named(workers: list[Client]) -> None:
 
 
 async def test_a_message_that_fails_harms_no_other(workers: list[Client]) -> None:
-    """However long its reason is, and whatever it tries to write."""
+    """A failing message harms no other, however long its reason is and whatever it writes."""
     client = workers[0]
     await publish(client, 3)
     async with client.topics.consume("orders.new", group="billing", tries=1) as consumer:
@@ -561,7 +564,7 @@ async def test_a_message_that_fails_harms_no_other(workers: list[Client]) -> Non
 async def test_whoever_is_cancelled_while_a_message_is_acknowledged_keeps_it_from_nobody(
     workers: list[Client],
 ) -> None:
-    """What it writes counts once; if that is refused, the message comes again at once."""
+    """A message's writes are applied once; if they are refused, it is redelivered at once."""
     client = workers[0]
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing", tries=1) as consumer:
@@ -587,7 +590,8 @@ async def test_whoever_is_cancelled_while_a_message_is_acknowledged_keeps_it_fro
 
 
 async def test_a_removed_group_ends_its_members(workers: list[Client]) -> None:
-    """Bodies are cancelled, readers get the reason, and a group of the same name begins anew."""
+    """Removing a group cancels bodies and fails readers with the reason; a new group of the same
+    name starts afresh."""
     client, other = workers
     await asyncio.gather(
         *(client.topics.publish("orders.new", "", headers={"by": str(n)}) for n in range(300))
@@ -624,7 +628,7 @@ async def test_a_removed_group_ends_its_members(workers: list[Client]) -> None:
 async def test_a_consumer_goes_on_until_it_gets_a_session(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also if the cluster is away for longer than a call waits."""
+    """A consumer recovers even if the cluster is unreachable for longer than a call's timeout."""
     client = workers[0]
     async with client.topics.consume("orders.new", group="billing") as consumer:
         shared, failures = client.sessions.shared, [ConnectFailed("away"), OutcomeUnknown("late")]
@@ -644,7 +648,7 @@ async def test_a_consumer_goes_on_until_it_gets_a_session(
 
 
 async def test_handle_takes_what_can_handle_messages(workers: list[Client]) -> None:
-    """It refuses other functions, and goes on after one that waited for what was cancelled."""
+    """`handle` refuses unsuitable functions, and survives one that awaited something cancelled."""
     client, seen = workers[0], list[bytes]()
     async with client.topics.consume("orders.new", group="billing", tries=1) as consumer:
         with pytest.raises(InvalidRequest, match="is not asynchronous"):
@@ -666,7 +670,7 @@ async def test_handle_takes_what_can_handle_messages(workers: list[Client]) -> N
 
 
 def test_handle_raises_in_its_own_thread(member: CoordinatorProcess) -> None:
-    """What ends the consumer is not left to the threads that work for it."""
+    """The error that ends the consumer is raised to the caller, not lost in its worker threads."""
     with sync.Client(member.url, namespace="handling") as client:
         client.topics.publish("orders.new", "a")
 
@@ -684,7 +688,7 @@ def test_handle_raises_in_its_own_thread(member: CoordinatorProcess) -> None:
 
 
 def test_threads_share_messages(member: CoordinatorProcess) -> None:
-    """The synchronous client has the same; a body that raises gives its message back."""
+    """The synchronous client consumes too; a body that raises returns its message."""
     with sync.Client(member.url, namespace="threads") as client:
         client.topics.publish("orders.new", "a")
         with client.topics.consume("orders.new", group="billing") as consumer:
@@ -703,8 +707,8 @@ def test_threads_share_messages(member: CoordinatorProcess) -> None:
 async def test_whoever_joins_leaves_the_settings(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A member without settings works by those of its group; one that has its own is told what that
-    has changed."""
+    """A member without settings uses those of its group; for one with its own, the changes are
+    logged."""
     first, second = workers
     usual: dict[str, Any] = {"pattern": "orders.new", "group": "billing"}
     async with first.topics.consume(**usual, ack_within=1, tries=2, hold=True):
@@ -721,7 +725,8 @@ async def test_whoever_joins_leaves_the_settings(
 
 
 async def test_a_group_is_made_and_changed_without_members(workers: list[Client]) -> None:
-    """It has what is published from then on, and tells what another setting changes."""
+    """A group created in advance gets what is published from then on; `set` reports changed
+    settings."""
     operator, worker = workers
     await publish(operator, 1)
     await operator.consumers.set("billing", "orders.new", start="latest", hold=True)
@@ -736,7 +741,7 @@ async def test_a_group_is_made_and_changed_without_members(workers: list[Client]
 
 
 async def test_a_group_is_rewound_under_its_members(workers: list[Client]) -> None:
-    """They have the messages of the last hour once more, and go on."""
+    """After a rewind the members get the last hour's messages again, and continue."""
     operator, worker = workers
     await publish(operator, 2)
     handled: list[int] = []
@@ -750,8 +755,8 @@ async def test_a_group_is_rewound_under_its_members(workers: list[Client]) -> No
 
 
 async def test_all_members_follow_how_long_a_message_may_take(workers: list[Client]) -> None:
-    """Also those that joined before another one changed it: nobody else has a message before its
-    member has lost it, and nobody loses one that the cluster leaves to it."""
+    """Members adopt an `ack_within` that another one has changed: no message is redelivered before
+    its holder has lost it, and no holder gives one up earlier than the cluster does."""
     first, second = workers
     usual: dict[str, Any] = {"pattern": "orders.new", "group": "billing"}
     async with first.topics.consume(**usual, ack_within=60) as early:

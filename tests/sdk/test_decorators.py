@@ -25,8 +25,8 @@ def background() -> Iterator[FakeServer]:
 
 
 def test_calls_of_a_function_take_turns(background: FakeServer) -> None:
-    """The calls of all threads and of a forked child hold the lock in turn, the function keeps its
-    face, and a call inside of itself is refused."""
+    """Calls from all threads and from a forked child hold the lock in turn, the function keeps its
+    name and docstring, and a recursive call is refused."""
     client = sync.Client(background.url)
     inside: list[int] = []
 
@@ -51,7 +51,7 @@ def test_calls_of_a_function_take_turns(background: FakeServer) -> None:
 
 
 def test_a_call_that_has_to_wait_is_refused(background: FakeServer) -> None:
-    """Without a timeout to wait for, a call raises where the lock is held elsewhere."""
+    """With a timeout of 0, a call raises if the lock is held elsewhere."""
     with sync.Client(background.url) as client, sync.Client(background.url) as other:
         calls: list[str] = []
         report = client.locks.lock("report", timeout=0)(lambda: calls.append("report"))
@@ -77,7 +77,7 @@ async def test_asynchronous_calls_take_turns(client: Client) -> None:
 
 
 def test_what_returns_too_early_is_refused() -> None:
-    """A function whose work goes on after it has returned can't be decorated."""
+    """A function whose work continues after it returns can't be decorated."""
 
     async def later() -> None:
         """Run when it is awaited."""
@@ -106,8 +106,8 @@ def test_what_returns_too_early_is_refused() -> None:
 
 
 def test_decorators_below_are_taken_as_they_are(background: FakeServer) -> None:
-    """What a decorator has made of a function counts: a coroutine run to its end is an ordinary
-    function, an ordinary one in a thread is asynchronous."""
+    """The outermost decorator decides: a coroutine run to completion is an ordinary function, and
+    an ordinary function run in a thread is asynchronous."""
 
     async def answer() -> int:
         return 42

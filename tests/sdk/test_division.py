@@ -9,7 +9,7 @@ from coordinator_sdk.shares import division
 
 @pytest.mark.parametrize("parts", [1, 7, 64, 1000])
 def test_all_parts_are_divided_equally(parts: int) -> None:
-    """Each part is that of one member, and nobody has two more than another one."""
+    """Each part has one owner, and the members' shares differ by at most one part."""
     for members in range(1, 80):
         shares = division(parts, members)
         assert len(shares) == members

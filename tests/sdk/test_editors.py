@@ -25,7 +25,7 @@ client.kv.put("a", "b")
 
 
 class Editor:
-    """A language server that was told of one file, over standard input and output."""
+    """A language server with one open file, over standard input and output."""
 
     def __init__(self, folder: Path) -> None:
         self._uri = (folder / "program.py").as_uri()
@@ -88,7 +88,7 @@ class Editor:
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_hovering_over_a_synchronous_call_explains_it(tmp_path: Path) -> None:
-    """It shows the arguments, what comes back, and what the call does, without await."""
+    """The hover shows the arguments, the return type and the description, without await."""
     editor = Editor(tmp_path)
     try:
         lines = PROGRAM.splitlines()

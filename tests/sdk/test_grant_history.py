@@ -27,12 +27,12 @@ def near(server: EmbeddedCoordinator) -> Iterator[Client]:
 
 
 def told(client: Client, domain: str, name: str) -> list[PastGrant]:
-    """Give the grants of something, the newest first."""
+    """Return the grants of a name, newest first."""
     return client.cluster.grants(domain, name).grants
 
 
 def test_each_grant_tells_how_long_it_was_held(server: EmbeddedCoordinator, near: Client) -> None:
-    """A lock that went from hand to hand in one revision has two grants, one behind the other."""
+    """A lock that changed hands in one revision has two consecutive grants."""
     with near.locks.lock("passed", owner="first") as lock:
         token = lock.token
         server.clock.advance(240)
@@ -60,7 +60,7 @@ def test_who_was_forced_off_and_why_is_told(near: Client) -> None:
 
 
 def test_who_did_not_leave_in_time_was_replaced(server: EmbeddedCoordinator, near: Client) -> None:
-    """A hand-over whose time passed tells why the holder was asked."""
+    """A hand-over that timed out reports why the holder was asked to leave."""
     with Client(server.url) as other:
         lock = near.locks.lock("replaced", owner="first").acquire()
         ticket = other.locks.lock("replaced", owner="second")
@@ -79,7 +79,8 @@ def test_who_did_not_leave_in_time_was_replaced(server: EmbeddedCoordinator, nea
 
 
 def test_the_end_of_a_session_is_told_apart(server: EmbeddedCoordinator, near: Client) -> None:
-    """A program that ended is not one that was not heard of any more, nor one that was ended."""
+    """The history distinguishes a session that was closed, one that expired, and one that was
+    ended."""
     with Client(server.url) as other:
         other.elections.lead("led", owner="a").__enter__()
     (closed,) = told(near, "elections", "led")
@@ -105,7 +106,7 @@ def test_the_end_of_a_session_is_told_apart(server: EmbeddedCoordinator, near: C
 def test_who_shares_a_lock_has_a_grant_of_its_own(
     server: EmbeddedCoordinator, near: Client
 ) -> None:
-    """Nobody is told of twice, and the lock itself is nobody."""
+    """No holder is listed twice, and the lock's own record is not listed as a holder."""
     with Client(server.url) as other, near.locks.lock("shared", shared=True, owner="a"):
         with other.locks.lock("shared", shared=True, owner="b"):
             assert [grant.owner for grant in told(near, "locks", "shared")] == ["b", "a"]
@@ -114,7 +115,7 @@ def test_who_shares_a_lock_has_a_grant_of_its_own(
 
 
 def test_older_grants_come_in_pages(near: Client) -> None:
-    """`limit` and `before` go through all of them."""
+    """`limit` and `before` page through all grants."""
     for number in range(5):
         with near.locks.lock("often", owner=f"o{number}"):
             pass
@@ -130,7 +131,7 @@ def test_older_grants_come_in_pages(near: Client) -> None:
 
 
 def test_what_nobody_holds_is_refused(near: Client) -> None:
-    """The error names the field and what it may be."""
+    """The error names the field and its allowed values."""
     with pytest.raises(InvalidRequest, match="domain: one of locks, semaphores"):
         near.cluster.grants("topics", "x")
     with pytest.raises(InvalidRequest, match="limit"):

@@ -46,7 +46,7 @@ async def force(server: FakeServer, name: str = "l", reason: str = "because") ->
 
 
 async def test_a_lock_is_held_in_its_body(server: FakeServer, client: Client) -> None:
-    """A lock is taken at the start of its body and given back at the end."""
+    """A lock is acquired at the start of its body and released at the end."""
     lock = client.locks.lock("l", owner="me")
     assert (lock.held, lock.token) == (False, 0)
     async with lock as same:
@@ -61,7 +61,7 @@ async def test_a_lock_is_held_in_its_body(server: FakeServer, client: Client) ->
 
 
 async def test_a_lock_can_be_used_again(client: Client) -> None:
-    """A lock object can be taken again after it was given back; its token grows."""
+    """A lock object can be acquired again after its release; its token grows."""
     lock = client.locks.lock("l")
     tokens = []
     for _ in range(3):
@@ -131,7 +131,7 @@ async def test_a_wait_ends_with_its_timeout(
 
 @pytest.mark.parametrize("timeout", [-1, float("nan"), "1", True])
 async def test_a_timeout_is_a_number_of_seconds(client: Client, timeout: Any) -> None:
-    """A timeout that is none is refused by name, and nothing is sent."""
+    """An invalid timeout is refused by name, and nothing is sent."""
     with pytest.raises(InvalidRequest) as caught:
         await client.locks.lock("l", timeout=timeout).acquire()
     assert caught.value.details == {"field": "timeout"}
@@ -176,7 +176,7 @@ async def test_a_wait_survives_cuts(server: FakeServer, client: Client) -> None:
 
 
 async def test_a_forced_release_cancels_the_body(server: FakeServer, client: Client) -> None:
-    """A holder whose lock is taken away is told at once, with the reason."""
+    """A holder whose lock is taken away is notified at once, with the reason."""
     with pytest.raises(LockLost, match="because") as caught:
         async with client.locks.lock("l") as lock:
             await server.until(lambda: bool(server.members[0].streams))
@@ -214,7 +214,7 @@ async def test_one_request_follows_a_ticket_to_its_end(
 async def test_an_older_member_is_asked_how_a_grant_ends(
     server: FakeServer, client: Client, fast: RetryPolicy
 ) -> None:
-    """A member that stops telling at the grant is asked for the rest, while the lock is held."""
+    """On a member whose stream ends at the grant, a second stream follows the held lock."""
     server.cluster.features = []
     async with Client(server.url, retry=fast) as other:
         lock = await other.locks.lock("l").acquire()
@@ -250,7 +250,7 @@ async def test_a_release_during_a_cut_is_noticed(server: FakeServer, client: Cli
 
 
 async def test_an_expired_session_cancels_the_body(server: FakeServer, client: Client) -> None:
-    """A holder whose session has ended in the cluster is told with the next renewal."""
+    """A holder whose session has ended in the cluster finds out at the next renewal."""
     with pytest.raises(LockLost, match="session"):
         async with client.locks.lock("l", ttl=2) as lock:
             assert lock.session is not None
@@ -261,7 +261,7 @@ async def test_an_expired_session_cancels_the_body(server: FakeServer, client: C
 async def test_a_deadline_without_renewal_cancels_the_body(
     server: FakeServer, client: Client
 ) -> None:
-    """A holder whose renewals are not answered is told before its TTL is over."""
+    """A holder whose renewals are not answered is notified before its TTL is over."""
     with pytest.raises(LockLost, match="no renewal"):
         async with client.locks.lock("l", ttl=1.5):
             server.mute = True
@@ -343,7 +343,7 @@ async def test_losing_within_a_timeout_keeps_both_apart(client: Client) -> None:
 
 
 async def test_giving_back_in_the_body_is_fine(server: FakeServer, client: Client) -> None:
-    """A lock given back inside its body is not given back twice."""
+    """A lock released inside its body is not released twice."""
     async with client.locks.lock("l") as lock:
         await lock.release()
         assert queue(server) == []
@@ -366,7 +366,7 @@ async def test_a_release_survives_cancellation(server: FakeServer, client: Clien
 
 
 async def test_a_release_of_what_is_gone_says_so(server: FakeServer, client: Client) -> None:
-    """Giving back a lock that the cluster has taken away raises LockLost."""
+    """Releasing a lock that the cluster has taken away raises LockLost."""
     lock = await client.locks.lock("l").acquire()
     server.cluster.apply(locks.LockForceRelease("default", "l", "because"))
     with pytest.raises(LockLost):
@@ -374,7 +374,7 @@ async def test_a_release_of_what_is_gone_says_so(server: FakeServer, client: Cli
 
 
 async def test_a_wait_ends_with_its_session(server: FakeServer, client: Client) -> None:
-    """A waiter whose session is lost is told."""
+    """A waiter whose session is lost gets an error."""
     async with client.locks.lock("l"):
         async with client.sessions.open(ttl=5) as session:
             task = asyncio.ensure_future(client.locks.lock("l", session=session).acquire())
@@ -384,7 +384,7 @@ async def test_a_wait_ends_with_its_session(server: FakeServer, client: Client) 
 
 
 async def test_locks_share_a_session_by_ttl(server: FakeServer, client: Client) -> None:
-    """Everything with the same TTL hangs on one session, which is opened once."""
+    """Everything with the same TTL shares one session, which is opened once."""
     taken = await asyncio.gather(
         *(client.locks.lock(f"l{number}", ttl=7).acquire() for number in range(5)),
         client.locks.lock("other", ttl=8).acquire(),
@@ -486,7 +486,7 @@ async def test_trying_without_an_answer_is_an_error(
 
 
 async def test_a_body_does_not_wait_for_itself(client: Client) -> None:
-    """A lock that the body around holds is refused, where waiting would never end."""
+    """Waiting for a lock that an enclosing body holds is refused, as it would never end."""
     async with client.locks.lock("l"):
         with pytest.raises(WouldDeadlock, match="by the body around"):
             await client.locks.lock("l").acquire()
@@ -534,7 +534,7 @@ BODIES: dict[str, Callable[[Client], AbstractAsyncContextManager[Any]]] = {
 async def test_no_body_waits_for_a_ttl(
     server: FakeServer, client: Client, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
-    """Whatever a body holds, its end does not wait long for a cluster that is away."""
+    """Whatever a body holds, its end does not wait long for an unreachable cluster."""
     for module in (release_retry, sessions, leases):
         monkeypatch.setattr(module, "LEAVE_SECONDS", 0.01)
     async with BODIES[kind](client):
@@ -544,7 +544,7 @@ async def test_no_body_waits_for_a_ttl(
 async def test_a_release_is_told_in_doubt(
     server: FakeServer, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`release` returns only if the lock is free; else it is made as soon as it can be."""
+    """`release` returns only once the lock is free; otherwise it is retried in the background."""
     monkeypatch.setattr(release_retry, "LEAVE_SECONDS", 0.01)
     lock = await client.locks.lock("l", ttl=600).acquire()
     server.before = lambda member, data: server.drop()

@@ -19,7 +19,7 @@ from tests.steps import steps_of
 
 
 async def test_a_session_is_opened_without_a_look_at_the_others(client: Client) -> None:
-    """Taking in and closing a session costs the same steps beside few and many."""
+    """Registering and closing a session takes as many steps among many sessions as among few."""
     sessions, steps = client.sessions, []
 
     def open_and_lose() -> None:
@@ -41,8 +41,8 @@ def instance(number: int, status: str = PASSING, weight: int = 1) -> Instance:
 
 
 def test_a_followed_service_stays_in_order() -> None:
-    """A change costs hardly more steps among thousands of instances; each list is whole, in order,
-    has the statuses that are wanted, and comes only if it differs."""
+    """A change takes hardly more steps among thousands of instances; each list is complete, sorted,
+    filtered by status, and yielded only if it differs."""
     steps = []
     for count in (10, 5000):
         stream = InstancesStream("default", "web", [PASSING])
@@ -72,7 +72,7 @@ def test_a_followed_service_stays_in_order() -> None:
 async def test_very_many_sessions_are_renewed(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """However many one client has, each request names no more than a member takes."""
+    """However many leases a client has, no renewal names more than a member accepts."""
     link, asked = client._link, list[list[int]]()
     opened = [Session(link, n, 60.0, now(), client.sessions._mine) for n in range(1, 2501)]
     monkeypatch.setattr(link.conversation, "submit", lambda call: asked.append(call.body.leases))

@@ -26,7 +26,8 @@ def member() -> Iterator[CoordinatorProcess]:
 async def test_a_function_handles_messages_while_its_client_is_connected(
     member: CoordinatorProcess,
 ) -> None:
-    """It may come before the client connects or later; what it has at the end comes again."""
+    """A handler may be registered before or after connecting; its unsettled messages are
+    redelivered after the client closes."""
     first, second = Client(member.url), Client(member.url)
     begun = asyncio.Queue[tuple[str, int]]()
 
@@ -52,7 +53,7 @@ async def test_a_function_handles_messages_while_its_client_is_connected(
 async def test_whoever_is_refused_is_called_no_more(
     member: CoordinatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A group that somebody has removed is not made again by those who had its messages."""
+    """A handler does not recreate a group that was removed."""
     async with Client(member.url) as client:
         is_begun = asyncio.Event()
 
@@ -73,7 +74,7 @@ async def test_whoever_is_refused_is_called_no_more(
 async def test_what_passes_ends_no_handler(
     member: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """If the cluster is not to be had at the beginning, the function gets its messages later."""
+    """If the cluster is unreachable at first, the function gets its messages later."""
     failures = [OutcomeUnknown("no answer came")]
 
     class Unlucky(Consumer):
@@ -97,7 +98,7 @@ async def test_what_passes_ends_no_handler(
 
 
 async def test_wrong_functions_and_settings_are_named(member: CoordinatorProcess) -> None:
-    """What could not work is refused where it stands in the program."""
+    """An invalid handler is refused where it is declared."""
     topics: Any = Client(member.url).topics
     with pytest.raises(InvalidRequest, match="^workers: "):
         topics.handler("a", group="a", workers=0)
@@ -110,7 +111,7 @@ async def test_wrong_functions_and_settings_are_named(member: CoordinatorProcess
 def test_functions_without_await_run_in_threads(
     member: CoordinatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Several at a time, in threads of their own; what they raise has the message come again."""
+    """Synchronous handlers run concurrently in threads; an exception causes a redelivery."""
     client = sync.Client(member.url)
     together = threading.Barrier(2, timeout=30)
 

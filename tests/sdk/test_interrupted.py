@@ -40,10 +40,8 @@ SHARED_TTL_MS = 10_000
 
 
 def left(server: FakeServer) -> list[Any]:
-    """What clients hold, await or have open; the stream of a ticket ends with its place.
-
-    The server goes on in its thread meanwhile, so that only lists are gone through.
-    """
+    """Return what clients hold, await or have open; a ticket's stream ends with its place in the
+    queue. The server keeps running in its thread, so only lists are iterated over."""
     cluster = server.cluster
     sessions = [one for one in list(cluster.sessions.values()) if one.ttl_ms != SHARED_TTL_MS]
     places = [place for queue in list(cluster.queues.values()) for place in queue.places]
@@ -53,7 +51,7 @@ def left(server: FakeServer) -> list[Any]:
 
 
 def check_nothing_is_left(server: FakeServer, client: sync.Client) -> None:
-    """Give the client some rounds to take back what it has begun."""
+    """Give the client some round trips to undo what it has begun."""
     for _ in range(50):
         client.cluster.ping()
         if not left(server):
@@ -92,7 +90,7 @@ OPENINGS: dict[str, Callable[[sync.Client], AbstractContextManager[Any]]] = {
 def test_an_interrupted_with_leaves_nothing(
     server: FakeServer, client: sync.Client, kind: str
 ) -> None:
-    """What a `with` takes is given back, wherever a signal interrupts it."""
+    """What a `with` acquires is released, wherever a signal interrupts it."""
 
     def work() -> None:
         with OPENINGS[kind](client):
@@ -105,7 +103,7 @@ def test_an_interrupted_with_leaves_nothing(
 def test_a_signal_during_a_wait_leaves_nothing(
     server: FakeServer, client: sync.Client, kind: str
 ) -> None:
-    """What the cluster has done for a thread that was interrupted meanwhile is taken back."""
+    """What the cluster did for a thread that was interrupted meanwhile is undone."""
     client.cluster.ping()
     loop = next(iter(server.connections)).loop
     main = threading.get_ident()
@@ -174,7 +172,7 @@ def test_an_interrupted_call_takes_nothing(
 
 
 def test_an_interrupted_release_goes_on(server: FakeServer, client: sync.Client) -> None:
-    """An interrupted release is made without its thread, or can be made again."""
+    """An interrupted release completes without its thread, or can be repeated."""
     released = []
     for step in itertools.count(1):
         lock = client.locks.lock("l").acquire()
@@ -200,7 +198,7 @@ def test_an_exit_stack_leaves_too(server: FakeServer, client: sync.Client) -> No
 
 
 def test_an_interrupted_step_loses_no_message(server: FakeServer, client: sync.Client) -> None:
-    """An item that an interrupted thread did not get comes with its next look."""
+    """An item that an interrupted thread did not get is returned by its next call."""
     client.topics.publish("orders.created", b"0")
     with client.topics.subscribe("orders.>", start="earliest") as messages:
         got = [next(messages).payload]
@@ -215,7 +213,8 @@ def test_an_interrupted_step_loses_no_message(server: FakeServer, client: sync.C
 def test_a_with_that_ended_without_a_word_is_noticed(
     server: FakeServer, client: sync.Client
 ) -> None:
-    """What an interrupted `__exit__` has left goes without any further call of the client."""
+    """What an interrupted `__exit__` left behind is cleaned up without another call of the
+    client."""
     for opening in OPENINGS.values():
         thing = opening(client)
         entered = type(thing).__enter__
@@ -230,7 +229,8 @@ def test_a_with_that_ended_without_a_word_is_noticed(
 def test_looking_at_a_thing_does_not_end_it(
     server: FakeServer, client: sync.Client, kind: str
 ) -> None:
-    """Who shows every attribute, as a debugger does, changes nothing; leaving by hand works."""
+    """Reading every attribute, as a debugger does, changes nothing; calling `__exit__` directly
+    works."""
     thing = OPENINGS[kind](client)
     inspect.getmembers(thing)
     thing.__enter__()
@@ -242,7 +242,7 @@ def test_looking_at_a_thing_does_not_end_it(
 
 
 def test_an_idle_client_sleeps(client: sync.Client) -> None:
-    """Nothing looks after a client that has nothing to leave."""
+    """A client with nothing to clean up runs no sweeper."""
     inside: Any = client
     background = inside._portal.background()
     with client.locks.lock("l"):

@@ -46,7 +46,7 @@ async def replicas(
 
 
 async def until(client: Client, condition: Callable[[JobInfo], bool], name: str = "job") -> JobInfo:
-    """Wait until a job stands so."""
+    """Wait until a job reaches a state."""
     while True:
         for job in await client.jobs.list(name):
             if condition(job):
@@ -55,14 +55,14 @@ async def until(client: Client, condition: Callable[[JobInfo], bool], name: str 
 
 
 async def until_following(*clients: Client) -> None:
-    """Wait until clients that asked for a job follow who runs it."""
+    """Wait until the clients that asked for a job follow its runner."""
     while not all(client._link.conversation.has_streams() for client in clients):  # noqa: ASYNC110
         await asyncio.sleep(0)
 
 
 async def test_one_works_and_all_get_the_outcome(replicas: list[Client]) -> None:
-    """Of three that ask at once one does the work; all get what it returned, and so does whoever
-    asks later."""
+    """Of three concurrent callers one does the work; all get its result, and so do later
+    callers."""
     calls: list[int] = []
 
     async def migrate() -> Any:
@@ -77,7 +77,7 @@ async def test_one_works_and_all_get_the_outcome(replicas: list[Client]) -> None
 
 
 async def test_a_failure_is_told_to_all_and_tried_again(replicas: list[Client]) -> None:
-    """Who works gets the exception, who waits its text; the next call runs the job again."""
+    """The runner gets the exception, the waiters its text; the next call runs the job again."""
     first, second, third = replicas
     is_waited_for, tries = asyncio.Event(), []
 
@@ -104,7 +104,7 @@ async def test_a_failure_is_told_to_all_and_tried_again(replicas: list[Client]) 
 
 @pytest.mark.parametrize("end", ["cancelled", "closed", "killed"])
 async def test_somebody_else_takes_over(replicas: list[Client], end: str) -> None:
-    """When the work is cancelled, its client closed or its session ended, one who waits works."""
+    """A waiter takes over when the work is cancelled, its client closed or its session ended."""
     first, second, third = replicas
     workers: list[str] = []
     is_cancelled = asyncio.Event()
@@ -148,7 +148,7 @@ async def test_somebody_else_takes_over(replicas: list[Client], end: str) -> Non
 
 
 async def test_a_wait_has_an_end(replicas: list[Client]) -> None:
-    """Whoever has waited long enough is told who runs the job, which goes on."""
+    """A waiter that times out learns who runs the job, and the job continues."""
     first, second, _ = replicas
     is_over = asyncio.Event()
 
@@ -184,7 +184,7 @@ async def test_a_run_guards_writes(replicas: list[Client]) -> None:
 
 
 async def test_a_late_write_is_refused(replicas: list[Client]) -> None:
-    """What belongs to a run that has ended is not written any more."""
+    """Writes guarded by a run that has ended are refused."""
     client, guards = replicas[0], []
 
     async def work(run: Run) -> None:
@@ -209,7 +209,7 @@ async def test_a_job_runs_again_once_it_was_forgotten(replicas: list[Client]) ->
 
 
 async def test_a_job_does_not_wait_for_itself(replicas: list[Client]) -> None:
-    """Work that asks for its own job is told so, where it would wait for ever."""
+    """Work that asks for its own job gets an error instead of waiting forever."""
     client = replicas[0]
 
     async def work() -> None:
@@ -241,13 +241,14 @@ async def two(first: int, second: int) -> None:
     ],
 )
 async def test_what_cannot_work_is_told(replicas: list[Client], work: Any, advice: str) -> None:
-    """A function that does not fit is refused with what to do instead."""
+    """An unsuitable function is refused, with advice on what to do instead."""
     with pytest.raises(InvalidRequest, match=advice):
         await replicas[0].jobs.once("job", work)
 
 
 async def test_a_call_in_place_of_a_function_is_told(replicas: list[Client]) -> None:
-    """Brackets too many are told, and leave no coroutine that nobody awaits."""
+    """Passing a coroutine instead of its function is reported, and leaves no unawaited
+    coroutine."""
     with pytest.raises(InvalidRequest, match="pass the function itself, without brackets"):
         await replicas[0].jobs.once("job", two(1, 2))  # type: ignore[arg-type]
 
@@ -268,7 +269,7 @@ async def test_two_functions_do_not_share_a_name(replicas: list[Client]) -> None
 async def test_an_outcome_that_cannot_be_kept_is_told(
     replicas: list[Client], outcome: object
 ) -> None:
-    """Such a job has failed, for everybody, and the error says what can be returned."""
+    """A job whose result can't be stored fails for all, and the error says what can be returned."""
 
     async def work() -> object:
         return outcome
@@ -334,8 +335,8 @@ def test_jobs_in_ordinary_programs(member: CoordinatorProcess) -> None:
 
 
 def test_an_interrupted_program_gives_its_job_up(member: CoordinatorProcess) -> None:
-    """After an exception out of a signal handler somebody else runs the job; after another one it
-    has failed."""
+    """After an exception from a signal handler another caller runs the job; after any other
+    exception it has failed."""
 
     def interrupted() -> None:
         raise KeyboardInterrupt

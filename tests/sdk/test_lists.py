@@ -15,13 +15,13 @@ NAMES = ("a", "b", "c")
 
 
 def names_in(listed: list[Any]) -> list[str]:
-    """Give what names the items of a list."""
+    """Return the names of a list's items."""
     fields = "service", "topic", "name"
     return [next(getattr(it, name) for name in fields if hasattr(it, name)) for it in listed]
 
 
 def test_every_list_is_followed_to_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A list that does not fit on a page comes whole and in order, whatever it is a list of."""
+    """A list of any kind that does not fit on a page arrives complete and in order."""
     monkeypatch.setattr(_pages, "PAGE_ITEMS", 2)
     with embedded() as server, Client(server.url) as client, ExitStack() as stack:
         for name in NAMES:

@@ -89,7 +89,7 @@ async def shrink(cluster: ClusterProcess, client: Client, member: CoordinatorPro
 
 
 def names(members: list[MemberInfo]) -> set[str]:
-    """Give the names of members."""
+    """Return the names of the members."""
     return {one.name for one in members}
 
 

@@ -49,7 +49,8 @@ async def payloads(client: Client, topic: str) -> list[bytes]:
 async def test_an_id_is_published_once_whoever_asks(
     member: CoordinatorProcess, client: Client
 ) -> None:
-    """Another program, over HTTP too, is told the sequence of the message that is there."""
+    """Another program that reuses the id, over HTTP too, gets the sequence of the stored
+    message."""
     first = await client.topics.publish("orders", "42", id="order-42")
     async with httpx.AsyncClient(base_url=member.url) as http:
         route, space = "/v1/topics/orders/messages", {"namespace": client.namespace}
@@ -89,7 +90,7 @@ async def test_of_many_that_append_at_once_one_succeeds(client: Client) -> None:
 
 
 async def test_a_planned_message_comes_by_itself() -> None:
-    """It is delivered after its delay, listed until then, and never if it is cancelled."""
+    """A planned message is listed until its delay ends, then delivered, unless it is cancelled."""
     with embedded() as server:
         async with Client(server.url) as client, client.topics.subscribe("reminders") as reminders:
             topics, headers = client.topics, {"b": "c"}
@@ -117,7 +118,7 @@ async def test_a_planned_message_comes_by_itself() -> None:
 
 
 async def test_several_messages_are_all_there_or_none(client: Client) -> None:
-    """They have one revision, and an error tells which message was refused."""
+    """Messages published together have one revision, and an error names the refused message."""
     result = await client.topics.publish_many(
         [("a", "1"), NewMessage("b", "2", id="two", headers={"c": "d"}), ("a", b"3")]
     )
@@ -133,7 +134,8 @@ async def test_several_messages_are_all_there_or_none(client: Client) -> None:
 
 
 async def test_http_has_the_same(member: CoordinatorProcess, client: Client) -> None:
-    """Several at once, for later, listed page by page and taken back, with plain requests."""
+    """Plain requests can publish several messages, plan them, list them by page, and cancel
+    them."""
     space = {"namespace": client.namespace}
     drafts = [
         {"topic": "a", "payload": "1"},
@@ -172,7 +174,7 @@ async def test_a_batch_is_one_write(client: Client) -> None:
 
 
 async def test_a_subscriber_gets_a_batch_whole(member: CoordinatorProcess, client: Client) -> None:
-    """Whoever goes on behind a revision, as browsers do, misses nothing of it."""
+    """A subscriber that resumes after a revision, as browsers do, misses none of its messages."""
     for number in range(4):
         payload = f"{number}" * 2000
         await client.topics.publish_many([("many", payload)] * 250)
@@ -197,7 +199,7 @@ async def test_a_subscriber_gets_a_batch_whole(member: CoordinatorProcess, clien
 
 
 async def test_what_a_handler_publishes_may_come_later(client: Client) -> None:
-    """A message of a consumer group can bring planned messages, and some with an id."""
+    """A consumer's acknowledgement can publish planned messages, and messages with an id."""
     await client.topics.publish("orders", "42")
     async with client.topics.consume("orders", group="billing") as consumer:
         async with await anext(consumer) as message:
@@ -230,7 +232,7 @@ async def test_wrong_arguments_are_named(
 
 
 async def test_only_messages_are_published_together(client: Client) -> None:
-    """What is no message, and too many of them, is refused before anything is sent."""
+    """Invalid messages, and too many of them, are refused before anything is sent."""
     for wrong in (["ab"], [("a", "b", "c")], [], [("a", "b")] * 251):
         with pytest.raises(InvalidRequest, match="^messages"):
             await client.topics.publish_many(wrong)  # type: ignore[arg-type]
@@ -239,7 +241,7 @@ async def test_only_messages_are_published_together(client: Client) -> None:
 async def test_an_older_member_is_not_asked_for_what_it_overlooks(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What came later is sent in a way that an older member refuses, and the error says so."""
+    """Newer options are sent in a request that an older member refuses, and the error says so."""
 
     async def refuse(body: Any) -> None:
         raise UnknownOperation(f"unknown operation {type(body).__struct_config__.tag}")
@@ -263,7 +265,8 @@ def test_without_await_it_is_the_same(member: CoordinatorProcess) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(180)
 async def test_a_planned_message_outlives_its_leader() -> None:
-    """The member that took it is killed: it comes at its time all the same, and once."""
+    """A planned message is published on time, and once, although the member that took it is
+    killed."""
     with running_cluster() as cluster:
         leader = cluster.leader()
         async with Client(*cluster.urls) as client:

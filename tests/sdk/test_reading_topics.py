@@ -31,7 +31,8 @@ async def client(
 
 
 async def test_a_subscription_begins_with_the_present_state(client: Client) -> None:
-    """The last message of each topic, then what follows, each once; `last` gives the first part."""
+    """`start="last"` yields the last message of each topic, then what follows, each once; `last`
+    returns the first part."""
     for place, degrees in (("hall", "20"), ("roof", "4"), ("hall", "21")):
         await client.topics.publish(f"heat.{place}", degrees)
     assert [m.payload for m in await client.topics.last("heat.*")] == [b"21", b"4"]
@@ -44,7 +45,7 @@ async def test_a_subscription_begins_with_the_present_state(client: Client) -> N
 
 
 async def test_messages_are_selected_by_headers(client: Client) -> None:
-    """In subscriptions and reads, also when many lie between two that are wanted."""
+    """Headers filter subscriptions and reads, even with many messages between two matches."""
     for number in range(30):
         region = {"region": "eu" if number % 15 == 14 else "us", "kind": "order"}
         await client.topics.publish("orders", str(number), headers=region)
@@ -59,7 +60,7 @@ async def test_messages_are_selected_by_headers(client: Client) -> None:
 
 
 async def test_reading_begins_with_a_time(client: Client) -> None:
-    """A date or a length of time; naive dates are those of this host, as everywhere in Python."""
+    """`since` is a date or a duration; naive dates are local time, as everywhere in Python."""
     for number in range(3):
         await client.topics.publish("log", str(number))
     kept = (await client.topics.read("log")).messages
@@ -85,7 +86,7 @@ async def test_reading_begins_with_a_time(client: Client) -> None:
 async def test_what_cannot_be_meant_is_refused(
     client: Client, arguments: dict[str, Any], field: str
 ) -> None:
-    """With the name of the argument."""
+    """An invalid argument is refused by name."""
     with pytest.raises(InvalidRequest) as refused:
         async with client.topics.subscribe("log", **arguments) as messages:
             await anext(messages)
@@ -95,7 +96,7 @@ async def test_what_cannot_be_meant_is_refused(
 async def test_an_older_member_is_not_asked(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It would answer with messages that nobody asked for."""
+    """A member that can't filter is not asked, as it would return unwanted messages."""
     hello = client._link.hello
     assert hello is not None
     monkeypatch.setattr(hello, "features", [f for f in hello.features if f != SELECTING])
@@ -104,7 +105,8 @@ async def test_an_older_member_is_not_asked(
 
 
 async def test_a_group_has_the_messages_that_it_selects(client: Client) -> None:
-    """Also when a thousand lie between them that it does not want, and it moves over those."""
+    """A group's filter also skips a thousand unwanted messages, and its position moves past
+    them."""
     for region, count in (("us", 1050), ("eu", 1), ("us", 50)):
         headers = {"region": region}
         await asyncio.gather(
@@ -125,7 +127,8 @@ async def test_a_group_has_the_messages_that_it_selects(client: Client) -> None:
 
 
 async def test_a_group_that_holds_misses_nothing(client: Client) -> None:
-    """Publishers are told who holds the topic, and go on once the group has handled some."""
+    """Publishers learn which group holds the topic, and continue once it has handled some
+    messages."""
     await client.topics.create("audit", max_messages=2)
     async with client.topics.consume("audit", group="books", hold=True) as consumer:
         for number in range(2):
@@ -144,7 +147,7 @@ async def test_a_group_that_holds_misses_nothing(client: Client) -> None:
 
 
 def test_threads_read_alike(member: CoordinatorProcess) -> None:
-    """The client for threads has the same."""
+    """The synchronous client has the same calls."""
     with sync.Client(member.url, namespace="threads") as client:
         client.topics.publish("heat.hall", "20", headers={"place": "hall"})
         assert [m.payload for m in client.topics.last()] == [b"20"]

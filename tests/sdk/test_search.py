@@ -30,12 +30,12 @@ def search(client: Client, text: str, limit: int = 20) -> SearchResult:
 
 
 def found(client: Client, text: str) -> list[tuple[str, str]]:
-    """Give the kinds and names that fit a text, the best first."""
+    """Return the kinds and names that match a text, best first."""
     return [(one.kind, one.name) for one in search(client, text).names]
 
 
 def test_every_kind_of_name_is_found(near: Client) -> None:
-    """One of each: by a part of its name, whatever the letter case."""
+    """Every kind of thing is found by a part of its name, in any letter case."""
     near.kv.put("app/Findme", "x")
     near.config.put("findme", {"a": 1})
     near.topics.publish("findme.created", b"x")
@@ -63,7 +63,7 @@ def test_every_kind_of_name_is_found(near: Client) -> None:
 
 
 def test_the_best_match_comes_first(near: Client) -> None:
-    """The whole name, then what begins with the text, then words within, then the rest."""
+    """Exact matches rank first, then prefixes, then words within a name, then the rest."""
     for topic in ("xbill", "my.bill", "billing", "bill"):
         near.topics.publish(topic, b"x")
     assert found(near, "bill") == [
@@ -72,7 +72,7 @@ def test_the_best_match_comes_first(near: Client) -> None:
 
 
 def test_what_was_held_before_is_found(near: Client) -> None:
-    """A lock that is free now has a history that somebody may look for."""
+    """A lock that is free now is still found, as it has a history."""
     with near.locks.lock("bygone"):
         pass
     (one,) = search(near, "bygone").names
@@ -80,7 +80,7 @@ def test_what_was_held_before_is_found(near: Client) -> None:
 
 
 def test_sessions_and_members_are_found(server: EmbeddedCoordinator, near: Client) -> None:
-    """A session by its process or its id, a member by its name."""
+    """A session is found by its process or its id, a member by its name."""
     session = near.sessions.open()
     ids = {one.part for one in search(near, f"{session.id:016x}"[:12]).names}
     assert f"{session.id:016x}" in ids
@@ -89,7 +89,7 @@ def test_sessions_and_members_are_found(server: EmbeddedCoordinator, near: Clien
 
 
 def test_one_service_with_very_many_instances_hides_no_other(near: Client) -> None:
-    """Of each service some instances are given, and the one whose id is the text."""
+    """Some instances of each service are returned, and the one whose id is the text."""
     with near.services.register("many", instance="many-1"), near.services.register("many-2"):
         assert found(near, "many")[0] == ("services", "many")
         assert ("services", "many-2") in found(near, "many")

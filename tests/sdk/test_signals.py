@@ -46,7 +46,7 @@ def cut(client: Client) -> None:
 
 
 async def test_a_slow_reader_learns_how_many_signals_it_lost(client: Client) -> None:
-    """No more wait for it than it has asked for; the others are counted."""
+    """A slow listener buffers no more signals than its credit; the dropped ones are counted."""
     async with client.topics.listen("a", credit=10) as listener:
         for number in range(30):
             await client.topics.signal("a", str(number))
@@ -60,7 +60,7 @@ async def test_a_slow_reader_learns_how_many_signals_it_lost(client: Client) -> 
 async def test_a_listener_goes_on_after_a_broken_connection(
     member: CoordinatorProcess, client: Client
 ) -> None:
-    """It opens again by itself; what was sent meanwhile is not repeated."""
+    """A listener reconnects automatically; what was sent meanwhile is not repeated."""
     async with Client(member.url) as other, other.topics.listen("b") as listener:
         await client.topics.signal("b", "1")
         assert (await anext(listener)).payload == b"1"
@@ -73,7 +73,7 @@ async def test_a_listener_goes_on_after_a_broken_connection(
 
 
 async def test_the_end_of_a_body_answers(client: Client) -> None:
-    """With what was said, with nothing, or with the error that it raised; never twice."""
+    """A request is answered once: with the reply, with nothing, or with the error of the body."""
     async with client.topics.serve("c") as questions:
 
         async def serve() -> None:
@@ -104,7 +104,7 @@ async def test_the_end_of_a_body_answers(client: Client) -> None:
 async def test_an_error_between_two_requests_is_told(
     client: Client, member: CoordinatorProcess
 ) -> None:
-    """A loop that breaks with a request at hand tells its caller why, with threads, too."""
+    """A loop that fails while it has a request reports the error to the caller, in threads too."""
 
     async def serve() -> None:
         async with client.topics.serve("broken") as questions:
@@ -137,7 +137,8 @@ async def until_served(client: Client, topic: str, payload: str) -> None:
 async def test_a_function_answers_until_it_is_cancelled(
     client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """What it gives is the answer; what it raises is logged, told, and ends nothing."""
+    """A handler's result is the answer; its exception is logged and reported, and serving
+    continues."""
     is_at_work, both = asyncio.Event(), asyncio.Barrier(2)
 
     async def answer(question: Question) -> Any:
@@ -177,7 +178,7 @@ async def test_a_function_answers_until_it_is_cancelled(
 async def test_closing_leaves_unread_requests_to_others(
     member: CoordinatorProcess, client: Client
 ) -> None:
-    """Whoever stops serving loses nobody's request that it has not looked at."""
+    """A server that stops passes its unread requests on to the others."""
     async with Client(member.url) as other:
         questions = await client.topics.serve("e").open()
         asking = [asyncio.ensure_future(other.topics.request("e", timeout=30)) for _ in range(3)]
@@ -194,7 +195,7 @@ async def test_closing_leaves_unread_requests_to_others(
 
 
 async def test_a_request_is_never_sent_again(member: CoordinatorProcess, client: Client) -> None:
-    """If its connection breaks or its time is up, its caller hears that nobody knows."""
+    """If the connection breaks or the time is up, the caller learns that the outcome is unknown."""
     async with Client(member.url) as caller, client.topics.serve("f") as questions:
         asking = asyncio.ensure_future(caller.topics.request("f", "once", timeout=30))
         await anext(questions)

@@ -42,7 +42,7 @@ async def client(member: Running) -> AsyncIterator[Client]:
 
 
 async def test_snapshot_holds_every_change_before_it(client: Client, tmp_path: Path):
-    """A backup holds all that was acknowledged, and its digest is told."""
+    """A backup holds all that was acknowledged, and its digest is returned."""
     for number in range(200):
         await client.kv.put(f"key/{number}", "x" * 1000)
     told: list[tuple[int, int]] = []
@@ -70,7 +70,7 @@ async def test_snapshot_into_an_open_file(client: Client):
 async def test_former_file_is_replaced_or_kept(
     client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """A backup takes the place of a former one at once, and only if it is complete."""
+    """A backup replaces an earlier one atomically, and only if it is complete."""
     path = tmp_path / "b.db"
     await client.cluster.snapshot(path)
     before = path.read_bytes()
@@ -102,7 +102,7 @@ async def test_former_file_is_replaced_or_kept(
 
 
 async def test_a_pipe_gets_the_backup(client: Client, tmp_path: Path) -> None:
-    """A pipe, and a link to an open descriptor, take the backup as it comes, and stay."""
+    """A pipe, or a link to an open descriptor, is written directly and not replaced."""
     pipe, link = tmp_path / "pipe", tmp_path / "stdout"
     os.mkfifo(pipe)
     saving = asyncio.create_task(client.cluster.snapshot(pipe))  # It waits for the reader.
@@ -121,7 +121,7 @@ async def test_a_pipe_gets_the_backup(client: Client, tmp_path: Path) -> None:
 
 
 def test_a_pipe_that_nobody_reads_holds_nobody_up(tmp_path: Path) -> None:
-    """Whoever gives up a backup into a pipe without a reader, or with a slow one, is free."""
+    """A backup into a pipe without a reader, or with a slow one, can be cancelled."""
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(GivenUp), opened(tmp_path / "pipe", lambda: True):
         pytest.fail("nobody reads")
@@ -132,7 +132,7 @@ def test_a_pipe_that_nobody_reads_holds_nobody_up(tmp_path: Path) -> None:
 
 
 async def test_a_link_stays_and_its_file_is_replaced(client: Client, tmp_path: Path) -> None:
-    """A link such as latest.db goes on leading to the same name, which has the new backup."""
+    """A link such as latest.db keeps its target, which then has the new backup."""
     link = tmp_path / "latest.db"
     link.symlink_to("monday.db")
     for _ in range(2):
@@ -145,7 +145,7 @@ async def test_a_link_stays_and_its_file_is_replaced(client: Client, tmp_path: P
 async def test_one_backup_at_a_time(
     client: Client, member: Running, monkeypatch: pytest.MonkeyPatch
 ):
-    """A second backup while one is being made is refused as such, and may come later."""
+    """A second backup while one is in progress is refused with that reason, and can be retried."""
     go_on, begun = asyncio.Event(), asyncio.Event()
     real = member.node.save_backup
 

@@ -98,7 +98,7 @@ def test_the_quick_start_works_without_await(client: sync.Client) -> None:
 
 
 def test_threads_have_health_checks(client: sync.Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A lock of a thread ends with its health check, and tells so at the end of ``with``."""
+    """A thread's lock is lost when its health check fails, and the end of ``with`` reports that."""
     # On a busy machine a thread may take longer than half of `every`.
     patient = property(lambda check: 60.0, lambda check, seconds: None)
     monkeypatch.setattr(HealthCheck, "timeout", patient, raising=False)
@@ -171,7 +171,7 @@ def take(server: FakeServer) -> None:
 
 
 def test_an_error_of_the_body_is_kept(client: sync.Client) -> None:
-    """An error of the body is never hidden by giving the lock back."""
+    """An error of the body is never hidden by releasing the lock."""
     with pytest.raises(KeyError), client.locks.lock("l"):
         raise KeyError
     lock = client.locks.lock("l").acquire()
@@ -181,7 +181,7 @@ def test_an_error_of_the_body_is_kept(client: sync.Client) -> None:
 
 
 def test_a_thread_does_not_wait_for_itself(client: sync.Client) -> None:
-    """A lock that the body around holds is refused in its thread; another thread waits."""
+    """A lock that an enclosing body holds is refused in its thread; another thread waits."""
     granted = threading.Event()
 
     def wait() -> None:
@@ -269,8 +269,8 @@ def test_a_failed_connect_leaves_no_thread(unused_tcp_port: int) -> None:
 
 
 def test_the_first_call_connects(unused_tcp_port: int) -> None:
-    """A client that nobody has connected is so by a call: by the first after the server has come,
-    while those before it tell where nobody answers."""
+    """The first call after the server has started connects the client; earlier calls report the URL
+    that does not answer."""
     url = f"http://127.0.0.1:{unused_tcp_port}"
     client = sync.Client(url, connect_timeout=0.1)
     lock = client.locks.lock("l")
@@ -331,7 +331,7 @@ FACES = [
 
 @pytest.mark.parametrize("name", FACES)
 def test_both_faces_have_the_same_names(name: str) -> None:
-    """Every public method exists in both faces, with the same parameters."""
+    """Every public method exists in both clients, with the same parameters."""
     plain, waiting = getattr(sync.Client(), name), getattr(coordinator_sdk.Client(), name)
     for attribute, method in inspect.getmembers(type(waiting), inspect.isfunction):
         if attribute.startswith("_") or (name, attribute) in INTERNAL:
@@ -350,7 +350,7 @@ TWINS = ["Cache", "Lock", "Leadership", "Session", "Lease", "Registration", "Sch
 
 @pytest.mark.parametrize("name", TWINS)
 def test_both_kinds_of_objects_have_the_same_names(name: str) -> None:
-    """What users see of a lock, a session and the like exists in both faces."""
+    """The public members of a lock, a session and the like exist in both clients."""
     hidden = {"guard", "session", "attach", "detach", "session_lost", "keep", "release_renewal"}
     waiting = getattr(coordinator_sdk, name)
     seen = {

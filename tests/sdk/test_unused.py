@@ -33,7 +33,7 @@ AWAITED = {
 
 
 def warned(code: str, client: object) -> str:
-    """Run a line of a program; gives the warning, which names that line."""
+    """Run a line of a program, and return the warning, which names that line."""
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         exec(compile(f"\n{code}\n", "app.py", "exec"), {"client": client, "__name__": "app"})
@@ -53,20 +53,20 @@ def test_what_nobody_awaits_warns_where_it_was_made(what: str) -> None:
 
 @pytest.mark.parametrize("what", AWAITED)
 def test_what_can_only_be_awaited_warns_later_too(what: str) -> None:
-    """What was kept, and never awaited, is named by the line that made it."""
+    """An object that was kept and never awaited is reported at the line that created it."""
     assert warned(f"kept = {AWAITED[what]}\n\nkept = None", Client()).startswith(what)
 
 
 @pytest.mark.parametrize("what", MADE)
 def test_the_synchronous_client_warns_too(what: str) -> None:
-    """The same for threads, in the words of their client."""
+    """The synchronous client warns too, in its own words."""
     text = warned(MADE[what], sync.Client())
     assert text.startswith(f"{what} was never ")
     assert "async" not in text
 
 
 def test_a_decorator_is_used() -> None:
-    """A lock or a limit before a function is made anew for each call, and has done its part."""
+    """A lock or a limit that decorates a function counts as used."""
     with warnings.catch_warnings():
         warnings.simplefilter("error")
         for client, keyword in ((Client(), "async "), (sync.Client(), "")):
@@ -79,7 +79,7 @@ def test_a_decorator_is_used() -> None:
 
 
 async def test_what_was_awaited_or_kept_does_not_warn() -> None:
-    """Whatever was entered, awaited, or made for a case that did not come, goes without a word."""
+    """No warning is given for what was entered, awaited, or kept for a case that did not arise."""
     async with fake_server() as fake, Client(fake.url) as client:
         with warnings.catch_warnings():
             warnings.simplefilter("error")

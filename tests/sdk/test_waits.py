@@ -26,14 +26,14 @@ def near(server: EmbeddedCoordinator) -> Iterator[Client]:
 
 
 def waiting(client: Client, name: str) -> int:
-    """Tell how many wait for a lock."""
+    """Return how many wait for a lock."""
     return client.locks.get(name).waiting
 
 
 def test_a_chain_leads_from_the_last_to_the_first(
     server: EmbeddedCoordinator, near: Client
 ) -> None:
-    """A holder that waits itself is known by the ticket that it waits with."""
+    """A holder that is itself waiting is identified by the ticket that it waits with."""
     assert near.cluster.waits().awaited == []
     with ExitStack() as stack:
         first = near.locks.lock("ledger", owner="first").acquire()
