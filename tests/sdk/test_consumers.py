@@ -202,7 +202,7 @@ async def test_a_worker_that_takes_too_long_loses_its_message(workers: list[Clie
 
 
 async def test_a_session_tells_whose_messages_it_has(workers: list[Client]) -> None:
-    """Operators see a group's records under the consumer group, not under a topic of that name."""
+    """A session lists the messages that it holds under their consumer group, not under a topic."""
     client = workers[0]
     await publish(client, 1)
     async with client.topics.consume("orders.new", group="billing") as consumer:

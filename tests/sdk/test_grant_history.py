@@ -106,7 +106,7 @@ def test_the_end_of_a_session_is_told_apart(server: EmbeddedCoordinator, near: C
 def test_who_shares_a_lock_has_a_grant_of_its_own(
     server: EmbeddedCoordinator, near: Client
 ) -> None:
-    """No holder is listed twice, and the lock's own record is not listed as a holder."""
+    """Each holder of a shared lock is listed once, and the lock itself is not listed as one."""
     with Client(server.url) as other, near.locks.lock("shared", shared=True, owner="a"):
         with other.locks.lock("shared", shared=True, owner="b"):
             assert [grant.owner for grant in told(near, "locks", "shared")] == ["b", "a"]
