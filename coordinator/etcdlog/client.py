@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.config import parse_url
 from coordinator.etcdlog.grpc_client import LOGIN, CallFailed, GrpcConnection, OutgoingCall, dial
-from coordinator.etcdlog.releases import judge
+from coordinator.etcdlog.releases import check_release
 from coordinator.grpc.classes import METHODS
 from coordinator.grpc.codes import Code
 from coordinator.grpc.texts import NO_SPACE
@@ -37,11 +37,11 @@ logger: Final = logging.getLogger("coordinator.etcdlog")
 
 PATIENCE_S: Final = 2.0
 """How long a member may take for an answer, and for each further megabyte of it."""
-SLOWNESS_MAX: Final = 4.0
+TIMEOUT_FACTOR_MAX: Final = 4.0
 """An etcd that is slow gets up to so many times as long, or nothing would ever be done."""
 GRACE_S: Final = 0.02
 """Time to take in what has come while this process was busy."""
-_AWAY: Final = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
+_MEMBER_FAILURES: Final = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
 """Codes that say something about the member, not about the call."""
 _REFUSALS: Final = (
     Code.INVALID_ARGUMENT,
@@ -54,7 +54,7 @@ _REFUSALS: Final = (
 
 
 _NO_TLS: Final = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE")
-_CURES: Final = {
+_REMEDIES: Final = {
     NO_SPACE: "compact and defragment it, or raise its quota; then `etcdctl alarm disarm`",
     PERMISSION_DENIED: "our user needs a role with readwrite on all of --etcd-prefix",
     USER_EMPTY: "it wants to know who we are, by --etcd-user or --etcd-cert",
@@ -63,7 +63,7 @@ _CURES: Final = {
 
 
 @contextlib.asynccontextmanager
-async def limited(seconds: float) -> AsyncIterator[None]:
+async def lenient_timeout(seconds: float) -> AsyncIterator[None]:
     """Raise `TimeoutError` if the body takes longer than the other side may take for its part.
 
     After a moment in which this process did something else, what has come meanwhile is in time.
@@ -85,13 +85,13 @@ class EtcdClient:
 
     Args:
         settings: Where it is, and who we are.
-        patience_s: How long a member may take for an answer.
+        timeout_s: How long a member may take for an answer.
     """
 
-    def __init__(self, settings: EtcdSettings, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, settings: EtcdSettings, timeout_s: float = PATIENCE_S) -> None:
         self._settings = settings
-        self._patience_s = patience_s
-        self._slowness = 1.0
+        self._timeout_s = timeout_s
+        self._timeout_factor = 1.0
         self._addresses = deque(map(parse_url, settings.endpoints))
         # So that the replicas of a cluster don't all lean on the same member.
         self._addresses.rotate(random.randrange(len(self._addresses)))
@@ -115,21 +115,21 @@ class EtcdClient:
         """
         path = f"/etcdserverpb.{name}"
         message = METHODS[path].request(**request)
-        patience_s = self._patience_s * (1 + megabytes)
+        timeout_s = self._timeout_s * (1 + megabytes)
         connection = await self._connected()
         token = connection.token
         try:
-            return await self._answer(connection, path, message, patience_s)
+            return await self._call_with_timeout(connection, path, message, timeout_s)
         except CallFailed as failure:
             if failure.message not in (INVALID_TOKEN, OLD_REVISION) or not self._settings.user:
-                raise self._judged(connection, failure) from failure
+                raise self._handle_failure(connection, failure) from failure
         try:
             async with self._renewing:
                 if connection.token == token:  # Nobody else has renewed it meanwhile.
                     await self._log_in(connection)
-            return await self._answer(connection, path, message, patience_s)
+            return await self._call_with_timeout(connection, path, message, timeout_s)
         except CallFailed as failure:
-            raise self._judged(connection, failure) from failure
+            raise self._handle_failure(connection, failure) from failure
 
     async def do_all(
         self, operations: Sequence[dict[str, Any]], megabytes: int = 0
@@ -170,9 +170,9 @@ class EtcdClient:
         message = METHODS[path].request(create_request=request)
         connection = await self._connected()
         try:
-            return connection.begin(path, message, is_whole=False)
+            return connection.begin(path, message, is_unary=False)
         except CallFailed as failure:
-            raise self._judged(connection, failure) from failure
+            raise self._handle_failure(connection, failure) from failure
 
     async def next_answer(self, call: OutgoingCall, within_s: float) -> Message | None:
         """Give the next answer of a watch; None if none comes in time.
@@ -181,12 +181,12 @@ class EtcdClient:
             LogError: It has ended.
         """
         try:
-            async with limited(within_s):
+            async with lenient_timeout(within_s):
                 answer = await call.answer()
         except TimeoutError:
             return None
         except CallFailed as failure:
-            raise self._judged(call.connection, failure) from failure
+            raise self._handle_failure(call.connection, failure) from failure
         if answer is None:
             raise LogUnreachable("etcd ended the watch")
         return answer
@@ -210,10 +210,10 @@ class EtcdClient:
             raise LogUnreachable("the connection to etcd is closed")
         if self._connecting is None:
             self._connecting = asyncio.ensure_future(self._connect())
-            self._connecting.add_done_callback(self._has_tried)
+            self._connecting.add_done_callback(self._on_connect_done)
         connecting = self._connecting
         # Whoever waits is told soon, while one member after the other is tried.
-        await asyncio.wait((connecting,), timeout=self._patience_s / 2)
+        await asyncio.wait((connecting,), timeout=self._timeout_s / 2)
         if not connecting.done():
             raise LogUnreachable("no member of etcd has answered yet")
         if connecting.cancelled():
@@ -222,7 +222,7 @@ class EtcdClient:
             raise type(error)(*error.args) from error
         return connecting.result()
 
-    def _has_tried(self, connecting: asyncio.Task[GrpcConnection]) -> None:
+    def _on_connect_done(self, connecting: asyncio.Task[GrpcConnection]) -> None:
         self._connecting = None
         if not connecting.cancelled() and connecting.exception() is None:
             self._connection = connecting.result()
@@ -234,18 +234,18 @@ class EtcdClient:
         for _ in range(len(self._addresses)):
             address = self._addresses[0]
             try:
-                async with limited(self._patience_s * self._slowness):
-                    return await self._greet(address)
+                async with lenient_timeout(self._timeout_s * self._timeout_factor):
+                    return await self._connect_to(address)
             except TimeoutError:
-                self._slowness = min(2 * self._slowness, SLOWNESS_MAX)
-                problems[f"{address}: no answer within {self._patience_s:g} s"] = False
+                self._timeout_factor = min(2 * self._timeout_factor, TIMEOUT_FACTOR_MAX)
+                problems[f"{address}: no answer within {self._timeout_s:g} s"] = False
             except (OSError, LogError) as error:
-                problems[f"{address}: {_why(error)}"] = self._is_refusal(error)
+                problems[f"{address}: {_describe(error)}"] = self._is_refusal(error)
             self._addresses.rotate(-1)
         kind = LogRefused if all(problems.values()) else LogUnreachable
         raise kind(f"no member of etcd will do: {'; '.join(problems)}")
 
-    async def _greet(self, address: Address) -> GrpcConnection:
+    async def _connect_to(self, address: Address) -> GrpcConnection:
         """Connect to a member, log in, and look at its release."""
         connection = await dial(address, self._tls() if address.scheme == "https" else None)
         try:
@@ -285,7 +285,7 @@ class EtcdClient:
         user, password = self._settings.user, self._settings.password
         request = METHODS[LOGIN].request(name=user, password=password)
         try:
-            answer = await self._answer(connection, LOGIN, request, self._patience_s)
+            answer = await self._call_with_timeout(connection, LOGIN, request, self._timeout_s)
             connection.token = answer.token
         except CallFailed as failure:
             if failure.message != AUTH_NOT_ENABLED:
@@ -301,7 +301,7 @@ class EtcdClient:
             if failure.code != Code.PERMISSION_DENIED:
                 raise
             release = ""
-        verdict = judge(release, has_users=bool(connection.token))
+        verdict = check_release(release, has_users=bool(connection.token))
         if verdict.refusals and not self._settings.takes_faulty:
             raise LogRefused("; ".join(verdict.refusals))
         for text in (*verdict.refusals, *verdict.warnings):
@@ -311,23 +311,23 @@ class EtcdClient:
 
     # ---------------------------------------------------------------- calls
 
-    async def _answer(
-        self, connection: GrpcConnection, path: str, message: Message, patience_s: float
+    async def _call_with_timeout(
+        self, connection: GrpcConnection, path: str, message: Message, timeout_s: float
     ) -> Message:
-        patience_s *= self._slowness
+        timeout_s *= self._timeout_factor
         try:
-            async with limited(patience_s):
+            async with lenient_timeout(timeout_s):
                 answer = await connection.call(path, message)
-            self._slowness = max(0.9 * self._slowness, 1.0)
+            self._timeout_factor = max(0.9 * self._timeout_factor, 1.0)
             return answer
         except TimeoutError:
-            self._slowness = min(2 * self._slowness, SLOWNESS_MAX)
-            text = f"no answer within {patience_s:g} s"
+            self._timeout_factor = min(2 * self._timeout_factor, TIMEOUT_FACTOR_MAX)
+            text = f"no answer within {timeout_s:g} s"
             raise CallFailed(Code.DEADLINE_EXCEEDED, text) from None
 
-    def _judged(self, connection: GrpcConnection, failure: CallFailed) -> LogError:
+    def _handle_failure(self, connection: GrpcConnection, failure: CallFailed) -> LogError:
         """Translate a failure; if it is that of the member, turn to the next one."""
-        if failure.code in _AWAY and connection is self._connection:
+        if failure.code in _MEMBER_FAILURES and connection is self._connection:
             connection.close(failure.message)
             self._connection = None
             self._addresses.rotate(-1)
@@ -336,8 +336,8 @@ class EtcdClient:
 
 def _log_error(failure: CallFailed) -> LogError:
     """Translate the status of a call."""
-    cure = _CURES.get(failure.message, "")
-    text = f"etcd: {failure.message.removeprefix('etcdserver: ')}{cure and f': {cure}'}"
+    remedy = _REMEDIES.get(failure.message, "")
+    text = f"etcd: {failure.message.removeprefix('etcdserver: ')}{remedy and f': {remedy}'}"
     if failure.message == NO_SPACE:
         return LogFull(text)
     if failure.code in _REFUSALS or "larger than max" in failure.message:
@@ -345,7 +345,7 @@ def _log_error(failure: CallFailed) -> LogError:
     return LogUnreachable(text)
 
 
-def _why(error: Exception) -> str:
+def _describe(error: Exception) -> str:
     """Say why a member can't be used."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted: {error.verify_message}"

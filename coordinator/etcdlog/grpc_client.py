@@ -62,13 +62,13 @@ class OutgoingCall:
     Attributes:
         connection: Whose call it is.
         unsent: The rest of its requests.
-        is_whole: Whether no other request follows.
+        is_unary: Whether no other request follows.
         send_window: How many bytes the server takes now.
     """
 
     def __init__(self, connection: GrpcConnection, stream: int, method: Method, window: int):
         self.unsent = bytearray()
-        self.is_whole = False
+        self.is_unary = False
         self.send_window = window
         self.connection = connection
         self._stream = stream
@@ -190,13 +190,13 @@ class GrpcConnection(asyncio.Protocol):
 
     # ---------------------------------------------------------------- calls
 
-    def begin(self, path: str, request: Message, *, is_whole: bool) -> OutgoingCall:
+    def begin(self, path: str, request: Message, *, is_unary: bool) -> OutgoingCall:
         """Begin a call.
 
         Args:
             path: Of its method, such as ``/etcdserverpb.KV/Txn``.
             request: The first request.
-            is_whole: Whether it is the only one.
+            is_unary: Whether it is the only one.
 
         Raises:
             CallFailed: The connection is closed.
@@ -209,7 +209,7 @@ class GrpcConnection(asyncio.Protocol):
         call = OutgoingCall(self, stream, METHODS[path], self._stream_window)
         data = request.SerializeToString()
         call.unsent += struct.pack(">BL", 0, len(data)) + data
-        call.is_whole = is_whole
+        call.is_unary = is_unary
         self._calls[stream] = self._unsent[stream] = call
         head = frames.frame(frames.HEADERS, frames.END_HEADERS, stream, self._request_block(path))
         self.write(head + self._sendable())
@@ -221,7 +221,7 @@ class GrpcConnection(asyncio.Protocol):
         Raises:
             CallFailed: It did not end well.
         """
-        call = self.begin(path, request, is_whole=True)
+        call = self.begin(path, request, is_unary=True)
         try:
             answer = await call.answer()
             if answer is None or await call.answer() is not None:
@@ -281,7 +281,7 @@ class GrpcConnection(asyncio.Protocol):
                 del call.unsent[:room]
                 self._send_window -= len(payload)
                 call.send_window -= len(payload)
-                is_last = call.is_whole and not call.unsent
+                is_last = call.is_unary and not call.unsent
                 flags = frames.END_STREAM if is_last else 0
                 parts.append(frames.frame(frames.DATA, flags, stream, payload))
             if not call.unsent:

@@ -41,7 +41,7 @@ READ_BYTES_MAX: Final = 4 << 20
 """How much one answer may have, unless a single batch has more."""
 OPERATIONS_MAX: Final = 100
 """How many keys are read or removed in one transaction; etcd allows 128 by default."""
-GROWN_BYTES: Final = 1 << 30
+WARN_BYTES: Final = 1 << 30
 """Half of what an etcd may hold by default."""
 SILENCE_S: Final = 2.0
 """After that long without a batch we look whether one has got lost."""
@@ -85,11 +85,11 @@ class EtcdLog:
 
     Args:
         settings: Where the etcd is, and what is ours there.
-        patience_s: How long one of its members may take for an answer.
+        timeout_s: How long one of its members may take for an answer.
     """
 
-    def __init__(self, settings: EtcdSettings, patience_s: float = PATIENCE_S) -> None:
-        self._client = EtcdClient(settings, patience_s)
+    def __init__(self, settings: EtcdSettings, timeout_s: float = PATIENCE_S) -> None:
+        self._client = EtcdClient(settings, timeout_s)
         self._keys = LogKeys(settings.prefix)
         self._last: tuple[int, bytes] = 0, b""
         """Position and key of the last batch that we know to be there."""
@@ -124,7 +124,7 @@ class EtcdLog:
 
     async def append(self, name: str, seen: int, data: bytes) -> Appended:
         """Append a batch, unless it is there or its writer is too far behind."""
-        _check_size("a batch", data, BATCH_BYTES_MAX)
+        _require_size("a batch", data, BATCH_BYTES_MAX)
         key, head = self._keys.batch(name, seen, len(data)), self._keys.head
         reached, last = self._last
         conditions = [
@@ -157,7 +157,7 @@ class EtcdLog:
             raise
         if answer.succeeded:
             position = answer.responses[0].response_put.prev_kv.version + 1
-            self._reach(position, key)
+            self._advance(position, key)
             return Appended(position, is_new=True)
         position, has_last = (_version(part.response_range) for part in answer.responses)
         if position < max(reached, seen):
@@ -171,7 +171,7 @@ class EtcdLog:
         reached, _ = self._last
         position = await self._end()
         if position < reached:
-            await self._catch_up()
+            await self._sync_member()
             position = await self._end()
             if position < reached:
                 raise _rewound(reached, position)
@@ -214,7 +214,7 @@ class EtcdLog:
 
     async def save_piece(self, snapshot: str, number: int, data: bytes) -> None:
         """Write a piece of a snapshot that does not count yet."""
-        _check_size("a piece of a snapshot", data, PIECE_BYTES_MAX)
+        _require_size("a piece of a snapshot", data, PIECE_BYTES_MAX)
         piece = {"key": self._keys.piece(snapshot, number), "value": data}
         await self._client.call("KV/Put", piece, len(data) >> 20)
 
@@ -239,7 +239,7 @@ class EtcdLog:
         place, revision = await self._current_snapshot()
         if place == new:
             return True  # An earlier try has done it.
-        pieces = await self._below(keys.pieces_of(new.name))
+        pieces = await self._list_keys(keys.pieces_of(new.name))
         if place != former or len(pieces) != new.pieces:
             return False
         conditions = [{"key": keys.current_snapshot, "target": "MOD", "mod_revision": revision}]
@@ -258,7 +258,7 @@ class EtcdLog:
         answer = await self._client.call("KV/Txn", transaction)
         if answer.succeeded:
             with suppress(LogError):
-                await self.look_at_size()
+                await self.check_size()
             return True
         return await self.snapshot() == new
 
@@ -271,20 +271,20 @@ class EtcdLog:
         own = keys.pieces_of(place.name)
         outdated = {
             piece.key.rpartition(b"/")[0] + b"/"
-            for piece in await self._below(keys.pieces)
+            for piece in await self._list_keys(keys.pieces)
             if piece.create_revision < revision
         }
         for pieces in sorted(outdated - {own}):
             await self._client.call("KV/DeleteRange", _range(pieces))
 
-    async def look_at_size(self) -> None:
+    async def check_size(self) -> None:
         """Warn if the etcd fills up with history that nobody removes: only its owner may.
 
         Raises:
             LogError: It does not tell its size, or its history was compacted since the log began.
         """
         status = await self._client.call("Maintenance/Status", {})
-        if status.dbSize >= GROWN_BYTES:
+        if status.dbSize >= WARN_BYTES:
             await self._client.call(
                 "KV/Range", {"key": self._keys.about, "revision": self._began_at}
             )
@@ -299,19 +299,19 @@ class EtcdLog:
     async def _end(self) -> int:
         return _version(await self._client.call("KV/Range", {"key": self._keys.head}))
 
-    async def _catch_up(self) -> None:
+    async def _sync_member(self) -> None:
         """Have the member that we talk to apply all that the others have confirmed.
 
         Old releases may answer a read with the past; a write, even one without effect, they order.
         """
         await self._client.call("KV/DeleteRange", {"key": self._keys.nothing})
 
-    def _reach(self, position: int, key: bytes) -> None:
+    def _advance(self, position: int, key: bytes) -> None:
         if position > self._last[0]:
             self._last = position, key
 
     def _batch(self, position: int, key: bytes, data: bytes) -> LoggedBatch:
-        self._reach(position, key)
+        self._advance(position, key)
         batch = self._keys.parse_batch(key)
         return LoggedBatch(position, batch.name, batch.seen, data)
 
@@ -340,7 +340,7 @@ class EtcdLog:
         seen = after - WINDOW
         index = await self._index_all(seen)
         if index.end < max(after, reached):
-            await self._catch_up()
+            await self._sync_member()
             index = await self._index_all(seen)
             if index.end < max(after, reached):
                 raise _rewound(max(after, reached), index.end)
@@ -395,16 +395,16 @@ class EtcdLog:
                     if answer.compact_revision:
                         return
                     raise LogUnreachable(f"etcd ended the watch: {answer.cancel_reason}")
-                batches, is_whole = self._batches_behind(after, answer)
+                batches, is_complete = self._batches_after(after, answer)
                 if batches:
                     after = batches[-1].position
                     yield batches
-                if not is_whole:
+                if not is_complete:
                     return
         finally:
             call.cancel()
 
-    def _batches_behind(self, after: int, answer: Message) -> tuple[list[LoggedBatch], bool]:
+    def _batches_after(self, after: int, answer: Message) -> tuple[list[LoggedBatch], bool]:
         """Give the new batches in an answer, and whether none is missing among them."""
         keys = self._keys
         puts = [event.kv for event in answer.events]
@@ -430,7 +430,7 @@ class EtcdLog:
         place = msgspec.json.decode(answer.kvs[0].value, type=SnapshotPlace)
         return place, answer.kvs[0].mod_revision
 
-    async def _below(self, prefix: bytes) -> list[Message]:
+    async def _list_keys(self, prefix: bytes) -> list[Message]:
         """List the keys that begin with a prefix."""
         answer = await self._client.call("KV/Range", _range(prefix) | {"keys_only": True})
         return list(answer.kvs)
@@ -450,6 +450,6 @@ def _rewound(reached: int, end: int) -> LogRewound:
     return LogRewound(f"the log in etcd ends at position {end}, and had {reached}")
 
 
-def _check_size(what: str, data: bytes, bytes_max: int) -> None:
+def _require_size(what: str, data: bytes, bytes_max: int) -> None:
     if len(data) > bytes_max:
         raise LogRefused(f"{what} has {len(data)} bytes, {bytes_max} at most")

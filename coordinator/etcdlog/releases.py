@@ -15,14 +15,14 @@ class ReleaseFault(NamedTuple):
 
     Attributes:
         effect: What may happen.
-        mended: The first patch without it, by release line; a line that is missing never had it.
-        is_grave: Whether confirmed writes may get lost in an etcd of several members.
+        fixed_in: The first patch without it, by release line; a line that is missing never had it.
+        loses_writes: Whether confirmed writes may get lost in an etcd of several members.
         needs_users: Whether it only concerns an etcd that has users.
     """
 
     effect: str
-    mended: dict[str, int]
-    is_grave: bool = False
+    fixed_in: dict[str, int]
+    loses_writes: bool = False
     needs_users: bool = False
 
 
@@ -30,7 +30,7 @@ FAULTS: Final = (
     ReleaseFault(
         "its members may hold different data after one was killed under load",
         {"3.5": 3},
-        is_grave=True,
+        loses_writes=True,
     ),
     ReleaseFault(
         "with a single member, confirmed writes may be lost when it is killed",
@@ -68,7 +68,7 @@ class ReleaseVerdict(NamedTuple):
     warnings: list[str]
 
 
-def judge(release: str, *, has_users: bool) -> ReleaseVerdict:
+def check_release(release: str, *, has_users: bool) -> ReleaseVerdict:
     """Tell what is known about a release.
 
     Args:
@@ -83,9 +83,9 @@ def judge(release: str, *, has_users: bool) -> ReleaseVerdict:
     if (major, minor) < OLDEST:
         verdict.refusals.append(f"etcd {release} is too old: 3.4 is the oldest that will do")
     for fault in FAULTS:
-        mended = fault.mended.get(f"{major}.{minor}", 0)
-        if patch < mended and (has_users or not fault.needs_users):
-            cure = "a newer line" if mended == NEVER else f"{major}.{minor}.{mended}"
-            texts = verdict.refusals if fault.is_grave else verdict.warnings
+        fixed_in = fault.fixed_in.get(f"{major}.{minor}", 0)
+        if patch < fixed_in and (has_users or not fault.needs_users):
+            cure = "a newer line" if fixed_in == NEVER else f"{major}.{minor}.{fixed_in}"
+            texts = verdict.refusals if fault.loses_writes else verdict.warnings
             texts.append(f"etcd {release}: {fault.effect}; {cure} mends it")
     return verdict

@@ -83,7 +83,7 @@ class EtcdSettings:
         try:
             context = dialling_context(self.ca_file or None)
         except OSError as error:
-            raise OSError(f"--etcd-cacert {self.ca_file}: {_why(error)}") from error
+            raise OSError(f"--etcd-cacert {self.ca_file}: {_describe(error)}") from error
         context.set_alpn_protocols(["h2"])
         if self.cert_file:
             try:
@@ -91,11 +91,11 @@ class EtcdSettings:
                     context.load_cert_chain(cert, key, _no_passphrase)
             except (OSError, ValueError) as error:
                 files = f"--etcd-cert {self.cert_file}, --etcd-key {self.key_file}"
-                raise OSError(f"{files}: {_why(error)}") from error
+                raise OSError(f"{files}: {_describe(error)}") from error
         return context
 
 
-def _why(error: Exception) -> str:
+def _describe(error: Exception) -> str:
     """Say what is wrong with a file."""
     if isinstance(error, ssl.SSLError):
         reason = str(error.reason or "").replace("_", " ").lower()

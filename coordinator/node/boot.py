@@ -14,11 +14,11 @@ from coordinator.node.membership.bootstrap import (
     Inquire,
     Origin,
     find_origin,
-    note_changed_flags,
     parse_initial_cluster,
     rejoin,
+    warn_of_changed_flags,
 )
-from coordinator.node.opened import Opened
+from coordinator.node.opened import OpenedMember
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.restore import force_new_cluster, write_batch
@@ -60,7 +60,7 @@ UNCOMMITTED_BYTES_MAX: Final = 64 << 20
 
 
 @dataclass
-class Booted(Opened):
+class Booted(OpenedMember):
     """An opened member of a Raft cluster.
 
     Attributes:
@@ -118,14 +118,14 @@ async def boot(
             directory.create_identity(member_id=origin.member_id, cluster_id=origin.cluster_id)
         identity = directory.identity
         assert identity is not None
-        noted = contents.install
-        await directory.finish_install(noted.index if noted is not None else None)
+        install = contents.install
+        await directory.finish_install(install.index if install is not None else None)
         store = await directory.open_state()
         opened.push_async_callback(store.close)
         machine = await _load(domains, store, identity)
         peers: dict[int, tuple[str, ...]] = {}
         if machine.index == 0 and _is_joiner(contents):
-            peers = dict(origin.peers) if origin else await _find_again(config, identity, inquire)
+            peers = dict(origin.peers) if origin else await _rejoin_peers(config, identity, inquire)
         elif machine.index == 0:
             origin = origin or await find_origin(config, draw, inquire)
             await _begin_group(machine, identity, origin.members, store, log, contents)
@@ -133,7 +133,7 @@ async def boot(
             await _drop_log(machine, log, contents)
         if machine.index:
             peers = membership.peer_urls(machine, identity.member_id)
-            note_changed_flags(config, machine.members.get(identity.member_id))
+            warn_of_changed_flags(config, machine.members.get(identity.member_id))
         memory = raft_storage(machine, contents)
         raw = RawNode(raft_config(config, identity.member_id, memory, machine.index, draw(64)))
         order = RaftOrder(raw, memory, incarnation=draw(63))
@@ -242,7 +242,7 @@ def _is_joiner(contents: LogContents) -> bool:
     return is_empty and contents.hard_state.term > 0
 
 
-async def _find_again(
+async def _rejoin_peers(
     config: Config, identity: MemberIdentity, inquire: Inquire | None
 ) -> dict[int, tuple[str, ...]]:
     """Give the members of a cluster that is being joined, by another start than the first.

@@ -27,7 +27,7 @@ from coordinator.replica.machine import Machine
 from coordinator_sdk.errors import NotApplied
 
 if TYPE_CHECKING:
-    from coordinator.node.opened import Opened
+    from coordinator.node.opened import OpenedMember
     from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
     from coordinator.transport.interfaces import Links
@@ -138,7 +138,7 @@ class Group(ABC):
     membership: LeaderTransfer
     leader_watch: LeaderState
 
-    def __init__(self, booted: Opened, links: Links, host: GroupHost) -> None:
+    def __init__(self, booted: OpenedMember, links: Links, host: GroupHost) -> None:
         self._host = host
         self._schedule = schedule = host.schedule
         self._replica = replica = booted.replica
@@ -237,7 +237,9 @@ class Group(ABC):
         """Whether commands other than membership changes can be proposed here without checks."""
 
     @abstractmethod
-    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
+    def request_lease_times(
+        self, leases: list[int], done: OnLeaseTimes, *, only_look: bool
+    ) -> None:
         """Renew leases or, with ``only_look``, report their remaining time."""
 
     # ------------------------------------------------------------ called by the loop

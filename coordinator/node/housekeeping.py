@@ -34,7 +34,7 @@ class HistoryRetention:
 
 BELIEVED_MS: Final = 600_000
 """How long the cluster's clock must have gone on steadily before history is judged by it."""
-LOOK_MS: Final = 1000
+SAMPLE_MS: Final = 1000
 
 
 class SteadyClock:
@@ -54,7 +54,7 @@ class SteadyClock:
         rise from one to the next."""
         self._now_ms = 0
 
-    def look(self, now_ms: int, clock_ms: int) -> None:
+    def sample(self, now_ms: int, clock_ms: int) -> None:
         """Compare the clocks; to be called often.
 
         Args:
@@ -64,7 +64,7 @@ class SteadyClock:
         offsets = self._offsets
         if not offsets:
             offsets.append((now_ms, self._begin_ms - now_ms))
-        elif now_ms < self._now_ms + LOOK_MS:
+        elif now_ms < self._now_ms + SAMPLE_MS:
             return
         self._now_ms = now_ms
         offset_ms = clock_ms - now_ms
@@ -74,15 +74,15 @@ class SteadyClock:
         while len(offsets) > 1 and offsets[0][0] < now_ms - BELIEVED_MS:
             offsets.popleft()
 
-    def time_ms(self, believed_ms: int) -> int:
+    def time_ms(self, steady_ms: int) -> int:
         """Give the cluster's time, without what its clock has gone ahead only of late.
 
         Args:
-            believed_ms: For how long it must have been ahead for that to count.
+            steady_ms: For how long it must have been ahead for that to count.
         """
         if not self._offsets:
             return self._begin_ms
-        since_ms = self._now_ms - believed_ms
+        since_ms = self._now_ms - steady_ms
         return self._now_ms + next(offset for at_ms, offset in self._offsets if at_ms >= since_ms)
 
 
@@ -116,7 +116,7 @@ class Housekeeping:
             is_leader: Whether this member leads; no other proposes anything, but all must call
                 this, to know how long the cluster's clock has gone as it does.
         """
-        self._steady.look(now_ms, self._machine.clock_ms)
+        self._steady.sample(now_ms, self._machine.clock_ms)
         if now_ms < self._next_ms or not is_leader:
             return []
         self._next_ms = now_ms + (

@@ -185,7 +185,7 @@ class Node:
             hub=self.hub,
             domains=self._domains,
             schedule=lambda: self._loop.schedule(),
-            on_machine=self._take_machine,
+            on_machine=self._switch_machine,
             on_diverged=self._refuse,
             on_failure=self._fail,
         )
@@ -212,17 +212,17 @@ class Node:
             ended.cancel()
 
     async def _join(self) -> None:
-        if await self._until_leader():
+        if await self._wait_for_leader():
             await self._publish_member()
         else:
             _log.warning("%s; serving what this member has until then", self.awaited())
             self._publishing = asyncio.create_task(self._publish_member())
 
-    async def _until_leader(self) -> bool:
+    async def _wait_for_leader(self) -> bool:
         """Wait until reads and writes work; False if that takes long and there is a state."""
         while True:
             answer: asyncio.Future[CoordinatorError | None] = _future()
-            self.read(partial(_settle, answer))
+            self.read(partial(_resolve, answer))
             while not answer.done():
                 await asyncio.wait((answer,), timeout=0.2)
                 own = self.machine.members.get(self.member_id)
@@ -283,7 +283,7 @@ class Node:
             return
         self.refusal = error
         if error is not None:
-            self._persistence.note_facts()
+            self._persistence.save_facts()
             for callback in self.on_refusal:
                 callback(error)
 
@@ -364,14 +364,14 @@ class Node:
         self._loop.schedule()
         return self.replica.propose_all(proposals)
 
-    async def execute(self, body: Any, **who: Any) -> Outcome:
+    async def execute(self, body: Any, **context: Any) -> Outcome:
         """Propose a command and wait for its outcome.
 
         Raises:
             CoordinatorError: What the command was refused with.
         """
         answer: asyncio.Future[Outcome] = _future()
-        self.propose(body, done=partial(_settle, answer), **who)
+        self.propose(body, done=partial(_resolve, answer), **context)
         outcome = await answer
         if outcome.error is not None:
             raise error_from_wire(*outcome.error)
@@ -429,7 +429,7 @@ class Node:
         if self.refusal is not None:
             done(self.refusal)
             return
-        self.group.ask_leases(leases, done, only_look=only_look)
+        self.group.request_lease_times(leases, done, only_look=only_look)
 
     def soon(self, work: Callable[[], None]) -> None:
         """Call ``work`` at the end of the turn under way, or in the next one of the event loop."""
@@ -514,13 +514,13 @@ class Node:
 
     # What the loop calls.
 
-    def _take_machine(self, machine: Machine) -> None:
+    def _switch_machine(self, machine: Machine) -> None:
         """Go over to the state machine of a snapshot."""
         machine.members_version = self.machine.members_version + 1
         machine.on_fault = _log_fault
         self.machine = machine
         self.keyspace = machine.keyspace
-        self._tell_swept()
+        self._wake_sweep_waiters()
         self._housekeeping = Housekeeping.of(machine, self.config)
         for callback in self.on_machine:
             callback()
@@ -536,17 +536,17 @@ class Node:
     def _after_apply(self) -> None:
         self._persistence.collect()
         if self._awaiting_sweep and not self.keyspace.is_sweepable:
-            self._tell_swept()
+            self._wake_sweep_waiters()
         if self.keyspace.compact_revision != self.hub.compact_revision:
             self.hub.compacted(self.keyspace.compact_revision)
         if self.hub.has_lagging:
             self.catch_up()
         self.hub.begin_turn()
 
-    def _tell_swept(self) -> None:
+    def _wake_sweep_waiters(self) -> None:
         awaiting, self._awaiting_sweep = self._awaiting_sweep, []
         for swept in awaiting:
-            _settle(swept, None)
+            _resolve(swept, None)
 
     def _tick(self) -> None:
         self._persistence.tick()
@@ -580,7 +580,7 @@ def _future() -> asyncio.Future[Any]:
     return asyncio.get_running_loop().create_future()
 
 
-def _settle(answer: asyncio.Future[Any], value: Any) -> None:
+def _resolve(answer: asyncio.Future[Any], value: Any) -> None:
     """Give an answer to whoever still waits for it."""
     if not answer.done():
         answer.set_result(value)

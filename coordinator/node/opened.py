@@ -14,7 +14,7 @@ from coordinator.storage.wal import LogWriter
 
 
 @dataclass
-class Opened:
+class OpenedMember:
     """A member whose data directory is open and whose replica has not started yet.
 
     Attributes:

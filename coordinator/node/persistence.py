@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
     from pathlib import Path
 
-    from coordinator.node.opened import Opened
+    from coordinator.node.opened import OpenedMember
     from coordinator.replica.log import ReplicaLog
     from coordinator.replica.machine import Machine
     from coordinator.storage.backup import BackupStatus
@@ -41,7 +41,7 @@ Result = TypeVar("Result")
 
 LOOK_EVERY: Final = 5_000
 """Entries between two looks at whether the log may be cut."""
-LOOK_BYTES: Final = 16 << 20
+CUT_CHECK_BYTES: Final = 16 << 20
 """The same in bytes: entries may be large."""
 LOG_BYTES_MAX: Final = 64 << 20
 """What the entries kept in memory take, and so those in the log, whatever their number."""
@@ -76,7 +76,7 @@ class Persistence:
 
     def __init__(
         self,
-        booted: Opened,
+        booted: OpenedMember,
         *,
         entries_kept: int,
         on_failure: Callable[[BaseException], None],
@@ -87,7 +87,7 @@ class Persistence:
         self._log = booted.log
         self._store = booted.store
         self._facts = booted.facts
-        self._looked_index = self._counted_index = self._machine.index
+        self._cut_checked_index = self._counted_index = self._machine.index
         self._grown_bytes = 0
         self._entries_kept = entries_kept
         self._collected_index = self._machine.index
@@ -131,7 +131,7 @@ class Persistence:
         """Hear whether the database finds space on the disk."""
         self._lacks_space = not has_space
 
-    def _tell_space(self) -> None:
+    def _log_space(self) -> None:
         if self._was_full:
             _log.warning(
                 "the disk is full: only what frees space or must go on is taken until there is "
@@ -149,15 +149,15 @@ class Persistence:
         """Hand over whatever there is."""
         if self.is_disk_full != self._was_full:
             self._was_full = not self._was_full
-            self._tell_space()
+            self._log_space()
         if self._machine.index != self._collected_index:
             self._queue_batch()
         if self._write_behind.durable_index != self._seen_durable:
             self._seen_durable = self._write_behind.durable_index
-            self._note_durable(self._seen_durable)
+            self._on_durable(self._seen_durable)
         self._machine.keyspace.log.let_go()
 
-    def note_facts(self) -> None:
+    def save_facts(self) -> None:
         """Hand over single facts that have changed without an entry."""
         self._queue_batch()
 
@@ -175,21 +175,21 @@ class Persistence:
             batch.meta["times"] = machine.keyspace.times.thinned(TIMES_MAX)
         self._write_behind.add(batch)
 
-    def _note_durable(self, durable_index: int) -> None:
+    def _on_durable(self, durable_index: int) -> None:
         """The database is durable up to an index."""
         keyspace = self._machine.keyspace
         while self._revisions and self._revisions[0][0] <= durable_index:
             keyspace.log.persisted(self._revisions.popleft()[1])
         if self._recent_log is not None and self._log is not None:
-            self._keep_log_short(self._log, self._recent_log, durable_index)
+            self._maybe_cut(self._log, self._recent_log, durable_index)
 
-    def _keep_log_short(self, log: LogWriter, recent: ReplicaLog, durable_index: int) -> None:
+    def _maybe_cut(self, log: LogWriter, recent: ReplicaLog, durable_index: int) -> None:
         """Look now and then whether the log may be cut."""
         self._count_entries(recent)
-        new_entries = durable_index - self._looked_index
-        is_long = new_entries >= LOOK_EVERY or self._grown_bytes >= LOOK_BYTES
+        new_entries = durable_index - self._cut_checked_index
+        is_long = new_entries >= LOOK_EVERY or self._grown_bytes >= CUT_CHECK_BYTES
         if is_long or not self._has_followers:
-            self._looked_index = durable_index
+            self._cut_checked_index = durable_index
             self._grown_bytes = 0
             self._cut(log, recent, durable_index)
 
@@ -348,7 +348,7 @@ class Persistence:
             store: The open database that it was loaded from.
         """
         self._machine, self._store = machine, store
-        self._collected_index = self._seen_durable = self._looked_index = machine.index
+        self._collected_index = self._seen_durable = self._cut_checked_index = machine.index
         self._revisions.clear()
         self._lacks_space = False
         self._write_behind = self._start_writing()

@@ -11,7 +11,7 @@ from coordinator.node.faults.failover import Failover
 from coordinator.node.faults.leader_watch import LeaderWatch
 from coordinator.node.faults.rebuild import Rebuild
 from coordinator.node.group import Group, MemberRemoved, MembershipEnded, ReleaseTooOld
-from coordinator.node.membership.bootstrap import goes_on_without_peers, own_peer_urls
+from coordinator.node.membership.bootstrap import may_run_without_peers, own_peer_urls
 from coordinator.node.membership.changes import Membership
 from coordinator.node.peers.exchange import OLD_RELEASE, REMOVED, Peers
 from coordinator.node.peers.forward import Forwarding
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("coordinator.node")
 
-PATIENCE_MS = 2000
+LEADER_WAIT_MS = 2000
 """How long requests wait for a leader, beside two election timeouts."""
 
 
@@ -75,16 +75,16 @@ class RaftGroup(Group):
 
     def _build_forwarding(self, draw: random.Random) -> None:
         """Build the parts that forward requests to the leader, and replace a dead leader."""
-        patience_ms = 2 * self._election_timeout_ms + PATIENCE_MS
+        timeout_ms = 2 * self._election_timeout_ms + LEADER_WAIT_MS
         self._forwarding = Forwarding(
             self._replica,
             self._outbox,
             propose=self._propose_here,
             first_call=draw.getrandbits(62),
-            patience_ms=patience_ms,
+            timeout_ms=timeout_ms,
         )
         self._keepalive = Keepalive(
-            self._replica, self._outbox, first_call=draw.getrandbits(62), patience_ms=patience_ms
+            self._replica, self._outbox, first_call=draw.getrandbits(62), timeout_ms=timeout_ms
         )
         call_later = asyncio.get_running_loop().call_later
         self._failover = Failover(self._raw, draw, call_later=call_later, schedule=self._schedule)
@@ -117,10 +117,10 @@ class RaftGroup(Group):
             is_linked=self._is_linked,
             is_receiving=lambda: self._receiver.is_busy,
             transfer_leadership=lambda: self.membership.transfer(0, lambda answer: None),
-            on_wrong=host.on_diverged,
+            on_diverged=host.on_diverged,
             election_timeout_ms=self._election_timeout_ms,
         )
-        self.comparison.on_wrong = self._rebuild.tick
+        self.comparison.on_diverged = self._rebuild.tick
 
     def _build_peers(self, host: GroupHost) -> None:
         self._peers = Peers(
@@ -157,7 +157,7 @@ class RaftGroup(Group):
         try:
             await self._network.start(self._peers)
         except CannotListenForPeers as error:
-            if not goes_on_without_peers(self._host.config, self._booted.peers):
+            if not may_run_without_peers(self._host.config, self._booted.peers):
                 raise
             _log.warning("serving alone, as no other member can connect: %s", error)
             await self._network.start(self._peers, listens=False)
@@ -271,7 +271,9 @@ class RaftGroup(Group):
             self._forwarding.submit(proposal)
         self._schedule()
 
-    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
+    def request_lease_times(
+        self, leases: list[int], done: OnLeaseTimes, *, only_look: bool
+    ) -> None:
         """Have the leader renew leases, or tell how long they live on; see `Keepalive.ask`."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)
@@ -315,5 +317,5 @@ class RaftGroup(Group):
         self._host.on_failure(kind(reason))
 
     def _match_of(self, member: int) -> int | None:
-        its = self._raw.progress.get(member)
-        return its.match if its is not None and self._replica.is_leader else None
+        progress = self._raw.progress.get(member)
+        return progress.match if progress is not None and self._replica.is_leader else None

@@ -34,24 +34,24 @@ class Upgrade:
         self._replica = replica
         self._directory = directory
         self._on_failure = on_failure
-        self._noting: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[None] | None = None
 
     def tick(self) -> None:
         """See whether the format has changed; to be called now and then."""
         format = self._replica.machine.format
-        if format > self._directory.format and self._noting is None:
-            self._noting = asyncio.create_task(self._note(format))
+        if format > self._directory.format and self._task is None:
+            self._task = asyncio.create_task(self._record(format))
 
-    async def _note(self, format: int) -> None:
+    async def _record(self, format: int) -> None:
         try:
             await self._directory.raise_format(format)
             _log.info("all members understand format %d: it is in use from now on", format)
         except Exception as error:
             self._on_failure(error)
         finally:
-            self._noting = None
+            self._task = None
 
     async def settle(self) -> None:
         """Wait until nothing is being written."""
-        if self._noting is not None:
-            await self._noting
+        if self._task is not None:
+            await self._task

@@ -22,12 +22,12 @@ def open_log(config: Config) -> PostgresLog:
         ConfigError: The settings are wrong.
         LogRefused: The driver is not installed.
     """
-    complaints = problems(config.postgres_url, config.postgres_schema)
+    errors = problems(config.postgres_url, config.postgres_schema)
     password_file = Path(config.postgres_password_file)
     if config.postgres_password_file and not password_file.is_file():
-        complaints.append(f"--postgres-password-file {password_file}: no such file")
-    if complaints:
-        raise ConfigError(complaints)
+        errors.append(f"--postgres-password-file {password_file}: no such file")
+    if errors:
+        raise ConfigError(errors)
     try:
         from coordinator.pglog.log import PostgresLog
     except ModuleNotFoundError as error:

@@ -22,20 +22,22 @@ class PostgresConnection:
 
     Args:
         server: Where it connects to.
-        greet: Called with each new connection, which is one of the driver.
+        on_connect: Called with each new connection, which is one of the driver.
     """
 
     def __init__(
-        self, server: PostgresServer, greet: Callable[[Any], Awaitable[None]] | None = None
+        self, server: PostgresServer, on_connect: Callable[[Any], Awaitable[None]] | None = None
     ) -> None:
         self._server = server
-        self._greet = greet
-        self._turn = asyncio.Lock()
+        self._on_connect = on_connect
+        self._lock = asyncio.Lock()
         self._connection: Any = None
         self._is_closed = False
         self._warning = ""
 
-    async def ask(self, query: str, *arguments: object, seconds: float = CALL_SECONDS) -> list[Any]:
+    async def fetch(
+        self, query: str, *arguments: object, seconds: float = CALL_SECONDS
+    ) -> list[Any]:
         """Run one statement, and give its rows.
 
         Args:
@@ -62,12 +64,12 @@ class PostgresConnection:
         Then the outcome is in doubt, too.
         """
         self._warning = ""
-        (row,) = await self.ask(query, *arguments, seconds=seconds)
+        (row,) = await self.fetch(query, *arguments, seconds=seconds)
         if self._warning:
             raise LogUnreachable(f"{self._server.name}: {self._warning}")
         return row
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         """End the connection at once; who waits for an answer gets `LogUnreachable`."""
         if self._connection is not None:
             self._connection.terminate()
@@ -76,21 +78,21 @@ class PostgresConnection:
     def close(self) -> None:
         """Hang up, and never connect again."""
         self._is_closed = True
-        self.hang_up()
+        self.disconnect()
 
     async def _run(self, start: Callable[[Any], Awaitable[Any]], seconds: float) -> Any:
         try:
-            async with asyncio.timeout(seconds), self._turn:
+            async with asyncio.timeout(seconds), self._lock:
                 connection = await self._connected()
                 try:
                     return await start(connection)
                 except asyncio.CancelledError:
                     # At once, so that the driver can't ask for the call to be cancelled: PostgreSQL
                     # would end its wait for the standbys, and show what these may not have.
-                    self.hang_up()
+                    self.disconnect()
                     raise
                 except Exception as error:
-                    await self._look_into(error, connection)
+                    await self._classify(error, connection)
                     raise
         except TimeoutError:
             text = f"{self._server.name} has not answered for {seconds:g} s"
@@ -105,9 +107,9 @@ class PostgresConnection:
         if self._connection is None or self._connection.is_closed():
             connection = await self._server.connect()
             try:
-                connection.add_log_listener(self._take_notice)
-                if self._greet is not None:
-                    await self._greet(connection)
+                connection.add_log_listener(self._on_notice)
+                if self._on_connect is not None:
+                    await self._on_connect(connection)
                 self._check_open()
             except BaseException:
                 connection.terminate()
@@ -119,22 +121,22 @@ class PostgresConnection:
         if self._is_closed:
             raise LogUnreachable("the log is closed")
 
-    def _take_notice(self, _connection: Any, message: Any) -> None:
+    def _on_notice(self, _connection: Any, message: Any) -> None:
         if message.severity_en == "WARNING":
             self._warning = message.message
 
-    async def _look_into(self, error: Exception, connection: Any) -> None:
+    async def _classify(self, error: Exception, connection: Any) -> None:
         """Find out what an error means that can mean several things."""
         state = state_of(error)
         if not state:
-            self.hang_up()  # It is the connection that is broken.
+            self.disconnect()  # It is the connection that is broken.
         if state in STATEMENT_LOST:
             self._server.is_pooled = self._server.loses_statements = True
-            self.hang_up()
+            self.disconnect()
             raise LogUnreachable(f"{self._server.name}: {error}") from error
         if state == READ_ONLY:
             if await connection.fetchval("SELECT pg_is_in_recovery()"):
-                self.hang_up()
+                self.disconnect()
                 raise LogUnreachable(f"{self._server.name} is a standby now") from error
             raise LogFull(
                 f"{self._server.name} takes no changes, as default_transaction_read_only is on: "

@@ -11,9 +11,9 @@ DISK_FULL: Final = "53100"
 READ_ONLY: Final = "25006"
 STATEMENT_LOST: Final = frozenset(("26000", "42P05"))
 """A prepared statement is missing, or there twice: a connection pooler changes the server."""
-BEGUN_MEANWHILE: Final = frozenset(("23505", "42P06", "42P07", "42710", "42723"))
+CREATED_CONCURRENTLY: Final = frozenset(("23505", "42P06", "42P07", "42710", "42723"))
 """Somebody else has just made what was to be made."""
-_FINAL: Final = ("0A", "22", "28", "3D", "3F", "42", "54", "XX001", "XX002")
+_PERMANENT: Final = ("0A", "22", "28", "3D", "3F", "42", "54", "XX001", "XX002")
 """Classes of errors that no repetition mends.
 
 Wrong values, credentials, names and rights, limits of the program, damaged tables.
@@ -40,7 +40,7 @@ def log_error(error: Exception, server: str) -> LogError:
     if state == DISK_FULL:
         return LogFull(text)
     # The driver raises ValueErrors for parameters of the connection that it can't use.
-    is_final = state.startswith(_FINAL) or isinstance(
+    is_permanent = state.startswith(_PERMANENT) or isinstance(
         error, ssl.SSLCertVerificationError | ValueError
     )
-    return LogRefused(text) if is_final else LogUnreachable(text)
+    return LogRefused(text) if is_permanent else LogUnreachable(text)

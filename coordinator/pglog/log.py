@@ -12,10 +12,10 @@ import msgspec
 
 from coordinator.pglog import server_settings
 from coordinator.pglog.connection import PostgresConnection
-from coordinator.pglog.errors import BEGUN_MEANWHILE, state_of
-from coordinator.pglog.news import News, Pause
+from coordinator.pglog.errors import CREATED_CONCURRENTLY, state_of
 from coordinator.pglog.server import PostgresServer, ReadPassword
-from coordinator.pglog.tables import Statements, making
+from coordinator.pglog.tables import Statements, creation_script
+from coordinator.pglog.wakeup import PollInterval, Wakeup
 from coordinator.sharedlog.ports import (
     WINDOW,
     Appended,
@@ -62,14 +62,14 @@ class PostgresLog:
         self._statements = Statements.of(schema)
         self._writer = PostgresConnection(self._server)
         self._reader = PostgresConnection(self._server)
-        self._follower = PostgresConnection(self._server, greet=self._listen)
+        self._follower = PostgresConnection(self._server, on_connect=self._listen)
         self._snapshots = PostgresConnection(self._server)
         self._cluster = 0
         self._newest = LoggedBatch(0, "", 0)
         """The last batch that was seen in the log; without it, this is not the same log."""
         self._end = 0
         """Where the log is said to end."""
-        self._news = News()
+        self._wakeup = Wakeup()
         self._own: dict[int, LoggedBatch] = {}
         """What was appended here, by position, until it is followed: then nobody has to read it."""
         self._announcing: asyncio.Task[None] | None = None
@@ -79,7 +79,7 @@ class PostgresLog:
 
     async def open(self) -> int:
         """Connect, and begin the log unless somebody has; gives the id of the cluster."""
-        (row,) = await self._snapshots.ask(server_settings.QUERY)
+        (row,) = await self._snapshots.fetch(server_settings.QUERY)
         settings = server_settings.ServerSettings(*row)
         if reasons := server_settings.refusals(settings):
             raise LogRefused(f"{self._server.name}: {'; '.join(reasons)}")
@@ -88,33 +88,35 @@ class PostgresLog:
         while not self._cluster:
             if not await self._has_tables():
                 await self._make_tables()
-            rows = await self._snapshots.ask(self._statements.cluster)
+            rows = await self._snapshots.fetch(self._statements.cluster)
             if not rows:
                 raise LogRefused(f"{self._server.name}: the table cluster is empty")
             self._cluster = rows[0]["id"]
         # It was made before anybody knew whether there is a pooler.
-        self._snapshots.hang_up()
+        self._snapshots.disconnect()
         return self._cluster
 
     async def _has_tables(self) -> bool:
         query = "SELECT FROM pg_tables WHERE schemaname = $1 AND tablename = 'cluster'"
-        return bool(await self._snapshots.ask(query, self._schema))
+        return bool(await self._snapshots.fetch(query, self._schema))
 
     async def _make_tables(self) -> None:
         query = "SELECT FROM pg_namespace WHERE nspname = $1"
-        has_schema = bool(await self._snapshots.ask(query, self._schema))
+        has_schema = bool(await self._snapshots.fetch(query, self._schema))
         cluster = secrets.randbits(62) or 1
         try:
-            await self._snapshots.run(making(self._schema, cluster, with_schema=not has_schema))
+            await self._snapshots.run(
+                creation_script(self._schema, cluster, with_schema=not has_schema)
+            )
         except LogError as error:
-            if state_of(error.__cause__ or error) not in BEGUN_MEANWHILE:
+            if state_of(error.__cause__ or error) not in CREATED_CONCURRENTLY:
                 raise
 
     async def close(self) -> None:
         """End all connections; what waits raises `LogUnreachable`."""
         for connection in (self._writer, self._reader, self._follower, self._snapshots):
             connection.close()
-        self._news.tell()
+        self._wakeup.notify()
         if self._announcing is not None:
             await asyncio.wait((self._announcing,))
 
@@ -135,32 +137,32 @@ class PostgresLog:
             raise self._rewound(seen)
         if row["is_new"]:
             batch = LoggedBatch(position, name, seen, data)
-            self._note(batch)
+            self._advance(batch)
             self._own[position] = batch
             while len(self._own) > OWN_MAX:
                 del self._own[next(iter(self._own))]
             self._announce(position)
-        self._news.tell()
+        self._wakeup.notify()
         return Appended(position, is_new=row["is_new"])
 
     async def end(self) -> int:
         """Give the last position, no older than this call: nothing acknowledged is behind it."""
         newest = self._newest
-        rows = await self._reader.ask(
+        rows = await self._reader.fetch(
             self._statements.end, self._cluster, newest.position, newest.name
         )
-        row = self._first(rows, newest, self._reader)
+        row = self._checked_first_row(rows, newest, self._reader)
         position: int = row["log_end"]
         if position > newest.position:
             self._end = max(self._end, position)
-            self._news.tell()
+            self._wakeup.notify()
         return position
 
     async def follow(self, after: int) -> AsyncIterator[list[LoggedBatch]]:
         """Give the batches behind a position as they come, until something breaks."""
-        pause = Pause()
+        pause = PollInterval()
         while True:
-            count = self._news.count
+            count = self._wakeup.count
             own = self._own.pop(after + 1, None)
             if own is not None:
                 batches, log_end = [own], max(own.position, self._end)
@@ -173,9 +175,9 @@ class PostgresLog:
                 after = batches[-1].position
                 yield batches
             if after >= log_end:
-                is_told = not self._server.is_pooled
-                seconds = pause.after(is_told=is_told, had_news=bool(batches))
-                await self._news.wait(count, seconds)
+                is_notified = not self._server.is_pooled
+                seconds = pause.after(is_notified=is_notified, had_batches=bool(batches))
+                await self._wakeup.wait(count, seconds)
 
     async def trim(self, until: int) -> None:
         """Remove the batches up to a position, but for the last ones.
@@ -191,8 +193,8 @@ class PostgresLog:
         """Give the batches behind a position, and the end of the log."""
         newest = self._newest
         proof = self._cluster, newest.position, newest.name
-        rows = await self._follower.ask(self._statements.read, *proof, after)
-        first = self._first(rows, newest, self._follower)
+        rows = await self._follower.fetch(self._statements.read, *proof, after)
+        first = self._checked_first_row(rows, newest, self._follower)
         if first["trimmed"] > after:
             raise LogTrimmed(f"the log was removed up to {first['trimmed']}")
         batches = [
@@ -203,7 +205,7 @@ class PostgresLog:
         if batches:
             if batches[-1].position - after != len(batches):
                 raise LogRefused(f"{self._server.name}: somebody has removed rows of the log")
-            self._note(batches[-1])
+            self._advance(batches[-1])
         return batches, first["log_end"]
 
     # ------------------------------------------------------------ snapshots
@@ -211,17 +213,17 @@ class PostgresLog:
     async def save_piece(self, snapshot: str, number: int, data: bytes) -> None:
         """Write a piece of a snapshot that does not count yet."""
         query = self._statements.save_piece
-        await self._snapshots.ask(query, snapshot, number, data, seconds=LONG_SECONDS)
+        await self._snapshots.fetch(query, snapshot, number, data, seconds=LONG_SECONDS)
 
     async def load_piece(self, snapshot: str, number: int) -> bytes | None:
         """Read a piece of a snapshot; None if that was removed, as another one counts now."""
         query = self._statements.load_piece
-        rows = await self._snapshots.ask(query, snapshot, number, seconds=LONG_SECONDS)
+        rows = await self._snapshots.fetch(query, snapshot, number, seconds=LONG_SECONDS)
         return rows[0]["data"] if rows else None
 
     async def snapshot(self) -> SnapshotPlace | None:
         """Tell which snapshot counts; None if there is none yet."""
-        (row,) = await self._snapshots.ask(self._statements.snapshot)
+        (row,) = await self._snapshots.fetch(self._statements.snapshot)
         place = row["snapshot_place"]
         return _decode_place(place) if place is not None else None
 
@@ -236,14 +238,16 @@ class PostgresLog:
 
     async def discard_snapshots(self) -> None:
         """Remove pieces of snapshots that were begun before the one that counts was published."""
-        await self._snapshots.ask(self._statements.discard_snapshots, seconds=LONG_SECONDS)
+        await self._snapshots.fetch(self._statements.discard_snapshots, seconds=LONG_SECONDS)
 
     # ------------------------------------------------------------ watching over it
 
-    def _first(self, rows: list[Any], newest: LoggedBatch, connection: PostgresConnection) -> Any:
+    def _checked_first_row(
+        self, rows: list[Any], newest: LoggedBatch, connection: PostgresConnection
+    ) -> Any:
         """Give the first row, which tells of the log itself, after a look at what that says."""
         if rows and rows[0]["is_standby"]:
-            connection.hang_up()
+            connection.disconnect()
             raise LogUnreachable(f"{self._server.name} is a standby now")
         if not rows or not rows[0]["is_same"]:
             raise self._rewound(newest.position)
@@ -255,7 +259,7 @@ class PostgresLog:
             "restored, or a standby without the last changes has taken over"
         )
 
-    def _note(self, batch: LoggedBatch) -> None:
+    def _advance(self, batch: LoggedBatch) -> None:
         if batch.position > self._newest.position:
             self._newest = LoggedBatch(batch.position, batch.name, batch.seen)
 
@@ -267,14 +271,16 @@ class PostgresLog:
 
     async def _listen(self, connection: Any) -> None:
         if not self._server.is_pooled:
-            await connection.add_listener(self._channel, self._hear)
-            connection.add_termination_listener(lambda _connection: self._news.tell())
+            await connection.add_listener(self._channel, self._on_notification)
+            connection.add_termination_listener(lambda _connection: self._wakeup.notify())
 
-    def _hear(self, _connection: Any, _process: int, _channel: str, position: str) -> None:
+    def _on_notification(
+        self, _connection: Any, _process: int, _channel: str, position: str
+    ) -> None:
         """Wake who follows the log, unless this tells of what is there already."""
         if position.isdecimal() and int(position) > self._newest.position:
             self._end = int(position)
-            self._news.tell()
+            self._wakeup.notify()
 
     def _announce(self, position: int) -> None:
         """Wake the other replicas.
@@ -284,10 +290,10 @@ class PostgresLog:
         """
         self._unannounced = position
         if self._announcing is None or self._announcing.done():
-            self._announcing = asyncio.create_task(self._tell_others())
+            self._announcing = asyncio.create_task(self._send_notifications())
 
-    async def _tell_others(self) -> None:
+    async def _send_notifications(self) -> None:
         with suppress(LogError):  # They look by themselves, too.
             while self._unannounced:
                 position, self._unannounced = self._unannounced, 0
-                await self._reader.ask("SELECT pg_notify($1, $2)", self._channel, str(position))
+                await self._reader.fetch("SELECT pg_notify($1, $2)", self._channel, str(position))

@@ -30,7 +30,7 @@ If not, the database was put back to an earlier state, or its standby has taken 
 last changes.
 """
 
-_MAKE: Final = """
+_CREATE: Final = """
 CREATE TABLE $schema.cluster (
     id bigint PRIMARY KEY,
     layout integer NOT NULL,
@@ -162,10 +162,10 @@ class Statements:
     @classmethod
     def of(cls, schema: str) -> Statements:
         """Give the statements for a schema."""
-        return cls(*(_placed(str(field.default), schema) for field in fields(cls)))
+        return cls(*(_expand(str(field.default), schema) for field in fields(cls)))
 
 
-def making(schema: str, cluster: int, *, with_schema: bool) -> str:
+def creation_script(schema: str, cluster: int, *, with_schema: bool) -> str:
     """Give the script that begins a log.
 
     Args:
@@ -174,10 +174,10 @@ def making(schema: str, cluster: int, *, with_schema: bool) -> str:
         with_schema: Whether to make the schema, too.
     """
     row = f"INSERT INTO $schema.cluster (id, layout) VALUES ({cluster}, {LAYOUT});"
-    return _placed(f"{'CREATE SCHEMA $schema;' if with_schema else ''}{_MAKE}{row}", schema)
+    return _expand(f"{'CREATE SCHEMA $schema;' if with_schema else ''}{_CREATE}{row}", schema)
 
 
-def _placed(text: str, schema: str) -> str:
+def _expand(text: str, schema: str) -> str:
     """Put the schema, and expressions that several statements share, into their places."""
     text = re.sub(r"\$same\((.+?), (.+?), (.+?)\)", _SAME, text).replace("$durably", DURABLY)
     return text.replace("$schema", '"' + schema.replace('"', '""') + '"')

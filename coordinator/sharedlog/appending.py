@@ -54,7 +54,7 @@ class Appending:
     @property
     def pending(self) -> int:
         """How many commands are on their way."""
-        return sum(len(own.commands) + len(own.chores) for own in self._own.values())
+        return sum(len(own.commands) + len(own.duties) for own in self._own.values())
 
     @property
     def is_idle(self) -> bool:
@@ -65,7 +65,7 @@ class Appending:
     def is_due(self) -> bool:
         """Whether `request` would give something."""
         own = self._sending
-        return own is not None and not own.is_asked and self._replica.now_ms >= own.again_ms
+        return own is not None and not own.is_in_flight and self._replica.now_ms >= own.retry_at_ms
 
     def send(self, own: OwnBatch) -> None:
         """Have a batch appended."""
@@ -76,7 +76,7 @@ class Appending:
         """Give what is to be appended now."""
         own = self._sending
         assert own is not None
-        own.is_asked = True
+        own.is_in_flight = True
         own.tries += 1
         return AppendBatch(own.name, own.seen, own.data)
 
@@ -87,7 +87,7 @@ class Appending:
         own = self._sending
         if own is None or own.name != request.name:
             return None  # It was read before the answer came, or was given up.
-        own.is_asked = False
+        own.is_in_flight = False
         if isinstance(answer, Appended):
             self._sending = None
             if answer.is_new:
@@ -100,7 +100,7 @@ class Appending:
             self._forget(own)
             self._outgoing.refuse(own, no_space())
         elif own.is_awaited:
-            own.again_ms = self._replica.now_ms + (PROBE_MS if self.is_full else RETRY_MS)
+            own.retry_at_ms = self._replica.now_ms + (PROBE_MS if self.is_full else RETRY_MS)
         else:
             self._forget(own)
             self._outgoing.give_up(own)

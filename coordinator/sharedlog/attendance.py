@@ -13,7 +13,7 @@ from coordinator.wire.command import ReplicasChange
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-KEEPER_BEAT_MS: Final = 1000
+DUTY_BEAT_MS: Final = 1000
 """Whoever does the chores writes at least so often."""
 BEAT_MS: Final = 60_000
 """All others do, so that they are known to live."""
@@ -36,9 +36,9 @@ class Attendance:
         self._member = member
         self._heard_ms: dict[int, int] = {}
         self._left: dict[int, None] = {}
-        self._looked_ms = 0
+        self._checked_ms = 0
 
-    def hear(self, member: int, now_ms: int, *, is_leaving: bool) -> None:
+    def observe(self, member: int, now_ms: int, *, is_leaving: bool) -> None:
         """Take note that a replica has written something."""
         self._heard_ms[member] = now_ms
         if is_leaving:
@@ -46,11 +46,11 @@ class Attendance:
         else:
             self._left.pop(member, None)
 
-    def is_silent(self, keeper: int, now_ms: int, lag_ms: int) -> bool:
+    def is_silent(self, duty_replica: int, now_ms: int, lag_ms: int) -> bool:
         """Whether it is time to take the chores over from a replica, or from nobody."""
-        if keeper == 0 or keeper in self._left:
+        if duty_replica == 0 or duty_replica in self._left:
             return True
-        return now_ms - self._heard_ms.setdefault(keeper, now_ms) > SILENT_MS + lag_ms
+        return now_ms - self._heard_ms.setdefault(duty_replica, now_ms) > SILENT_MS + lag_ms
 
     def successor(self) -> int:
         """Give the replica that was heard of last, beside this one; 0 if there is none."""
@@ -65,8 +65,8 @@ class Attendance:
         To be called often.
         """
         heard_ms, left = self._heard_ms, self._left
-        missed_ms = now_ms - self._looked_ms
-        self._looked_ms = now_ms
+        missed_ms = now_ms - self._checked_ms
+        self._checked_ms = now_ms
         for member in [*heard_ms, *configured]:
             if missed_ms > PAUSE_MS or member not in heard_ms:
                 heard_ms[member] = now_ms

@@ -15,7 +15,7 @@ COMMAND_BYTES_MAX: Final = BATCH_BYTES_MAX - (128 << 10)
 """What they may take together, and so the largest one: the rest is for what goes with them."""
 RENEWALS_MAX: Final = 4096
 """So many leases one batch may renew."""
-LETTER_BYTES_MAX: Final = 64 << 10
+MESSAGE_BYTES_MAX: Final = 64 << 10
 """What the letters of one batch may take together."""
 PLACE: Final = "log_place"
 """The fact of a state database that tells how far the state has read a shared log."""
@@ -32,29 +32,29 @@ class BatchContents(Struct, array_like=True):
         wall_ms: Its wall clock.
         commands: Commands that count in any case, as data of log entries.
         renewals: Leases that get their full TTL again.
-        letters: What other replicas are told; it changes no state.
-        term: The term in which ``chores``, ``endings`` and ``keeper`` count; void in any other.
-        chores: Commands of the one who does the chores.
-        keeper: Id of the replica that does them from here on, in a new term; 0 for no change.
-        judged: Up to which position the writer had applied the log when it found leases due.
-        endings: Leases whose time is over, with the command that ends each: void for a lease that
-            was renewed behind ``judged``.
+        messages: What other replicas are told; it changes no state.
+        term: The term in which ``duties``, ``expiries`` and ``duty_replica`` count; void in any other.
+        duties: Commands of the one who does the chores.
+        duty_replica: Id of the replica that does them from here on, in a new term; 0 for no change.
+        applied_position: Up to which position the writer had applied the log when it found leases due.
+        expiries: Leases whose time is over, with the command that ends each: void for a lease that
+            was renewed behind ``applied_position``.
         is_leaving: Whether the writer says goodbye. If it did the chores, a new term begins.
-        greets: Whether the writer has just begun: all others answer, so that it knows them.
+        is_hello: Whether the writer has just begun: all others answer, so that it knows them.
     """
 
     member: int
     wall_ms: int
     commands: list[bytes] = []
     renewals: list[int] = []
-    letters: list[bytes] = []
+    messages: list[bytes] = []
     term: int = 0
-    chores: list[bytes] = []
-    keeper: int = 0
-    judged: int = 0
-    endings: list[tuple[int, bytes]] = []
+    duties: list[bytes] = []
+    duty_replica: int = 0
+    applied_position: int = 0
+    expiries: list[tuple[int, bytes]] = []
     is_leaving: bool = False
-    greets: bool = False
+    is_hello: bool = False
 
 
 class LogPlace(Struct, array_like=True, frozen=True):
@@ -65,14 +65,14 @@ class LogPlace(Struct, array_like=True, frozen=True):
         index: Of the last entry up to there.
         name: That batch's name: the log must still have it there.
         term: The current term: it changes with who does the chores.
-        keeper: Who does them; 0 for nobody.
+        duty_replica: Who does them; 0 for nobody.
     """
 
     position: int = 0
     index: int = 1
     name: str = ""
     term: int = 1
-    keeper: int = 0
+    duty_replica: int = 0
 
 
 encode_batch: Final = msgspec.msgpack.Encoder().encode

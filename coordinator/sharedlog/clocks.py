@@ -19,7 +19,7 @@ timer gets its full time again."""
 QUIET_MS: Final = 1500
 """A living log is not silent for longer. What goes beyond does not count as time that has passed,
 as renewals may not have got through."""
-BELIEVED_MS: Final = 600_000
+CLOCK_VALID_MS: Final = 600_000
 """For so long the wall clock of a replica counts that has said nothing more."""
 
 
@@ -32,31 +32,31 @@ class SharedClock(LeaderClock):
     Args:
         machine: The state machine.
         on_time: Called whenever the time was told.
-        on_over: Given the command that ends a lease whose time is over, and who is to be told.
+        on_expired: Given the command that ends a lease whose time is over, and who is to be told.
 
     Attributes:
         lag_ms: So much later than others this replica ends leases and timers.
-        does_chores: Whether this replica also does what one alone has to do.
+        is_on_duty: Whether this replica also does what one alone has to do.
     """
 
     def __init__(
         self,
         machine: Machine,
         on_time: Callable[[], None],
-        on_over: Callable[[LeaseExpire, Callable[[Any], None] | None], None],
+        on_expired: Callable[[LeaseExpire, Callable[[Any], None] | None], None],
     ) -> None:
         super().__init__(machine)
         self._on_time = on_time
-        self._on_over = on_over
+        self._on_expired = on_expired
         self._heard_ms = 0
         self._awaited_ms = 0
         """When it took a word from the log to be sure that something is over."""
         self.lag_ms = 0
-        self.does_chores = False
+        self.is_on_duty = False
 
     def anew(self, machine: Machine) -> SharedClock:
         """Give such a clock for another machine."""
-        return SharedClock(machine, self._on_time, self._on_over)
+        return SharedClock(machine, self._on_time, self._on_expired)
 
     def set_time(self, now_ms: int) -> None:
         """Tell the time, often; what starts from now on is measured from it."""
@@ -68,7 +68,7 @@ class SharedClock(LeaderClock):
         super().take_office(now_ms)
         self._heard_ms = now_ms
 
-    def hear(self, now_ms: int) -> None:
+    def observe(self, now_ms: int) -> None:
         """Take note that something has come from the log."""
         silent_ms = now_ms - self._heard_ms
         self._heard_ms = now_ms
@@ -88,7 +88,7 @@ class SharedClock(LeaderClock):
         )
         return super().is_busy or is_awaited
 
-    def needs_news(self, now_ms: int) -> bool:
+    def needs_confirmation(self, now_ms: int) -> bool:
         """Whether something seems to be over, and it takes a word from the log to be sure."""
         if not self.is_running or self._is_under_way or now_ms <= self._heard_ms:
             return False
@@ -105,7 +105,7 @@ class SharedClock(LeaderClock):
             body: Any, cause: str, done: Callable[[Any], None] | None = None
         ) -> None:
             if type(body) is LeaseExpire:
-                self._on_over(body, done)
+                self._on_expired(body, done)
             else:
                 propose(body, cause, done)
 
@@ -113,7 +113,7 @@ class SharedClock(LeaderClock):
 
     def _upkeep(self) -> list[tuple[Any, str]]:
         """Give what one replica alone proposes."""
-        return super()._upkeep() if self.does_chores else []
+        return super()._upkeep() if self.is_on_duty else []
 
     def renewed(self, lease: int) -> int:
         """Start a lease anew, as its renewal is applied.
@@ -129,11 +129,11 @@ class SharedClock(LeaderClock):
             self._leases.set(lease, self._now_ms + record.ttl_ms)
         return record.ttl_ms
 
-    def is_ending(self, lease: int) -> bool:
+    def is_expiring(self, lease: int) -> bool:
         """Whether a lease was found to be over, and nothing has come in between."""
         return lease in self._expiring
 
-    def look_again(self, lease: int) -> None:
+    def recheck(self, lease: int) -> None:
         """Look at a lease again whose end did not count, or got lost."""
         if lease in self._expiring:
             del self._expiring[lease]
@@ -150,7 +150,7 @@ class WallClocks:
         self._ahead: dict[int, tuple[int, int]] = {}
         """By replica: how far its clock is ahead of this process's monotonic one, as of when."""
 
-    def hear(self, member: int, wall_ms: int, now_ms: int) -> None:
+    def observe(self, member: int, wall_ms: int, now_ms: int) -> None:
         """Take note of a replica's wall clock."""
         self._ahead[member] = (wall_ms - now_ms, now_ms)
 
@@ -160,7 +160,7 @@ class WallClocks:
             return wall_ms
         ahead = [wall_ms - now_ms]
         for member, (ahead_ms, at_ms) in list(self._ahead.items()):
-            if at_ms < now_ms - BELIEVED_MS:
+            if at_ms < now_ms - CLOCK_VALID_MS:
                 del self._ahead[member]
             elif member != own:
                 ahead.append(ahead_ms)

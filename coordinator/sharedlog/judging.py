@@ -36,16 +36,16 @@ class BatchVerdict(Struct, frozen=True):
         place: How far the log has been read with it.
         commands: Whether its commands and letters count.
         renewals: Whether its renewals count.
-        chores: Whether its chores count.
-        endings: Which of its endings count, one for each.
+        duties: Whether its chores count.
+        expiries: Which of its endings count, one for each.
         begins_term: Whether somebody else does the chores from here on.
     """
 
     place: LogPlace
     commands: bool = False
     renewals: bool = False
-    chores: bool = False
-    endings: tuple[bool, ...] = ()
+    duties: bool = False
+    expiries: tuple[bool, ...] = ()
     begins_term: bool = False
 
     def data(self, batch: BatchContents) -> list[bytes]:
@@ -57,10 +57,10 @@ class BatchVerdict(Struct, frozen=True):
         entries = [b""] if self.begins_term else []
         if self.commands:
             entries += batch.commands
-        if self.chores:
-            entries += batch.chores
-        pairs = zip(batch.endings, self.endings, strict=True) if self.endings else ()
-        return entries + [command for (_, command), counts in pairs if counts]
+        if self.duties:
+            entries += batch.duties
+        pairs = zip(batch.expiries, self.expiries, strict=True) if self.expiries else ()
+        return entries + [command for (_, command), is_valid in pairs if is_valid]
 
 
 class Judge:
@@ -124,35 +124,39 @@ class Judge:
         former, position = self.place, logged.position
         assert position == former.position + 1, (position, former.position)
         assert self.is_ready
-        _forget(self._names, position - WINDOW)
-        _forget(self._renewed, position - WINDOW)
+        _drop_until(self._names, position - WINDOW)
+        _drop_until(self._renewed, position - WINDOW)
         if position > logged.seen + WINDOW:
-            self.place = LogPlace(position, former.index, logged.name, former.term, former.keeper)
+            self.place = LogPlace(
+                position, former.index, logged.name, former.term, former.duty_replica
+            )
             return BatchVerdict(self.place)
         is_repeated = logged.name in self._names
         self._note(logged.name, batch, position)
         is_current = batch.term == former.term and not is_repeated
-        leaves = batch.is_leaving and batch.member == former.keeper
-        begins_term = is_current and (batch.keeper != 0 or leaves)
-        endings = tuple([is_current and self._is_over(lease, batch) for lease, _ in batch.endings])
-        entries = begins_term + sum(endings)
+        leaves = batch.is_leaving and batch.member == former.duty_replica
+        begins_term = is_current and (batch.duty_replica != 0 or leaves)
+        expiries = tuple(
+            [is_current and self._is_over(lease, batch) for lease, _ in batch.expiries]
+        )
+        entries = begins_term + sum(expiries)
         if not is_repeated:
             entries += len(batch.commands)
         if is_current:
-            entries += len(batch.chores)
+            entries += len(batch.duties)
         self.place = LogPlace(
             position,
             former.index + entries,
             logged.name,
             former.term + begins_term,
-            batch.keeper if begins_term else former.keeper,
+            batch.duty_replica if begins_term else former.duty_replica,
         )
-        return BatchVerdict(self.place, not is_repeated, True, is_current, endings, begins_term)
+        return BatchVerdict(self.place, not is_repeated, True, is_current, expiries, begins_term)
 
     def _is_over(self, lease: int, batch: BatchContents) -> bool:
         """Tell whether a lease has not been renewed since its time was found to be over."""
-        is_remembered = batch.judged >= self.place.position + 1 - WINDOW
-        return is_remembered and self._renewed.get(lease, 0) <= batch.judged
+        is_remembered = batch.applied_position >= self.place.position + 1 - WINDOW
+        return is_remembered and self._renewed.get(lease, 0) <= batch.applied_position
 
     def _note(self, name: str, batch: BatchContents, position: int) -> None:
         self._names.setdefault(name, position)
@@ -162,7 +166,7 @@ class Judge:
             renewed[lease] = position
 
 
-def _forget(positions: dict[Name, int], until: int) -> None:
+def _drop_until(positions: dict[Name, int], until: int) -> None:
     """Drop what has a position up to one; positions rise."""
     old = list(takewhile(lambda name: positions[name] <= until, positions))
     for name in old:

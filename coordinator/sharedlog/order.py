@@ -25,20 +25,20 @@ from coordinator.grpc.texts import TIMED_OUT
 from coordinator.replica import membership
 from coordinator.replica.effects import Effects, Proposal, superseded
 from coordinator.sharedlog.appending import AppendBatch, Appending, no_space
-from coordinator.sharedlog.attendance import BEAT_MS, KEEPER_BEAT_MS, Attendance
+from coordinator.sharedlog.attendance import BEAT_MS, DUTY_BEAT_MS, Attendance
 from coordinator.sharedlog.batch import BatchContents, LogPlace, decode_batch
 from coordinator.sharedlog.clocks import LOST_MS, SharedClock, WallClocks
+from coordinator.sharedlog.duplicate_id import DuplicateIdDetector
 from coordinator.sharedlog.judging import Judge
-from coordinator.sharedlog.namesakes import Namesakes
 from coordinator.sharedlog.outgoing import (
     BatchMaker,
-    LeaseEnding,
     OnRenewed,
     OwnBatch,
+    PendingExpiry,
     prefix_of,
 )
 from coordinator.sharedlog.ports import WINDOW, Appended, LoggedBatch, LogUnreachable
-from coordinator.sharedlog.standing import AskEnd, EndQuestion, SharedStanding
+from coordinator.sharedlog.standing import EndQuestion, GetEnd, SharedStanding
 from coordinator.wire.command import TimerFire
 from coordinator.wire.raft import ConfState, Entry, EntryType
 from coordinator_sdk.errors import InvalidRequest, OutcomeUnknown
@@ -56,13 +56,13 @@ if TYPE_CHECKING:
 
 PING_MS: Final = 1500
 """A log that has been silent for so long is asked whether it is there."""
-ATTEND_MS: Final = 2000
+REPLICAS_CHECK_MS: Final = 2000
 """How often whoever does the chores looks whether replicas have come or gone."""
 FIRST_FORMAT: Final = 5
 """Clusters on a shared log begin with this format: all releases that know such logs read it."""
 _CHANGES: Final = frozenset((*membership.CHANGES, MemberUpdate))
 
-LogRequest = AppendBatch | AskEnd
+LogRequest = AppendBatch | GetEnd
 
 
 class _UnappliedBatch(Struct):
@@ -92,27 +92,27 @@ class SharedOrder:
     Attributes:
         place: How far the applied state has read the log. Goes into the state database with it, as
             `coordinator.sharedlog.batch.facts_of` gives it, and into snapshots.
-        on_letter: Called with the id of the writer and each letter that came from another replica
+        on_message: Called with the id of the writer and each letter that came from another replica
             while this one ran.
-        on_namesake: Called when another process goes by the id of this replica, and was there
+        on_duplicate_id: Called when another process goes by the id of this replica, and was there
             before: then this one must stop, and come back under another id.
     """
 
     def __init__(self, place: LogPlace, *, member: int, writer: int, lag_ms: int) -> None:
         self.place = place
         self.standing = SharedStanding(self, member)
-        self.on_letter: Callable[[int, bytes], None] = lambda member, letter: None
-        self.on_namesake: Callable[[], None] = lambda: None
+        self.on_message: Callable[[int, bytes], None] = lambda member, message: None
+        self.on_duplicate_id: Callable[[], None] = lambda: None
         self._member = member
         self._writer = writer
         self._lag_ms = lag_ms
-        self._judge = Judge(place)
+        self._validator = Judge(place)
         self._replica: Replica
         self._outgoing: BatchMaker
         self._appending: Appending
-        self._attendance = Attendance(member)
-        self._namesakes = Namesakes(prefix_of(writer))
-        self._walls = WallClocks()
+        self._liveness = Attendance(member)
+        self._duplicates = DuplicateIdDetector(prefix_of(writer))
+        self._wall_clocks = WallClocks()
         # The own wall clock, and what the replicas agree on: now, and the time before.
         self._own_wall_ms = self._wall_ms = self._former_wall_ms = 0
         self._undated: list[BatchContents] = []
@@ -120,17 +120,17 @@ class SharedOrder:
         self._contact_ms = 0
         self._unapplied: deque[_UnappliedBatch] = deque()
         self._in_flight: dict[int, Proposal] = {}
-        self._question = EndQuestion()
+        self._end_query = EndQuestion()
         self._is_caught_up = False
-        self._kept_term = 0
+        self._duty_term = 0
         """The last term that began with this process as the one who does the chores: what its clock
         says means nothing in a term of an earlier process."""
         # Reasons to write something that nobody has asked for.
         self._wrote_ms = -BEAT_MS
-        self._is_beat_due = self._says_goodbye = self._is_leaving = self._has_greeted = False
+        self._is_beat_due = self._is_goodbye_due = self._is_leaving = self._has_sent_hello = False
         self._claimed_term = 0
         """The term in which to take over the chores; 0 for none."""
-        self._attended_ms = 0
+        self._replicas_checked_ms = 0
 
     def attach(self, replica: Replica) -> None:
         """Begin to serve a replica."""
@@ -138,7 +138,7 @@ class SharedOrder:
         replica.machine.has_shared_log = True
         self._outgoing = BatchMaker(replica, self._writer)
         self._appending = Appending(replica, self._outgoing)
-        replica.clock = SharedClock(replica.machine, self._time_told, self._lease_over)
+        replica.clock = SharedClock(replica.machine, self._on_time, self._on_lease_expired)
 
     @property
     def _clock(self) -> SharedClock:
@@ -151,29 +151,29 @@ class SharedOrder:
     @property
     def follow_after(self) -> int:
         """Behind which position to follow the log: some batches are read again, to judge others."""
-        if self._judge.is_ready:
-            return max(0, self._judge.place.position - 1)
+        if self._validator.is_ready:
+            return max(0, self._validator.place.position - 1)
         return max(0, self.place.position - WINDOW)
 
     @property
     def has_requests(self) -> bool:
         """Whether `requests` would give any."""
-        return self._question.is_due or self._appending.is_due or self._may_write
+        return self._end_query.is_due or self._appending.is_due or self._is_write_due
 
     @property
-    def _may_write(self) -> bool:
+    def _is_write_due(self) -> bool:
         """Whether it is time for the next batch."""
         if not self._is_caught_up or not self._appending.is_idle:
             return False
-        is_asked = self._is_beat_due or self._claimed_term or self._says_goodbye
-        return bool(is_asked) or self._outgoing.has_reason(self._replica.now_ms)
+        is_in_flight = self._is_beat_due or self._claimed_term or self._is_goodbye_due
+        return bool(is_in_flight) or self._outgoing.is_batch_due(self._replica.now_ms)
 
     def requests(self) -> list[LogRequest]:
         """Give what the log is to be asked now. There is one batch and one question at a time."""
         requests: list[LogRequest] = []
-        if self._question.is_due:
-            requests.append(self._question.request(self._judge.place.position))
-        if self._may_write:
+        if self._end_query.is_due:
+            requests.append(self._end_query.request(self._validator.place.position))
+        if self._is_write_due:
             self._wrote_ms = self._replica.now_ms
             self._appending.send(self._make_batch())
         if self._appending.is_due:
@@ -181,16 +181,16 @@ class SharedOrder:
         return requests
 
     def _make_batch(self) -> OwnBatch:
-        batch = BatchContents(self._member, self._own_wall_ms, greets=not self._has_greeted)
-        if self._says_goodbye:
+        batch = BatchContents(self._member, self._own_wall_ms, is_hello=not self._has_sent_hello)
+        if self._is_goodbye_due:
             batch.is_leaving = True
-            if self.does_chores:
-                batch.keeper = self._attendance.successor()
-        elif self._claimed_term == self._judge.place.term:
-            batch.keeper = self._member
-        self._is_beat_due = self._says_goodbye = False
+            if self.is_on_duty:
+                batch.duty_replica = self._liveness.successor()
+        elif self._claimed_term == self._validator.place.term:
+            batch.duty_replica = self._member
+        self._is_beat_due = self._is_goodbye_due = False
         self._claimed_term = 0
-        return self._outgoing.make(batch, self._judge.place)
+        return self._outgoing.make(batch, self._validator.place)
 
     def answer(self, request: LogRequest, answer: Appended | int | LogError) -> None:
         """Tell what came of a request: once for each, in any order.
@@ -200,26 +200,26 @@ class SharedOrder:
         Raises:
             LogRewound: The log is shorter than what has been read of it. The replica must stop.
         """
-        if isinstance(request, AskEnd):
+        if isinstance(request, GetEnd):
             assert not isinstance(answer, Appended)
-            if self._question.answer(request, answer, self._replica.now_ms):
+            if self._end_query.answer(request, answer, self._replica.now_ms):
                 self._contact_ms = self._replica.now_ms
-                self._look_for_end()
+                self._check_caught_up()
             return
         assert not isinstance(answer, int)
         logged = self._appending.answer(request, answer)
-        if logged is not None and logged.position == self._judge.next_position:
+        if logged is not None and logged.position == self._validator.next_position:
             self.take([logged])  # Nobody has written in between: no need to read the own words.
-        self._appending.has_read(self._judge.place.position)
+        self._appending.has_read(self._validator.place.position)
 
-    def _look_for_end(self) -> None:
+    def _check_caught_up(self) -> None:
         """See whether the log has been read up to where it ended when somebody asked."""
-        if self._judge.is_ready and self._question.is_reached(self._judge.place.position):
+        if self._validator.is_ready and self._end_query.is_reached(self._validator.place.position):
             if not self._is_caught_up:
                 self._is_caught_up = True
                 self._clock.take_office(self._replica.now_ms)
-                self._note_keeper()
-            self._replica.readable(self._judge.place.index)
+                self._update_duty()
+            self._replica.readable(self._validator.place.index)
 
     # ------------------------------------------------------------ what the log says
 
@@ -237,12 +237,12 @@ class SharedOrder:
         finally:
             if entries:
                 self._replica.ordered(entries, None)
-            self._note_keeper()
-        self._appending.has_read(self._judge.place.position)
-        self._look_for_end()
+            self._update_duty()
+        self._appending.has_read(self._validator.place.position)
+        self._check_caught_up()
 
     def _take(self, logged: LoggedBatch, entries: list[Entry]) -> None:
-        judge = self._judge
+        judge = self._validator
         if logged.position < judge.next_position:
             judge.check(logged)
             return
@@ -270,38 +270,38 @@ class SharedOrder:
         renewals = batch.renewals if verdict.renewals else []
         self._unapplied.append(_UnappliedBatch(verdict.place, renewals, own))
         if self._is_caught_up:
-            self._hear(logged.name, batch, verdict)
+            self._observe(logged.name, batch, verdict)
 
-    def _hear(self, name: str, batch: BatchContents, verdict: BatchVerdict) -> None:
+    def _observe(self, name: str, batch: BatchContents, verdict: BatchVerdict) -> None:
         """Take note of what a batch tells of its writer, which has just written it."""
-        is_own = self._namesakes.is_own(name)
+        is_own = self._duplicates.is_own(name)
         if is_own:
-            self._has_greeted = True
+            self._has_sent_hello = True
         else:
-            self._is_beat_due |= batch.greets and not self._is_leaving
-        is_meant = is_own or batch.member != self._member
-        if is_meant and verdict.begins_term and verdict.place.keeper == self._member:
-            self._kept_term = verdict.place.term
+            self._is_beat_due |= batch.is_hello and not self._is_leaving
+        is_trusted = is_own or batch.member != self._member
+        if is_trusted and verdict.begins_term and verdict.place.duty_replica == self._member:
+            self._duty_term = verdict.place.term
         self._undated.append(batch)
         if batch.member != self._member:
-            for letter in batch.letters if verdict.commands else ():
-                self.on_letter(batch.member, letter)
-        elif self._namesakes.hear(name, greets=batch.greets):
-            self.on_namesake()
+            for message in batch.messages if verdict.commands else ():
+                self.on_message(batch.member, message)
+        elif self._duplicates.observe(name, is_hello=batch.is_hello):
+            self.on_duplicate_id()
 
     def _await_entries(self, own: OwnBatch, verdict: BatchVerdict, index: int) -> None:
         """Note which proposals become which entries, from an index on."""
         awaiting = list(own.commands)
-        if verdict.chores:
-            awaiting += own.chores
+        if verdict.duties:
+            awaiting += own.duties
         else:
-            for proposal in own.chores:
+            for proposal in own.duties:
                 self._replica.refuse(proposal, superseded())
-        for ending, counts in zip(own.endings, verdict.endings, strict=True):
-            if counts:
-                awaiting.append(ending.proposal)
-            elif ending.proposal.done is not None:
-                self._replica.answer(ending.proposal.done, None)
+        for expiry, is_valid in zip(own.expiries, verdict.expiries, strict=True):
+            if is_valid:
+                awaiting.append(expiry.proposal)
+            elif expiry.proposal.done is not None:
+                self._replica.answer(expiry.proposal.done, None)
         for at, proposal in enumerate(awaiting, index):
             if proposal.done is not None:
                 self._in_flight[at] = proposal
@@ -321,15 +321,15 @@ class SharedOrder:
                 continue
             for renewal in batch.own.renewals:
                 self._replica.answer(renewal.done, [ttls_ms[lease] for lease in renewal.leases])
-            for ending in batch.own.endings:
-                clock.look_again(ending.lease)  # If it lives on.
+            for expiry in batch.own.expiries:
+                clock.recheck(expiry.lease)  # If it lives on.
 
     # ------------------------------------------------------------ time, and who is there
 
     @property
     def read_place(self) -> LogPlace:
         """How far the log has been read; not all of that is applied."""
-        return self._judge.place
+        return self._validator.place
 
     @property
     def silent_ms(self) -> int:
@@ -347,57 +347,59 @@ class SharedOrder:
         return self._appending.is_full
 
     @property
-    def does_chores(self) -> bool:
+    def is_on_duty(self) -> bool:
         """Whether this replica does what one alone has to do."""
-        return self._is_caught_up and self._judge.place.term == self._kept_term
+        return self._is_caught_up and self._validator.place.term == self._duty_term
 
-    def _note_keeper(self) -> None:
-        does_chores = self.does_chores and not self._is_leaving
-        self._replica.is_leader = self._clock.does_chores = does_chores
-        self._clock.lag_ms = 0 if does_chores else self._lag_ms
+    def _update_duty(self) -> None:
+        is_on_duty = self.is_on_duty and not self._is_leaving
+        self._replica.is_leader = self._clock.is_on_duty = is_on_duty
+        self._clock.lag_ms = 0 if is_on_duty else self._lag_ms
 
-    def _time_told(self) -> None:
+    def _on_time(self) -> None:
         """Take note of what was read since the time was told last, and correct the wall clock."""
         replica = self._replica
         now_ms, self._own_wall_ms = replica.now_ms, replica.wall_ms
         if self._undated:
             undated, self._undated = self._undated, []
             for batch in undated:
-                self._attendance.hear(batch.member, now_ms, is_leaving=batch.is_leaving)
-                self._walls.hear(batch.member, batch.wall_ms, now_ms)
-            self._clock.hear(now_ms)
+                self._liveness.observe(batch.member, now_ms, is_leaving=batch.is_leaving)
+                self._wall_clocks.observe(batch.member, batch.wall_ms, now_ms)
+            self._clock.observe(now_ms)
             self._contact_ms = now_ms
         self._former_wall_ms = self._wall_ms
-        self._wall_ms = self._walls.time_ms(self._member, replica.wall_ms, now_ms)
+        self._wall_ms = self._wall_clocks.time_ms(self._member, replica.wall_ms, now_ms)
         replica.wall_ms = self._wall_ms
 
-    def _lease_over(self, body: LeaseExpire, done: Callable[[Any], None] | None) -> None:
+    def _on_lease_expired(self, body: LeaseExpire, done: Callable[[Any], None] | None) -> None:
         proposal = Proposal(body, done, cause="expired", since_ms=self._replica.now_ms)
-        self._outgoing.endings.append(LeaseEnding(proposal, self.place.position))
+        self._outgoing.expiries.append(PendingExpiry(proposal, self.place.position))
 
     def tick(self) -> None:
         """See whether there is a reason to write, or to ask."""
         now_ms = self._replica.now_ms
         if not self._is_caught_up or self.silent_ms > PING_MS:
-            self._question.ask(now_ms)
+            self._end_query.ask(now_ms)
         if not self._is_caught_up or self._is_leaving:
             return
-        beat_ms = KEEPER_BEAT_MS if self.does_chores or self.is_full else BEAT_MS
-        self._is_beat_due |= now_ms - self._wrote_ms >= beat_ms or self._clock.needs_news(now_ms)
-        if self.does_chores:
-            self._attend(now_ms)
-        elif self.silent_ms <= PING_MS and not self._question.is_open:
+        beat_ms = DUTY_BEAT_MS if self.is_on_duty or self.is_full else BEAT_MS
+        self._is_beat_due |= now_ms - self._wrote_ms >= beat_ms or self._clock.needs_confirmation(
+            now_ms
+        )
+        if self.is_on_duty:
+            self._update_replicas(now_ms)
+        elif self.silent_ms <= PING_MS and not self._end_query.is_open:
             # It is not this replica that has heard nothing.
-            place = self._judge.place
-            is_own = place.keeper == self._member  # Of an earlier process.
-            if is_own or self._attendance.is_silent(place.keeper, now_ms, self._lag_ms):
+            place = self._validator.place
+            is_own = place.duty_replica == self._member  # Of an earlier process.
+            if is_own or self._liveness.is_silent(place.duty_replica, now_ms, self._lag_ms):
                 self._claimed_term = place.term
 
-    def _attend(self, now_ms: int) -> None:
+    def _update_replicas(self, now_ms: int) -> None:
         """Tell the cluster who has come and who has gone."""
-        if now_ms >= self._attended_ms + ATTEND_MS:
-            self._attended_ms = now_ms
-            change = self._attendance.change(self._replica.machine.conf_state.voters, now_ms)
+        if now_ms >= self._replicas_checked_ms + REPLICAS_CHECK_MS:
+            self._replicas_checked_ms = now_ms
+            change = self._liveness.change(self._replica.machine.conf_state.voters, now_ms)
             if change is not None:
                 self._replica.propose_internal(change, "replicas")
 
@@ -412,14 +414,14 @@ class SharedOrder:
         now_ms = self._replica.now_ms
         return [self._clock.remaining_ms(lease, now_ms) for lease in leases]
 
-    def say(self, letter: bytes) -> None:
+    def broadcast(self, message: bytes) -> None:
         """Have all other replicas told something that changes no state, with the next batch."""
-        self._outgoing.say(letter)
+        self._outgoing.broadcast(message)
 
     def leave(self) -> None:
         """Leave the chores to another replica; done when `pending` is 0, or soon after."""
-        self._is_leaving = self._says_goodbye = True
-        self._note_keeper()
+        self._is_leaving = self._is_goodbye_due = True
+        self._update_duty()
 
     def restart(self, place: LogPlace) -> None:
         """Go on behind a snapshot, as the log was trimmed above this replica's state.
@@ -432,13 +434,13 @@ class SharedOrder:
         unapplied, self._unapplied = self._unapplied, deque()
         for batch in unapplied:
             if batch.own is not None:
-                batch.own.commands, batch.own.chores = [], []  # They are known by their entries.
+                batch.own.commands, batch.own.duties = [], []  # They are known by their entries.
                 self._outgoing.give_up(batch.own)
         self._undated.clear()
-        self._question.reset()
+        self._end_query.reset()
         self._is_caught_up = self._replica.is_leader = False
         self.place = place
-        self._judge = Judge(place)
+        self._validator = Judge(place)
 
     # ------------------------------------------------------------ what the replica asks
 
@@ -450,17 +452,17 @@ class SharedOrder:
             elif self.is_full:
                 self._replica.refuse(proposal, no_space())
             elif proposal.cause and type(proposal.body) is not TimerFire:
-                self._add_chore(proposal)
+                self._add_duty(proposal)
             else:
                 self._outgoing.add(proposal)
         return []
 
-    def _add_chore(self, proposal: Proposal) -> None:
+    def _add_duty(self, proposal: Proposal) -> None:
         """Take what one replica alone proposes, unless it is later than it is by now."""
         if self._replica.wall_ms < self._former_wall_ms:
             self._replica.refuse(proposal, superseded())
         else:
-            self._outgoing.add_chore(proposal)
+            self._outgoing.add_duty(proposal)
 
     def _refuse_change(self, proposal: Proposal) -> None:
         """Refuse a change of the members: first of all to those who may not make any."""
@@ -475,7 +477,7 @@ class SharedOrder:
 
     def ask_read_index(self) -> bool:
         """Ask for the end of the log, unless a question is on its way."""
-        return self._question.ask(self._replica.now_ms)
+        return self._end_query.ask(self._replica.now_ms)
 
     def turn(self) -> Effects:
         """Do what follows from what was applied; there is nothing to store or to send."""
@@ -488,7 +490,7 @@ class SharedOrder:
     @property
     def pending(self) -> int:
         """How many proposals of this replica wait for their entry."""
-        farewell = self._says_goodbye + len(self._appending) if self._is_leaving else 0
+        farewell = self._is_goodbye_due + len(self._appending) if self._is_leaving else 0
         on_their_way = len(self._outgoing) + self._appending.pending
         return len(self._in_flight) + on_their_way + farewell
 
@@ -530,7 +532,7 @@ class SharedOrder:
             if not proposal.client:
                 del self._in_flight[index]
                 self._replica.refuse(proposal, OutcomeUnknown(TIMED_OUT))
-        self._outgoing.give_up_since(oldest_ms)
+        self._outgoing.refuse_overdue(oldest_ms)
         self._appending.give_up(oldest_ms)
 
     def apply_change(self, entry: Entry) -> Applied:

@@ -20,7 +20,7 @@ from coordinator.replica.replica import QUEUE_MAX
 from coordinator.sharedlog.batch import (
     COMMAND_BYTES_MAX,
     COMMANDS_MAX,
-    LETTER_BYTES_MAX,
+    MESSAGE_BYTES_MAX,
     RENEWALS_MAX,
     BatchContents,
     encode_batch,
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 RENEW_EVERY_MS: Final = 50
 """Renewals alone are reason for a batch at most so often."""
 ENCODED_AT_ONCE: Final = 64
-LETTERS_MAX: Final = 1000
+MESSAGES_MAX: Final = 1000
 """So many letters may wait; the oldest give way."""
 
 OnRenewed = Callable[["list[int] | CoordinatorError"], None]
@@ -57,11 +57,11 @@ class LeaseRenewal(Struct, gc=False):
     since_ms: int
 
 
-class LeaseEnding(Struct, gc=False):
+class PendingExpiry(Struct, gc=False):
     """The end of a lease whose time is over, and up to where the log was applied by then."""
 
     proposal: Proposal
-    judged: int
+    applied_position: int
 
     @property
     def lease(self) -> int:
@@ -74,9 +74,9 @@ class OwnBatch(Struct):
     """A batch of this replica, from when it was made until it lies in the log.
 
     Attributes:
-        again_ms: When it may be sent again.
+        retry_at_ms: When it may be sent again.
         tries: How often it has been sent.
-        is_asked: Whether the last try has not been answered.
+        is_in_flight: Whether the last try has not been answered.
     """
 
     name: str
@@ -84,20 +84,20 @@ class OwnBatch(Struct):
     since_ms: int
     data: bytes = b""
     commands: list[Proposal] = []
-    chores: list[Proposal] = []
-    endings: list[LeaseEnding] = []
+    duties: list[Proposal] = []
+    expiries: list[PendingExpiry] = []
     renewals: list[LeaseRenewal] = []
-    again_ms: int = 0
+    retry_at_ms: int = 0
     tries: int = 0
-    is_asked: bool = False
+    is_in_flight: bool = False
 
     @property
     def is_awaited(self) -> bool:
         """Whether somebody waits for what it holds, so that it has to be sent again."""
-        return bool(self.commands or self.chores or self.renewals)
+        return bool(self.commands or self.duties or self.renewals)
 
 
-class _Parts:
+class _SplitRenewal:
     """Joins the answers to the parts of one renewal; the first error is that of the whole."""
 
     def __init__(self, count: int, done: OnRenewed) -> None:
@@ -138,11 +138,11 @@ class BatchMaker:
         self._count = 0
         self._renewed_ms = -RENEW_EVERY_MS
         self.commands: list[Proposal] = []
-        self.chores: list[tuple[Proposal, bytes]] = []
+        self.duties: list[tuple[Proposal, bytes]] = []
         """With their data, stamped when they were proposed: some tell what time it is."""
-        self.endings: list[LeaseEnding] = []
+        self.expiries: list[PendingExpiry] = []
         self.renewals: list[LeaseRenewal] = []
-        self.letters: list[bytes] = []
+        self.messages: list[bytes] = []
 
     @property
     def _clock(self) -> SharedClock:
@@ -151,15 +151,15 @@ class BatchMaker:
         return clock
 
     def __len__(self) -> int:
-        return len(self.commands) + len(self.chores) + len(self.endings) + len(self.renewals)
+        return len(self.commands) + len(self.duties) + len(self.expiries) + len(self.renewals)
 
-    def has_reason(self, now_ms: int) -> bool:
+    def is_batch_due(self, now_ms: int) -> bool:
         """Whether there is enough for a batch."""
         return bool(
             self.commands
-            or self.endings
-            or self.chores
-            or self.letters
+            or self.expiries
+            or self.duties
+            or self.messages
             or (self.renewals and now_ms - self._renewed_ms >= RENEW_EVERY_MS)
         )
 
@@ -170,19 +170,19 @@ class BatchMaker:
         else:
             self.commands.append(proposal)
 
-    def add_chore(self, proposal: Proposal) -> None:
+    def add_duty(self, proposal: Proposal) -> None:
         """Take what one replica alone proposes, stamped with the time of now."""
         payload = self._replica.encode(proposal)
         if len(payload) > COMMAND_BYTES_MAX:
             self._replica.refuse(proposal, _too_large(len(payload)))
         else:
-            self.chores.append((proposal, payload))
+            self.duties.append((proposal, payload))
 
     def renew(self, leases: list[int], done: OnRenewed) -> None:
         """Take a renewal; one of very many leases goes in several batches, if need be."""
         starts = range(0, len(leases), RENEWALS_MAX)
         if len(starts) > 1:
-            parts = _Parts(len(starts), done)
+            parts = _SplitRenewal(len(starts), done)
             for number, start in enumerate(starts):
                 self.renew(leases[start : start + RENEWALS_MAX], partial(parts.take, number))
         elif len(self.renewals) >= QUEUE_MAX:
@@ -190,11 +190,11 @@ class BatchMaker:
         else:
             self.renewals.append(LeaseRenewal(leases, done, self._replica.now_ms))
 
-    def say(self, letter: bytes) -> None:
+    def broadcast(self, message: bytes) -> None:
         """Take a letter to all other replicas."""
-        assert len(letter) <= LETTER_BYTES_MAX, len(letter)
-        self.letters.append(letter)
-        del self.letters[:-LETTERS_MAX]
+        assert len(message) <= MESSAGE_BYTES_MAX, len(message)
+        self.messages.append(message)
+        del self.messages[:-MESSAGES_MAX]
 
     # ------------------------------------------------------------ batches
 
@@ -209,40 +209,42 @@ class BatchMaker:
         self._count += 1
         own = OwnBatch(f"{prefix_of(self._writer)}{self._count:x}", seen.position, now_ms)
         batch.term = seen.term
-        if self.endings:
-            self._put_endings(batch, own)
+        if self.expiries:
+            self._put_expiries(batch, own)
         else:
             self._put_commands(batch, own)
             self._put_renewals(batch, own)
-        self._put_letters(batch)
+        self._put_messages(batch)
         own.data = encode_batch(batch)
         return own
 
-    def _put_endings(self, batch: BatchContents, own: OwnBatch) -> None:
+    def _put_expiries(self, batch: BatchContents, own: OwnBatch) -> None:
         replica, clock = self._replica, self._clock
-        endings, self.endings = self.endings, []
-        for ending in endings:
+        expiries, self.expiries = self.expiries, []
+        for expiry in expiries:
             # What has been renewed since is not over any more.
-            if clock.is_ending(ending.lease):
-                own.endings.append(ending)
-            elif ending.proposal.done is not None:
-                replica.answer(ending.proposal.done, None)
-        payloads = replica.encode_all([ending.proposal for ending in own.endings])
-        batch.endings = [
-            (ending.lease, data) for ending, data in zip(own.endings, payloads, strict=True)
+            if clock.is_expiring(expiry.lease):
+                own.expiries.append(expiry)
+            elif expiry.proposal.done is not None:
+                replica.answer(expiry.proposal.done, None)
+        payloads = replica.encode_all([expiry.proposal for expiry in own.expiries])
+        batch.expiries = [
+            (expiry.lease, data) for expiry, data in zip(own.expiries, payloads, strict=True)
         ]
-        batch.judged = min([ending.judged for ending in own.endings], default=0)
+        batch.applied_position = min(
+            [expiry.applied_position for expiry in own.expiries], default=0
+        )
 
     def _put_commands(self, batch: BatchContents, own: OwnBatch) -> None:
         room = COMMAND_BYTES_MAX
-        for _, payload in self.chores:
+        for _, payload in self.duties:
             room -= len(payload)
             if room < 0:
                 break
-            batch.chores.append(payload)
-        count = len(batch.chores)
-        own.chores = [proposal for proposal, _ in self.chores[:count]]
-        del self.chores[:count]
+            batch.duties.append(payload)
+        count = len(batch.duties)
+        own.duties = [proposal for proposal, _ in self.duties[:count]]
+        del self.duties[:count]
         own.commands, batch.commands = self._encode(room)
 
     def _encode(self, room: int) -> tuple[list[Proposal], list[bytes]]:
@@ -282,14 +284,14 @@ class BatchMaker:
             own.renewals, self.renewals = self.renewals[:count], self.renewals[count:]
             batch.renewals = list(leases)
 
-    def _put_letters(self, batch: BatchContents) -> None:
+    def _put_messages(self, batch: BatchContents) -> None:
         size = count = 0
-        for letter in self.letters:
-            size += len(letter)
-            if size > LETTER_BYTES_MAX:
+        for message in self.messages:
+            size += len(message)
+            if size > MESSAGE_BYTES_MAX:
                 break
             count += 1
-        batch.letters, self.letters = self.letters[:count], self.letters[count:]
+        batch.messages, self.messages = self.messages[:count], self.messages[count:]
 
     # ------------------------------------------------------------ what comes to nothing
 
@@ -297,46 +299,46 @@ class BatchMaker:
         """Let wait again what is certainly not in the log, and never will be."""
         self.commands[:0] = own.commands
         self.renewals[:0] = own.renewals
-        for proposal in own.chores:  # They come due again.
-            self._replica.refuse(proposal, _lost())
-        self._drop_endings(own)
+        for proposal in own.duties:  # They come due again.
+            self._replica.refuse(proposal, _unreachable())
+        self._drop_expiries(own)
 
     def give_up(self, own: OwnBatch) -> None:
         """Answer those who wait for a batch of which nobody knows whether it is in the log.
 
         It is not sent again, so what is in doubt does not happen any later than it was asked for.
         """
-        for proposal in own.commands + own.chores:
+        for proposal in own.commands + own.duties:
             proposal.in_doubt = True
             self._replica.refuse(proposal, too_late(proposal), is_final=False)
         for renewal in own.renewals:
-            self._replica.answer(renewal.done, _lost())
-        self._drop_endings(own)
+            self._replica.answer(renewal.done, _unreachable())
+        self._drop_expiries(own)
 
     def refuse(self, own: OwnBatch, error: CoordinatorError) -> None:
         """Refuse what is certainly not in the log, because it can't be written."""
-        for proposal in own.commands + own.chores:
+        for proposal in own.commands + own.duties:
             self._replica.refuse(proposal, error)
         for renewal in own.renewals:
             self._replica.answer(renewal.done, error)
-        self._drop_endings(own)
+        self._drop_expiries(own)
 
-    def _drop_endings(self, own: OwnBatch) -> None:
-        for ending in own.endings:
-            self._clock.look_again(ending.lease)
-            if ending.proposal.done is not None:
-                self._replica.answer(ending.proposal.done, None)
+    def _drop_expiries(self, own: OwnBatch) -> None:
+        for expiry in own.expiries:
+            self._clock.recheck(expiry.lease)
+            if expiry.proposal.done is not None:
+                self._replica.answer(expiry.proposal.done, None)
 
-    def give_up_since(self, oldest_ms: int) -> None:
+    def refuse_overdue(self, oldest_ms: int) -> None:
         """Refuse what has waited for its batch since before a moment."""
         late = list(takewhile(lambda proposal: proposal.since_ms < oldest_ms, self.commands))
         del self.commands[: len(late)]
         for proposal in late:
-            self._replica.refuse(proposal, _lost(), is_final=False)
+            self._replica.refuse(proposal, _unreachable(), is_final=False)
         late_renewals = list(takewhile(lambda each: each.since_ms < oldest_ms, self.renewals))
         del self.renewals[: len(late_renewals)]
         for renewal in late_renewals:
-            self._replica.answer(renewal.done, _lost())
+            self._replica.answer(renewal.done, _unreachable())
 
     def doubt_since(self, own: OwnBatch, oldest_ms: int) -> None:
         """Answer those who have waited for a batch that is on its way since before a moment.
@@ -351,10 +353,10 @@ class BatchMaker:
         if late:
             own.renewals = [each for each in own.renewals if each.since_ms >= oldest_ms]
             for renewal in late:
-                self._replica.answer(renewal.done, _lost())
+                self._replica.answer(renewal.done, _unreachable())
 
 
-def _lost() -> Unavailable:
+def _unreachable() -> Unavailable:
     return Unavailable("the log can't be reached at the moment; try again")
 
 

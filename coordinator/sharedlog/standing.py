@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from coordinator.sharedlog.ports import LogError
 
 
-class AskEnd(Struct, frozen=True):
+class GetEnd(Struct, frozen=True):
     """A question for the end of the log: `SharedLog.end`.
 
     Attributes:
@@ -33,7 +33,7 @@ class EndQuestion:
 
     def __init__(self) -> None:
         self._count = 0
-        self._sent: AskEnd | None = None
+        self._in_flight: GetEnd | None = None
         self._end: int | None = None
         self._after_ms = 0
         self.is_due = False
@@ -42,37 +42,37 @@ class EndQuestion:
     @property
     def is_open(self) -> bool:
         """Whether a question has been sent and is not answered."""
-        return self._sent is not None
+        return self._in_flight is not None
 
     def ask(self, now_ms: int) -> bool:
         """Ask, unless a question is on its way, or has just failed."""
-        if self._sent is not None or now_ms < self._after_ms:
+        if self._in_flight is not None or now_ms < self._after_ms:
             return False
         self.is_due = True
         return True
 
-    def request(self, read: int) -> AskEnd:
+    def request(self, read: int) -> GetEnd:
         """Give the question to send now."""
         self.is_due = False
         self._count += 1
-        self._sent = AskEnd(self._count, read)
-        return self._sent
+        self._in_flight = GetEnd(self._count, read)
+        return self._in_flight
 
-    def answer(self, question: AskEnd, answer: int | LogError, now_ms: int) -> bool:
+    def answer(self, query: GetEnd, answer: int | LogError, now_ms: int) -> bool:
         """Take in an answer; False if there is none.
 
         Raises:
             LogRewound: The log is shorter than what was read of it.
         """
-        if question is not self._sent:
+        if query is not self._in_flight:
             return False
         if not isinstance(answer, int):
-            self._sent = None
+            self._in_flight = None
             self._after_ms = now_ms + RETRY_MS
             return False
-        if answer < question.read:
+        if answer < query.read:
             raise LogRewound(
-                f"the log ends at batch {answer}, and this replica has read batch {question.read}: "
+                f"the log ends at batch {answer}, and this replica has read batch {query.read}: "
                 "its system was put back to an earlier state"
             )
         self._end = answer
@@ -87,7 +87,7 @@ class EndQuestion:
 
     def reset(self) -> None:
         """Forget what was asked."""
-        self._end = self._sent = None
+        self._end = self._in_flight = None
 
 
 class SharedStanding:

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator
 import grpc
 import pytest
 
-from coordinator.etcdlog.client import limited
+from coordinator.etcdlog.client import lenient_timeout
 from coordinator.etcdlog.log import EtcdLog
 from coordinator.etcdlog.settings import EtcdSettings
 from coordinator.grpc.texts import COMPACTED, NO_SPACE
@@ -32,9 +32,9 @@ Status = grpc.StatusCode
 
 
 @contextlib.asynccontextmanager
-async def log_on(*urls: str, patience_s: float = 20.0, **settings: str) -> AsyncIterator[EtcdLog]:
+async def log_on(*urls: str, timeout_s: float = 20.0, **settings: str) -> AsyncIterator[EtcdLog]:
     """Give a log on an etcd of these members, not opened yet."""
-    log = EtcdLog(EtcdSettings(urls, "/log/", **settings), patience_s)  # type: ignore[arg-type]
+    log = EtcdLog(EtcdSettings(urls, "/log/", **settings), timeout_s)  # type: ignore[arg-type]
     try:
         yield log
     finally:
@@ -68,7 +68,7 @@ async def test_the_next_member_is_asked(member: Running) -> None:
     async with listening() as silent, listening(b"HTTP/1.1 400 Bad Request\r\n\r\n") as web:
         for _ in range(4):  # It begins at any of them.
             gone = f"http://127.0.0.1:{free_port()}"
-            async with log_on(gone, silent, good, web, patience_s=0.5) as log:
+            async with log_on(gone, silent, good, web, timeout_s=0.5) as log:
                 assert await insist(log.open)
 
 
@@ -96,7 +96,7 @@ async def test_a_member_that_falls_silent_is_left(member: Running) -> None:
     proxies = [Proxy(f"http://127.0.0.1:{member.port}") for _ in "ab"]
     for proxy in proxies:
         await proxy.start()
-    async with log_on(*(proxy.url for proxy in proxies), patience_s=1.0) as log:
+    async with log_on(*(proxy.url for proxy in proxies), timeout_s=1.0) as log:
         await insist(log.open)
         assert (await insist(log.append, "a", 0, b"1")).position == 1
         for proxy in proxies:
@@ -115,7 +115,7 @@ async def test_a_member_that_falls_silent_is_left(member: Running) -> None:
 
 async def test_a_slow_etcd_is_of_use() -> None:
     """An etcd that always takes longer than it should is given more time, and gets things done."""
-    async with scripted() as etcd, log_on(etcd.url, patience_s=0.2) as log:
+    async with scripted() as etcd, log_on(etcd.url, timeout_s=0.2) as log:
         etcd.delay_s = 0.3
         assert await insist(log.end) == 0
 
@@ -193,13 +193,13 @@ async def test_faults_are_warned_of(caplog: pytest.LogCaptureFixture) -> None:
 async def test_history_that_nobody_removes(caplog: pytest.LogCaptureFixture) -> None:
     """Operators are warned of a large etcd that was never compacted, and of no other."""
     async with scripted() as etcd, log_on(etcd.url) as log:
-        await log.look_at_size()
+        await log.check_size()
         etcd.size = 3 << 30
         etcd.failures["KV/Range"] = [(Status.OUT_OF_RANGE, COMPACTED)]
         with pytest.raises(LogError, match="compacted"):
-            await log.look_at_size()
+            await log.check_size()
         assert caplog.messages == []
-        await log.look_at_size()
+        await log.check_size()
     (warning,) = caplog.messages
     assert warning.startswith("etcd has 3072 MiB")
 
@@ -225,7 +225,7 @@ async def test_a_busy_replica_blames_nobody() -> None:
     arrived = asyncio.Event()
     with ours, theirs:
         loop.add_reader(ours, arrived.set)
-        async with limited(0.01):
+        async with lenient_timeout(0.01):
             theirs.send(b"x")
             time.sleep(0.05)  # noqa: ASYNC251 - this is what it is about
             await arrived.wait()

@@ -2,13 +2,13 @@
 
 import pytest
 
-from coordinator.etcdlog.releases import judge
+from coordinator.etcdlog.releases import check_release
 
 
 @pytest.mark.parametrize("release", ["3.5.0", "3.5.2", "3.3.27", "2.3.8"])
 def test_releases_that_lose_writes_are_refused(release: str):
     """Members of 3.5.0 to 3.5.2 may differ, and what is older than 3.4 lacks what we need."""
-    (reason,) = judge(release, has_users=False).refusals
+    (reason,) = check_release(release, has_users=False).refusals
     assert release in reason
 
 
@@ -17,12 +17,12 @@ def test_releases_that_lose_writes_are_refused(release: str):
 )
 def test_nothing_is_said_about_sound_releases(release: str):
     """The newest of each line pass, and so does what can't be judged."""
-    assert judge(release, has_users=True) == ([], [])
+    assert check_release(release, has_users=True) == ([], [])
 
 
 def test_warnings_say_what_mends_them():
     """Each fault of a release is named with the first one that has it no more."""
-    verdict = judge("3.5.22", has_users=True)
+    verdict = check_release("3.5.22", has_users=True)
     assert verdict.refusals == []
     cures = [warning.rpartition("; ")[2] for warning in verdict.warnings]
     assert cures == [f"3.5.{patch} mends it" for patch in (23, 28, 33)]
@@ -30,6 +30,6 @@ def test_warnings_say_what_mends_them():
 
 def test_rights_only_matter_to_those_who_log_in():
     """A fault of users' rights is no matter in an etcd without users; 3.4 never loses it."""
-    assert judge("3.4.45", has_users=False).warnings == []
-    (warning,) = judge("3.4.45", has_users=True).warnings
+    assert check_release("3.4.45", has_users=False).warnings == []
+    (warning,) = check_release("3.4.45", has_users=True).warnings
     assert "a newer line mends it" in warning

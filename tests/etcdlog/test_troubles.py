@@ -50,9 +50,9 @@ async def log(server: EtcdServer) -> AsyncIterator[EtcdLog]:
     await made.close()
 
 
-def log_in(server: EtcdServer, patience_s: float = 20.0) -> EtcdLog:
+def log_in(server: EtcdServer, timeout_s: float = 20.0) -> EtcdLog:
     """Give a log in an etcd, not opened yet."""
-    return EtcdLog(EtcdSettings((server.url,), "/log/", takes_faulty=True), patience_s)
+    return EtcdLog(EtcdSettings((server.url,), "/log/", takes_faulty=True), timeout_s)
 
 
 async def compact(server: EtcdServer) -> None:
@@ -191,7 +191,7 @@ async def test_a_restart(server: EtcdServer, log: EtcdLog) -> None:
 
 async def test_a_pause(server: EtcdServer) -> None:
     """An etcd that stands still is noticed, and a write that was under way counts once."""
-    log = log_in(server, patience_s=0.5)
+    log = log_in(server, timeout_s=0.5)
     await insist(log.open)
     await insist(log.append, "a", 0, b"1")
     server.pause()

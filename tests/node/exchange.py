@@ -73,10 +73,10 @@ class Exchange(Replicas):
                 outbox,
                 propose=self._proposing(member),
                 first_call=member * 1000,
-                patience_ms=PATIENCE_MS,
+                timeout_ms=PATIENCE_MS,
             )
             self.keepalives[member] = Keepalive(
-                replica, outbox, first_call=member * 1000, patience_ms=PATIENCE_MS
+                replica, outbox, first_call=member * 1000, timeout_ms=PATIENCE_MS
             )
         self.settle()
 

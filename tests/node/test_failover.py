@@ -8,10 +8,10 @@ from collections.abc import Callable
 import pytest
 
 from coordinator.node.faults.failover import (
-    AGAIN_MS,
-    FIRST_MS,
+    FIRST_DELAY_MS,
+    RETRY_DELAY_MS,
+    SPLIT_VOTE_TRIES_MAX,
     TRIES_MAX,
-    UNDECIDED_TRIES_MAX,
     Failover,
 )
 from tests.node.replicas import Replicas
@@ -62,7 +62,7 @@ def test_a_dead_leader_is_replaced_without_waiting():
     raw_of(group.by_id[3]).forget_leader()
     failover.process_died(1)
     assert group.by_id[2].standing.lead == 0
-    assert FIRST_MS[0] <= timers.run() <= FIRST_MS[1]
+    assert FIRST_DELAY_MS[0] <= timers.run() <= FIRST_DELAY_MS[1]
     group.settle()
     assert group.by_id[2].is_leader
     timers.run()
@@ -110,7 +110,7 @@ def test_it_tries_again_for_a_while():
         delays.append(timers.run())
         group.settle()
     assert len(delays) == TRIES_MAX
-    assert all(AGAIN_MS[0] <= delay <= AGAIN_MS[1] for delay in delays[1:])
+    assert all(RETRY_DELAY_MS[0] <= delay <= RETRY_DELAY_MS[1] for delay in delays[1:])
     assert timers.turns == 1 + TRIES_MAX
     assert group.by_id[2].standing.term == 2, "pre-votes raise no term"
 
@@ -178,8 +178,8 @@ def test_a_candidate_whom_nobody_elected_tries_again_soon():
     group.settle()
     for now_ms in (100, 200):
         failover.tick(now_ms, 1000)
-    for _ in range(UNDECIDED_TRIES_MAX):
-        assert AGAIN_MS[0] <= timers.run() <= AGAIN_MS[1]
+    for _ in range(SPLIT_VOTE_TRIES_MAX):
+        assert RETRY_DELAY_MS[0] <= timers.run() <= RETRY_DELAY_MS[1]
         failover.tick(300, 1000)
     assert not timers.due
     failover.tick(1100, 1000)
@@ -201,7 +201,7 @@ def test_a_silent_leader_is_replaced_after_one_timeout():
             raw_of(group.by_id[follower]).tick()
         failover.tick(100 * (tick + 1), 1000)
     assert raw.lead == 0
-    assert timers.run() <= FIRST_MS[1]
+    assert timers.run() <= FIRST_DELAY_MS[1]
     group.settle()
     assert group.by_id[2].is_leader
 

@@ -206,7 +206,7 @@ def test_a_command_that_arrives_late():
     """A leader does not propose what lay in a link, or waited for it, for too long; the clocks of
     members need not agree."""
     group = registered()
-    group.forwardings[2].told_clock(1, group.now_ms + 5_000_000)
+    group.forwardings[2].note_clock(1, group.now_ms + 5_000_000)
     group.loses = lambda *_: True
     group.submit(2, PUT, client=5, sequence=1)
     [late] = group.carried
@@ -347,8 +347,8 @@ def test_waiting_commands_are_bounded(monkeypatch):
 
 def test_what_is_remembered_of_others_is_bounded(monkeypatch):
     """A leader remembers a bounded number of calls without a request id."""
-    monkeypatch.setattr(forward, "TAKEN_MAX", 3)
+    monkeypatch.setattr(forward, "SEEN_CALLS_MAX", 3)
     group = Exchange()
     for _ in range(10):
         assert code(group.submit(2, PUT)) == ""
-    assert len(group.forwardings[1]._taken) == 3
+    assert len(group.forwardings[1]._seen_calls) == 3

@@ -296,7 +296,7 @@ async def test_snapshot_the_core_does_not_want_is_removed(target: Target):
     await finishing
     await target.turn()
     assert state_of(target.machine) == before
-    assert target.installation._installed is None
+    assert target.installation._offered is None
     assert not await target.booted.directory.finish_install(leader.machine.index)
     await install(target, leader)
     assert state_of(target.machine) == state_of(leader.machine)
@@ -350,7 +350,7 @@ async def test_later_snapshot_takes_the_place_of_one_coming_in(target: Target):
     target.scheduled.clear()
     finishing = asyncio.ensure_future(second.finish())
     await target.scheduled.wait()
-    assert target.installation._installed is not None
+    assert target.installation._offered is not None
     with pytest.raises(StorageError, match="being installed"):
         target.receiver.open(LEADER, target.head())
     await target.turn()
@@ -370,7 +370,7 @@ async def test_interrupted_transfer_leaves_room_for_the_next(target: Target):
     finishing = await target.receive(chunks)
     finishing.cancel()
     await asyncio.wait([finishing])
-    assert target.installation._installed is not None
+    assert target.installation._offered is not None
     await target.turn()
     assert state_of(target.machine) == state_of(leader.machine)
 

@@ -130,7 +130,7 @@ def test_lost_answers_are_asked_for_again():
         group.loses = lambda sender, to, thing, kind=kind: type(thing) is kind  # type: ignore[misc]
         answers = group.ask(2, LEASE)
         group.loses = lambda *_: False
-        group.tick(keepalive.AGAIN_MS // TICK_MS)
+        group.tick(keepalive.RESEND_MS // TICK_MS)
         assert answers == []
         group.tick(2)
         assert answers == [[TTL_MS]]

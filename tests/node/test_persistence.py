@@ -87,7 +87,7 @@ async def test_the_log_in_memory_is_bounded_by_bytes(
 ):
     """However few and large the entries are, those kept take no more than so many bytes; those that
     a member will need after its snapshot stay longer, but not without a bound either."""
-    monkeypatch.setattr(persistence, "LOOK_BYTES", 4_000)
+    monkeypatch.setattr(persistence, "CUT_CHECK_BYTES", 4_000)
     monkeypatch.setattr(persistence, "LOG_BYTES_MAX", 20_000)
     monkeypatch.setattr(persistence, "PINNED_BYTES_MAX", 50_000)
     monkeypatch.setattr(persistence.Persistence, "_has_followers", True)

@@ -120,7 +120,7 @@ async def test_a_crash_while_it_is_replaced(
     wrong."""
     target, leader = await follower_of(tmp_path / "first", kind)
     target.machine.distrust()
-    target.persistence.note_facts()
+    target.persistence.save_facts()
     await target.persistence.flush()
     owner = target.booted.directory if step in ("finish_install", "open_state") else None
     with monkeypatch.context() as patch:

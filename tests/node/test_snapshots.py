@@ -183,7 +183,7 @@ async def test_log_is_kept_for_a_snapshot_in_flight(
 ):
     """While a snapshot is under way the log is not cut past it, and for a while after."""
     monkeypatch.setattr(persistence_module, "LOOK_EVERY", 1)
-    monkeypatch.setattr(transfer, "LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(transfer, "POLL_SECONDS", 0.0)
     network, done = Network(), asyncio.get_running_loop().create_future()
     network.hold(5)
     match = {5: 0}
@@ -215,13 +215,13 @@ async def test_log_is_kept_for_a_snapshot_in_flight(
 
 async def test_kept_log_is_let_go_of(source: Target, monkeypatch: pytest.MonkeyPatch):
     """Nothing is kept for a member that does not move for long, nor once this one is deposed."""
-    monkeypatch.setattr(transfer, "LOOK_SECONDS", 0.0)
-    monkeypatch.setattr(transfer, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(transfer, "POLL_SECONDS", 0.0)
+    monkeypatch.setattr(transfer, "STALL_SECONDS", 0.0)
     await put(source, 2000)
     match = {5: 1}
     sender = sender_of(source, Network(), match=match)
     for patience in (0.0, 3600.0):
-        monkeypatch.setattr(transfer, "PATIENCE_SECONDS", patience)
+        monkeypatch.setattr(transfer, "STALL_SECONDS", patience)
         done = asyncio.get_running_loop().create_future()
         sender.send(request(source, 5), done.set_result)
         assert await done

@@ -11,7 +11,7 @@ from pathlib import Path
 import asyncpg
 import pytest
 
-from coordinator.pglog import news, open_log
+from coordinator.pglog import open_log, wakeup
 from coordinator.sharedlog.ports import LogFull, LogRefused, LogRewound, LogUnreachable
 from coordinator.tls.folder import CertificateFolder, CertificateRequest
 from tests.pglog.conftest import MakeLog
@@ -52,7 +52,7 @@ async def test_all_lies_in_one_schema(make_log: MakeLog, postgres: LocalPostgres
 
 async def test_other_replicas_are_woken(make_log: MakeLog, monkeypatch: pytest.MonkeyPatch) -> None:
     """A batch reaches those who follow without their asking for it."""
-    monkeypatch.setattr(news, "LISTENING_SECONDS", 3600.0)
+    monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 3600.0)
     writer, reader = make_log(), make_log()
     await writer.open()
     await reader.open()
@@ -68,7 +68,7 @@ async def test_own_batches_wait_for_nobody(
     make_log: MakeLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What a replica has appended in a row reaches its own follower at once, in order."""
-    monkeypatch.setattr(news, "LISTENING_SECONDS", 3600.0)
+    monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 3600.0)
     log = make_log()
     await log.open()
     for position in range(1, 6):
@@ -84,7 +84,7 @@ async def test_a_lost_notification_loses_no_batch(
     make_log: MakeLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Who follows looks from time to time, whatever he is told."""
-    monkeypatch.setattr(news, "LISTENING_SECONDS", 0.01)
+    monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 0.01)
     writer, reader = make_log(), make_log()
     monkeypatch.setattr(writer, "_announce", lambda position: None)
     await writer.open()

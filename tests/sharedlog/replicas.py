@@ -159,7 +159,7 @@ class Cluster:
                 replica.settle()
 
     @property
-    def keeper(self) -> HandReplica:
+    def duty_replica(self) -> HandReplica:
         """Who does the chores."""
         return next(each for each in self.replicas if each.replica.is_leader)
 

@@ -25,10 +25,10 @@ def drawn_log(rng: random.Random) -> list[tuple[LoggedBatch, BatchContents]]:
         batch = BatchContents(rng.randrange(3), 0, [b"command"] * rng.randrange(3))
         batch.renewals = rng.sample(range(6), rng.randrange(3))
         batch.term = position // 10 + rng.randrange(2)
-        batch.chores = [b"chore"] * rng.randrange(2)
-        batch.keeper = rng.choice((0, 0, 0, 1, 2))
-        batch.judged = max(0, position - rng.randrange(1, WINDOW + 3))
-        batch.endings = [(lease, b"end") for lease in rng.sample(range(6), rng.randrange(4))]
+        batch.duties = [b"chore"] * rng.randrange(2)
+        batch.duty_replica = rng.choice((0, 0, 0, 1, 2))
+        batch.applied_position = max(0, position - rng.randrange(1, WINDOW + 3))
+        batch.expiries = [(lease, b"end") for lease in rng.sample(range(6), rng.randrange(4))]
         batch.is_leaving = rng.random() < 0.1
         log.append((LoggedBatch(position, f"{position}", seen), batch))
     return log

@@ -12,7 +12,7 @@ from coordinator.replica.entry import granted_at
 from coordinator.sharedlog import attendance, order, ports
 from coordinator.sharedlog.batch import (
     COMMAND_BYTES_MAX,
-    LETTER_BYTES_MAX,
+    MESSAGE_BYTES_MAX,
     BatchContents,
     LogPlace,
     encode_batch,
@@ -189,7 +189,7 @@ def test_no_batch_is_larger_than_a_log_takes():
     answers: list[Any] = []
     leases = [*range(1 << 62, (1 << 62) + 9999), 9]
     replica.order.renew(leases, answers.append)
-    replica.order.say(bytes(LETTER_BYTES_MAX))
+    replica.order.broadcast(bytes(MESSAGE_BYTES_MAX))
     overhead = len(replica.replica.encode(Proposal(PUT, None)))
     largest = replica.propose(Put(b"key", bytes(COMMAND_BYTES_MAX - overhead)))
     cluster.advance(500)
@@ -232,15 +232,17 @@ def test_who_wakes_up_ends_no_lease_that_was_renewed():
     sleeper, other = cluster.replicas
     sleeper.execute(LeaseGrant(1000, 9))
     cluster.advance(300)
-    judged = sleeper.order.place.position
+    applied_position = sleeper.order.place.position
     assert other.renew(9) == 1000
     expire = sleeper.replica.encode_all([_expiry(sleeper, 9)])[0]
-    batch = BatchContents(1, 0, term=other.order.place.term, judged=judged, endings=[(9, expire)])
-    cluster.system.append("late", judged, encode_batch(batch))
+    batch = BatchContents(
+        1, 0, term=other.order.place.term, applied_position=applied_position, expiries=[(9, expire)]
+    )
+    cluster.system.append("late", applied_position, encode_batch(batch))
     cluster.advance(300)
     assert other.machine.keyspace.leases.get(9) is not None
-    batch.judged = cluster.system.end
-    cluster.system.append("right", batch.judged, encode_batch(batch))
+    batch.applied_position = cluster.system.end
+    cluster.system.append("right", batch.applied_position, encode_batch(batch))
     cluster.advance(TICK_MS)
     assert other.machine.keyspace.leases.get(9) is None
     assert len(cluster.chains) == 1
@@ -284,9 +286,9 @@ def test_an_outage_gives_every_lease_its_full_time():
 def test_leases_end_without_whoever_does_the_chores():
     """When that replica is gone, the others end what is over, with no time to take over."""
     cluster = Cluster(3)
-    other = next(each for each in cluster.replicas if each is not cluster.keeper)
+    other = next(each for each in cluster.replicas if each is not cluster.duty_replica)
     other.execute(LeaseGrant(1000, 9))
-    cluster.asleep.append(cluster.keeper)
+    cluster.asleep.append(cluster.duty_replica)
     cluster.advance(1000 + LAG_MS + 3 * TICK_MS)
     assert other.machine.keyspace.leases.get(9) is None
 
@@ -298,7 +300,7 @@ def test_one_replica_does_the_chores():
     """One at a time; another one takes over once that is silent, in a new term."""
     cluster = Cluster(3)
     assert [each.replica.is_leader for each in cluster.replicas].count(True) == 1
-    former, term = cluster.keeper, cluster.replicas[0].replica.standing.term
+    former, term = cluster.duty_replica, cluster.replicas[0].replica.standing.term
     for _ in range(5):
         former.execute(PUT)
     cluster.asleep.append(former)
@@ -320,7 +322,7 @@ def test_one_replica_does_the_chores():
 def test_who_leaves_hands_the_chores_over():
     """A replica that stops in good order leaves nobody waiting."""
     cluster = Cluster(3)
-    former = cluster.keeper
+    former = cluster.duty_replica
     former.order.leave()
     former.settle()
     assert former.order.pending == 0
@@ -344,9 +346,9 @@ def test_the_cluster_knows_its_replicas(monkeypatch: pytest.MonkeyPatch):
     cluster.advance(5000)
     assert list(one.machine.conf_state.voters) == [1, 2]
     assert not one.machine.members
-    cluster.asleep.append(two if cluster.keeper is one else one)
+    cluster.asleep.append(two if cluster.duty_replica is one else one)
     cluster.advance(8000)
-    assert len(cluster.keeper.machine.conf_state.voters) == 1
+    assert len(cluster.duty_replica.machine.conf_state.voters) == 1
 
 
 def test_the_format_is_that_of_the_oldest_replica():
@@ -376,9 +378,9 @@ def test_letters_reach_the_others():
         heard.append((own, member, letter))
 
     for each in cluster.replicas:
-        each.order.on_letter = partial(hear, each.member)
+        each.order.on_message = partial(hear, each.member)
     index = cluster.replicas[0].machine.index
-    cluster.replicas[0].order.say(b"hello")
+    cluster.replicas[0].order.broadcast(b"hello")
     cluster.advance(TICK_MS)
     assert heard == [(2, 1, b"hello"), (3, 1, b"hello")]
     assert cluster.replicas[0].machine.index == index

@@ -38,12 +38,12 @@ BUSY_ENTRIES: Final = 2000
 """So many entries after the last one, the next comparison does not wait: few chains are kept."""
 IDLE_MS: Final = 10_000
 """Pause while none are."""
-PATIENCE_MS: Final = 5000
+REPLY_TIMEOUT_MS: Final = 5000
 """How long members that can be reached may take to tell their chain, until states are tied."""
 COMPARES_SINCE: Final = 2
 """Format of the first release whose members compare."""
 CORRUPT: Final = "CORRUPT"
-_ANYWAY: Final[frozenset[type[Any]]] = frozenset(
+_ALLOWED_IN_TIE: Final[frozenset[type[Any]]] = frozenset(
     (*membership.CHANGES, AlarmSet, ClientRegister, MemberPublish, MemberUpdate)
 )
 """What is taken even while states are tied: it ends that, or lets people look."""
@@ -64,7 +64,7 @@ class Comparison:
         sound: Members that had the state of the majority the last time that one was seen.
         index: The newest entry after which this member had the state of the majority.
         times_wrong: How often this member has left service because it had not.
-        on_wrong: Called once this member's state is known not to be that of the majority: from
+        on_diverged: Called once this member's state is known not to be that of the majority: from
             then on nobody may be answered.
     """
 
@@ -84,21 +84,21 @@ class Comparison:
         self._table = ChainTable(self._own)
         self._compared_index = 0
         self._due_ms = 0
-        self._parted: tuple[int, int] | None = None
+        self._split: tuple[int, int] | None = None
         """Where states differ and no majority is known yet: the entry, and since when."""
         self._alarms_due_ms = 0
         self._alarmed: dict[int, int] = {}
         """Members with an alarm, and the applied index when this member first saw it."""
-        self._judged = 0
+        self._majority_index = 0
         """The newest entry after which the state of the majority was known."""
         self._reported_members: tuple[int, ...] = ()
-        self._aside: dict[int, None] = {}
+        self._out_of_service: dict[int, None] = {}
         """Members that know themselves that their state is wrong."""
         self.wrong: dict[int, Difference] = {}
         self.tie: Difference | None = None
         self.sound: tuple[int, ...] = ()
         self.index = self.times_wrong = 0
-        self.on_wrong: Callable[[], None] = lambda: None
+        self.on_diverged: Callable[[], None] = lambda: None
 
     @property
     def _machine(self) -> Machine:
@@ -124,13 +124,13 @@ class Comparison:
     def restart(self) -> None:
         """Begin anew, because another state has taken the place of this member's."""
         self._table.clear()
-        self._parted = self.tie = None
+        self._split = self.tie = None
         self.wrong.clear()
-        self._compared_index = self._due_ms = self._judged = self.index = 0
+        self._compared_index = self._due_ms = self._majority_index = self.index = 0
 
     def refusal(self, body: Any) -> CoordinatorError | None:
         """Say why a command must not be proposed while states are tied; None if it may."""
-        if self.tie is None or type(body) in _ANYWAY:
+        if self.tie is None or type(body) in _ALLOWED_IN_TIE:
             return None
         return Unavailable(
             f"the states of the members differ {self.tie}, and none has a majority: an operator "
@@ -143,18 +143,18 @@ class Comparison:
         """Compare if it is time to, and follow up the differences that are known."""
         now_ms, applied = self._replica.now_ms, self._machine.index
         for index in self._table.awaited(applied):
-            self._tell(index)
-            self._judge(index)
+            self._send_chain(index)
+            self._evaluate(index)
         moved = applied - self._compared_index
         if now_ms >= self._due_ms + (0 if moved else IDLE_MS - BUSY_MS) or moved >= BUSY_ENTRIES:
             self._due_ms = now_ms + BUSY_MS
             self._compared_index = applied
-            self._tell(applied, asks=True)
-        if self._parted is not None:
-            self._judge(self._parted[0])  # Others may have been removed, or gone.
+            self._send_chain(applied, asks=True)
+        if self._split is not None:
+            self._evaluate(self._split[0])  # Others may have been removed, or gone.
         if self._machine.differs_from:
             self._locate()
-        self._follow_up()
+        self._update_wrong()
         if self._replica.is_leader and now_ms >= self._alarms_due_ms:
             self._alarms_due_ms = now_ms + BUSY_MS
             self._set_alarms()
@@ -163,20 +163,20 @@ class Comparison:
         """Take in the hash chain of another member."""
         self._table.tell(member, report.index, report.chain)
         if report.is_wrong:
-            self._aside[member] = None
+            self._out_of_service[member] = None
         else:
-            self._aside.pop(member, None)
+            self._out_of_service.pop(member, None)
         if report.index >= self._compared_index:
             # Somebody else has named an entry: that will do for everybody.
             self._compared_index = report.index
             self._due_ms = self._replica.now_ms + BUSY_MS
         if not self._table.knows(self._own, report.index):
-            self._tell(report.index)
+            self._send_chain(report.index)
         elif report.asks:
-            self._tell(report.index, (member,))
-        self._judge(report.index)
+            self._send_chain(report.index, (member,))
+        self._evaluate(report.index)
 
-    def _tell(self, index: int, to: Iterable[int] = (), *, asks: bool = False) -> None:
+    def _send_chain(self, index: int, to: Iterable[int] = (), *, asks: bool = False) -> None:
         """Tell some, or everybody, the chain after an entry, if it is applied and not long ago."""
         chain = self._machine.chain_at(index)
         if chain is None:
@@ -190,70 +190,70 @@ class Comparison:
 
     # ------------------------------------------------------------ judging
 
-    def _judge(self, index: int) -> None:
+    def _evaluate(self, index: int) -> None:
         if not (self._table.knows(self._own, index) or self._machine.differs_from):
             return
         verdict = self._table.judge(index, self._voters)
         if verdict.sound:
-            self._judge_by_majority(verdict)
+            self._apply_verdict(verdict)
         elif verdict.parted:
-            self._weigh(index)
+            self._check_tie(index)
 
-    def _judge_by_majority(self, verdict: Verdict) -> None:
+    def _apply_verdict(self, verdict: Verdict) -> None:
         index = verdict.entry
-        if self._parted is not None and index >= self._parted[0]:
-            self._parted = self.tie = None
-        if index >= self._judged:
-            self._judged, self.sound = index, verdict.sound
+        if self._split is not None and index >= self._split[0]:
+            self._split = self.tie = None
+        if index >= self._majority_index:
+            self._majority_index, self.sound = index, verdict.sound
         if self._own in verdict.sound:
             self.index = max(self.index, index)
             for member in verdict.wrong:
                 difference = self._table.difference((member,))
-                is_there = member in membership.configured(self._machine.conf_state)
-                if difference is not None and is_there:
+                is_member = member in membership.configured(self._machine.conf_state)
+                if difference is not None and is_member:
                     self.wrong.setdefault(member, difference)
             return
         self._locate()
 
     def _locate(self) -> None:
         """Find out from which entry on this member's state is wrong."""
-        difference = self._narrow(self.sound)
+        difference = self._bisect(self.sound)
         if difference is not None:
             first = self._machine.differs_from
             self._machine.differs_from = min(first, difference.first) if first else difference.first
             if not first:
-                self.on_wrong()
+                self.on_diverged()
 
-    def _weigh(self, index: int) -> None:
+    def _check_tie(self, index: int) -> None:
         """Check whether some state can still get a majority, or all are tied.
 
         There is nothing to be found out where a later majority is known, or where all members that
         differ from this one are known to be wrong.
         """
         voters, now_ms = self._voters, self._replica.now_ms
-        excluded = {self._own: None, **self.wrong, **self._aside}
+        excluded = {self._own: None, **self.wrong, **self._out_of_service}
         others = [voter for voter in voters if voter not in excluded]
-        if self._machine.differs_from or index < self._judged:
+        if self._machine.differs_from or index < self._majority_index:
             return
         if self._table.difference(others) is None:
-            self._parted = self.tie = None
+            self._split = self.tie = None
             return
         members = self._machine.members
-        difference = self._narrow(others)
-        if self._parted is None:
-            self._parted = (index, now_ms)
+        difference = self._bisect(others)
+        if self._split is None:
+            self._split = (index, now_ms)
             _log.warning("states of members differ %s; looking for a majority", difference)
         awaited = [
             voter
             for voter in others
             if not self._table.knows(voter, index) and self._is_linked(voter)
         ]
-        if awaited and now_ms < self._parted[1] + PATIENCE_MS:
+        if awaited and now_ms < self._split[1] + REPLY_TIMEOUT_MS:
             return
-        is_whole = all(
+        all_compare = all(
             voter in members and members[voter].format >= COMPARES_SINCE for voter in voters
         )
-        if not is_whole or difference is None:
+        if not all_compare or difference is None:
             return
         before, self.tie = self.tie, difference
         if before is None:
@@ -263,7 +263,7 @@ class Comparison:
                 difference,
             )
 
-    def _narrow(self, others: Collection[int]) -> Difference | None:
+    def _bisect(self, others: Collection[int]) -> Difference | None:
         """Say where this member parts from others, and look for the very entry.
 
         What is asked about lies between the last entry that was the same and the first that was
@@ -275,10 +275,10 @@ class Comparison:
         low = max(difference.same, self._machine.first_chain - 1)
         middle = (low + difference.first) // 2
         if middle > low and not self._table.knows(self._own, middle):
-            self._tell(middle, asks=True)
+            self._send_chain(middle, asks=True)
         return difference
 
-    def _follow_up(self) -> None:
+    def _update_wrong(self) -> None:
         """Learn more of members that differ: where exactly they part, or that they do no more."""
         for member, reported in tuple(self.wrong.items()):
             difference = self._table.difference((member,))

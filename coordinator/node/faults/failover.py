@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from coordinator.raft import RawNode
 
 _CANDIDATES: Final = (StateType.CANDIDATE, StateType.PRE_CANDIDATE)
-FIRST_MS: Final = (0, 50)
+FIRST_DELAY_MS: Final = (0, 50)
 """Shortest and longest delay before this member stands for election."""
-AGAIN_MS: Final = (50, 150)
+RETRY_DELAY_MS: Final = (50, 150)
 """The same before it stands again."""
 TRIES_MAX: Final = 10
 """How often it stands when a leader has died; after that, the election timeout has come anyway."""
-UNDECIDED_TRIES_MAX: Final = 3
+SPLIT_VOTE_TRIES_MAX: Final = 3
 """How often it stands again when nobody was elected: most likely two stood at the same time."""
 
 
@@ -53,7 +53,7 @@ class Failover:
         self._call_later = call_later
         self._schedule = schedule
         self._tries = 0
-        self._rests_until_ms = 0
+        self._next_retry_ms = 0
         self.is_stopped = False
 
     def process_died(self, member: int) -> None:
@@ -66,7 +66,7 @@ class Failover:
         is_idle = not self._tries
         self._tries = TRIES_MAX
         if is_idle:
-            self._stand_after(FIRST_MS)
+            self._campaign_after(FIRST_DELAY_MS)
 
     def tick(self, now_ms: int, election_timeout_ms: int) -> None:
         """Replace a silent leader; let a candidate that nobody elected try again soon.
@@ -78,15 +78,15 @@ class Failover:
             self.process_died(raw.lead)
         if self._tries or raw.lead or raw.raft.state not in _CANDIDATES:
             return
-        if now_ms >= self._rests_until_ms:
-            self._rests_until_ms = now_ms + election_timeout_ms
-            self._tries = UNDECIDED_TRIES_MAX
-            self._stand_after(AGAIN_MS)
+        if now_ms >= self._next_retry_ms:
+            self._next_retry_ms = now_ms + election_timeout_ms
+            self._tries = SPLIT_VOTE_TRIES_MAX
+            self._campaign_after(RETRY_DELAY_MS)
 
-    def _stand_after(self, span_ms: tuple[int, int]) -> None:
-        self._call_later(self._draw.uniform(*span_ms) / 1000, self._stand_for_election)
+    def _campaign_after(self, span_ms: tuple[int, int]) -> None:
+        self._call_later(self._draw.uniform(*span_ms) / 1000, self._campaign)
 
-    def _stand_for_election(self) -> None:
+    def _campaign(self) -> None:
         raw = self._raw
         if self.is_stopped or raw.lead or raw.is_leader:
             self._tries = 0
@@ -95,4 +95,4 @@ class Failover:
         raw.campaign()
         self._schedule()
         if self._tries:
-            self._stand_after(AGAIN_MS)
+            self._campaign_after(RETRY_DELAY_MS)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("coordinator.node.rebuild")
 
-FIRST_MS: Final = 500
+LOCATE_MS: Final = 500
 """How long the entry that parted the members is looked for, before the state is replaced."""
 PAUSE_MS: Final = (5_000, 300_000)
 """Pause after having asked for a state; doubled each time, up to a limit."""
@@ -49,7 +49,7 @@ class Rebuild:
         is_linked: Whether another member can be reached at the moment.
         is_receiving: Whether a state is coming in.
         transfer_leadership: Asks for another leader.
-        on_wrong: Told why nobody may be answered any more, and None once everybody may again.
+        on_diverged: Told why nobody may be answered any more, and None once everybody may again.
         election_timeout_ms: How long handing over may take.
     """
 
@@ -64,7 +64,7 @@ class Rebuild:
         is_linked: Callable[[int], bool],
         is_receiving: Callable[[], bool],
         transfer_leadership: Callable[[], None],
-        on_wrong: Callable[[NotApplied | None], None],
+        on_diverged: Callable[[NotApplied | None], None],
         election_timeout_ms: int,
     ) -> None:
         self._replica = replica
@@ -75,10 +75,10 @@ class Rebuild:
         self._is_linked = is_linked
         self._is_receiving = is_receiving
         self._transfer_leadership = transfer_leadership
-        self._on_wrong = on_wrong
+        self._on_diverged = on_diverged
         self._election_timeout_ms = election_timeout_ms
-        self._is_aside = False
-        self._told_first = 0
+        self._is_out_of_service = False
+        self._reported_index = 0
         self._leads_until_ms = 0
         self._due_ms = 0
         self._attempts = 0
@@ -90,50 +90,50 @@ class Rebuild:
     def tick(self) -> None:
         """Check whether this member's state is wrong, and go on with replacing it."""
         if not self._machine.differs_from:
-            if self._is_aside:
-                self._return()
+            if self._is_out_of_service:
+                self._resume_service()
             return
         now_ms, raw = self._replica.now_ms, self._raw
-        if not self._is_aside:
-            self._stand_aside(now_ms)
-        if self._told_first != self._machine.differs_from:
-            install.freeze(self._replica, self._tell())
+        if not self._is_out_of_service:
+            self._leave_service(now_ms)
+        if self._reported_index != self._machine.differs_from:
+            install.freeze(self._replica, self._announce())
         if raw.is_leader and now_ms < self._leads_until_ms:
             return
         if raw.raft.state != StateType.FOLLOWER:
             raw.resign()
         if now_ms >= self._due_ms and not self._is_receiving():
-            self._ask(now_ms)
+            self._request_state(now_ms)
 
-    def _stand_aside(self, now_ms: int) -> None:
-        self._is_aside = True
+    def _leave_service(self, now_ms: int) -> None:
+        self._is_out_of_service = True
         self._comparison.times_wrong += 1
-        self._due_ms = now_ms + FIRST_MS
+        self._due_ms = now_ms + LOCATE_MS
         self._leads_until_ms = now_ms + self._election_timeout_ms
         self._raw.bar(barred=True)
         if self._raw.is_leader:
             self._transfer_leadership()
 
-    def _tell(self) -> NotApplied:
+    def _announce(self) -> NotApplied:
         """Say since which entry the state is wrong, as soon as more is known of it."""
-        self._told_first = self._machine.differs_from
+        self._reported_index = self._machine.differs_from
         text = (
             "the state of this member differs from the majority's since entry "
-            f"{self._told_first}: it is being rebuilt"
+            f"{self._reported_index}: it is being rebuilt"
         )
         _log.error("%s, and answers nobody", text)
         refusal = Unavailable(f"{text}; ask another member")
-        self._on_wrong(refusal)
+        self._on_diverged(refusal)
         return refusal
 
-    def _return(self) -> None:
+    def _resume_service(self) -> None:
         """Take part again, with another state."""
-        self._is_aside, self._told_first = False, 0
+        self._is_out_of_service, self._reported_index = False, 0
         self._raw.bar(barred=False)
-        self._on_wrong(None)
+        self._on_diverged(None)
         _log.warning("rebuilt: the state of this member is that of the majority again")
 
-    def _ask(self, now_ms: int) -> None:
+    def _request_state(self, now_ms: int) -> None:
         """Ask one of those that have the state of the majority, another one each time."""
         sound = [member for member in self._comparison.sound if self._is_linked(member)]
         if not sound:

@@ -73,7 +73,7 @@ def own_peer_urls(config: Config) -> tuple[str, ...]:
     return tuple(map(peer_url, advertised_peer_urls(config)))
 
 
-def goes_on_without_peers(config: Config, peers: Mapping[int, object]) -> bool:
+def may_run_without_peers(config: Config, peers: Mapping[int, object]) -> bool:
     """Tell whether a member may run although its peer URLs are taken.
 
     Only one that has no peers, and whose peer URLs nobody chose.
@@ -166,7 +166,7 @@ def founder(config: Config, cluster: InitialCluster) -> Origin:
     return Origin(cluster.member_id(config.name), cluster.cluster_id, members)
 
 
-def note_changed_flags(config: Config, member: Member | None) -> None:
+def warn_of_changed_flags(config: Config, member: Member | None) -> None:
     """Say so if the flags ask for what only the first start looks at."""
     urls = sorted(own_peer_urls(config))
     if member is not None and member.peer_urls and member.peer_urls != urls:

@@ -100,7 +100,7 @@ class Membership:
         """Whether a command has to be given to `admit` on the leader."""
         return type(body) in membership.CHANGES
 
-    def admit(self, proposal: Proposal, go_on: Callable[[Proposal], None]) -> None:
+    def admit(self, proposal: Proposal, proceed: Callable[[Proposal], None]) -> None:
         """Look at a change of the members on the leader, before it is proposed.
 
         A leader that is to be removed hands leadership over first; the new one removes it. A retry
@@ -108,7 +108,7 @@ class Membership:
 
         Args:
             proposal: The change. Refused, its ``done`` is told.
-            go_on: Takes what may be proposed: by this member if it still leads, else by the
+            proceed: Takes what may be proposed: by this member if it still leads, else by the
                 one that leads then.
         """
         if proposal.in_doubt:
@@ -116,7 +116,7 @@ class Membership:
                 self._replica.refuse(proposal, dropped(), is_final=False)
                 return
             if self._was_applied(proposal) or self._common_refusal(proposal) is not None:
-                go_on(proposal)  # The log tells the outcome, and for certain.
+                proceed(proposal)  # The log tells the outcome, and for certain.
                 return
         error = self.refusal(proposal)
         if error is not None:
@@ -127,17 +127,17 @@ class Membership:
                 if isinstance(answer, CoordinatorError):
                     self._replica.refuse(proposal, answer)
                 else:
-                    go_on(proposal)
+                    proceed(proposal)
 
             self.transfer(0, transferred)
         else:
-            go_on(proposal)
+            proceed(proposal)
 
     def refusal(self, proposal: Proposal) -> CoordinatorError | None:
         """Say why a change must not be proposed now; None if it may."""
         if self._was_applied(proposal):
             return None  # The log gives the outcome of the first try.
-        return self._common_refusal(proposal) or self._own_refusal(proposal.body)
+        return self._common_refusal(proposal) or self._leader_refusal(proposal.body)
 
     def _common_refusal(self, proposal: Proposal) -> CoordinatorError | None:
         """Say why all members would refuse a change."""
@@ -150,7 +150,7 @@ class Membership:
             return error
         return None
 
-    def _own_refusal(self, body: Any) -> CoordinatorError | None:
+    def _leader_refusal(self, body: Any) -> CoordinatorError | None:
         """Say why the leader refuses a change that the others would make."""
         machine = self._replica.machine
         try:
@@ -205,8 +205,8 @@ class Membership:
 
     def _check_promote(self, machine: Machine, member: int) -> None:
         progress = self._raw.progress
-        its, own = progress.get(member), progress.get(self._raw.id)
-        if its is None or own is None or its.match < own.match * READY_SHARE:
+        learner, own = progress.get(member), progress.get(self._raw.id)
+        if learner is None or own is None or learner.match < own.match * READY_SHARE:
             raise Conflict(NOT_READY, member=f"{member:016x}")
         voters = machine.conf_state.voters
         # The learner counts as started: it could not have caught up otherwise.
@@ -293,14 +293,14 @@ class Membership:
         if not raw.is_leader and raw.id in voters:
             return raw.id
         progress = raw.progress
-        able = [
+        candidates = [
             (progress[voter].match, -voter)
             for voter in voters
             if voter not in (raw.id, raw.lead) and voter in progress and self._is_linked(voter)
         ]
-        if not able:
+        if not candidates:
             raise Unavailable("no other voter can be reached: there is nobody to take over")
-        return -max(able)[1]
+        return -max(candidates)[1]
 
     def observe(self) -> None:
         """See whether a transfer has come to its end; to be called after every turn."""
@@ -339,11 +339,11 @@ class Membership:
 
     def _is_caught_up(self, member: int) -> bool:
         raw = self._raw
-        its = raw.progress.get(member)
+        learner = raw.progress.get(member)
         return (
-            its is not None
-            and its.state == ProgressState.REPLICATE
-            and its.match + CAUGHT_UP_ENTRIES >= raw.last_index
+            learner is not None
+            and learner.state == ProgressState.REPLICATE
+            and learner.match + CAUGHT_UP_ENTRIES >= raw.last_index
             and self._is_linked(member)
         )
 

@@ -86,21 +86,21 @@ def decode_name(message: bytes, at: int) -> tuple[str, int]:
         MalformedAnswer: It is none.
     """
     labels: list[str] = []
-    behind = 0
+    end = 0
     limit = at
     """Names are abbreviated by what stands earlier; so nothing can go round in circles."""
     while True:
         size = _byte(message, at)
         if size >= 0xC0:
             target = (size & 0x3F) << 8 | _byte(message, at + 1)
-            behind = behind or at + 2
+            end = end or at + 2
             if target >= limit:
                 raise MalformedAnswer("a name points forward")
             at = limit = target
         elif size >= 0x40:
             raise MalformedAnswer("a label of unknown kind")
         elif size == 0:
-            return ".".join(labels), behind or at + 1
+            return ".".join(labels), end or at + 1
         else:
             label = message[at + 1 : at + 1 + size]
             if len(label) < size or len(labels) > 127:

@@ -24,7 +24,7 @@ _log = logging.getLogger("coordinator.discovery")
 SERVICES: Final = ("coordinator-server", "etcd-server")
 """In this order; the second one is asked for only if the first does not exist."""
 RETRY_SECONDS: Final = 2.0
-WHOLE_ATTEMPTS: Final = 3
+STRICT_ATTEMPTS: Final = 3
 """So often all names have to be answered: a short fault would show members different clusters."""
 
 
@@ -48,8 +48,8 @@ async def discover_srv(
     logged = ""
     for attempt in itertools.count():
         try:
-            takes_part = attempt >= WHOLE_ATTEMPTS
-            urls = await _member_urls(config, resolver, takes_part=takes_part)
+            accepts_partial = attempt >= STRICT_ATTEMPTS
+            urls = await _member_urls(config, resolver, accepts_partial=accepts_partial)
             mine = await _own_urls(advertised_peer_urls(config), urls)
             return _cluster(config, urls, mine)
         except MalformedAnswer as error:
@@ -62,13 +62,13 @@ async def discover_srv(
     raise AssertionError("it is tried without end")
 
 
-async def _member_urls(config: Config, resolver: Resolver, *, takes_part: bool) -> list[str]:
+async def _member_urls(config: Config, resolver: Resolver, *, accepts_partial: bool) -> list[str]:
     """Give the peer URLs of all members, sorted.
 
     Args:
         config: Names domain and service.
         resolver: Whom to ask.
-        takes_part: Whether to go on with what is found although a name could not be looked up.
+        accepts_partial: Whether to go on with what is found although a name could not be looked up.
     """
     suffix = f"-{config.discovery_srv_name}" if config.discovery_srv_name else ""
     queried: list[str] = []
@@ -81,7 +81,7 @@ async def _member_urls(config: Config, resolver: Resolver, *, takes_part: bool) 
         queried += names
         urls, failed = await srv_urls(resolver, names)
         failures += failed
-        if failures and not takes_part:
+        if failures and not accepts_partial:
             raise failures[0]
         if urls:
             for failure in failures:

@@ -57,13 +57,13 @@ RUNS_KEPT: Final = 16
 MSG_SNAP: Final = MessageType.MSG_SNAP
 COMMIT_SECONDS: Final = 0.005
 """How long a follower waits for entries that tell of a commit, until it is told without any."""
-STRANGERS_MAX: Final = 16
+UNKNOWN_MAX: Final = 16
 """Members that this one has not heard of yet, and to which it makes links all the same."""
-STRANGER_URLS_MAX: Final = 8
+UNKNOWN_URLS_MAX: Final = 8
 
 
 @dataclass(slots=True)
-class GreetedRuns:
+class _Incarnations:
     """The processes that have greeted as one member.
 
     Attributes:
@@ -115,9 +115,9 @@ class Peers:
     def __post_init__(self) -> None:
         self.heard_ms: dict[int, int] = {}
         self._commits_timer: asyncio.TimerHandle | None = None
-        self._followed: Mapping[int, tuple[str, ...]] = {}
-        self._runs: dict[int, GreetedRuns] = {}
-        self._strangers: dict[int, tuple[str, ...]] = {}
+        self._peer_urls: Mapping[int, tuple[str, ...]] = {}
+        self._runs: dict[int, _Incarnations] = {}
+        self._unknown: dict[int, tuple[str, ...]] = {}
 
     @property
     def _machine(self) -> Machine:
@@ -127,28 +127,28 @@ class Peers:
 
     def set_peers(self, peers: Mapping[int, tuple[str, ...]]) -> None:
         """Set the other members and their addresses."""
-        if peers != self._followed:
-            self._followed = peers
+        if peers != self._peer_urls:
+            self._peer_urls = peers
             self.network.set_peers(peers)
 
     def follow_members(self) -> None:
         """Connect to the members that the replicated state names; to be called now and then."""
         if self._machine.index:
             by_member = membership.peer_urls(self._machine, self.identity.member_id)
-            self._strangers = {
+            self._unknown = {
                 member: urls
-                for member, urls in self._strangers.items()
+                for member, urls in self._unknown.items()
                 if member not in by_member and member not in self._machine.removed
             }
-            self.set_peers({**self._strangers, **by_member})
+            self.set_peers({**self._unknown, **by_member})
 
-    def _meet(self, hello: PeerHello) -> None:
+    def _link_unknown(self, hello: PeerHello) -> None:
         """Be able to answer one that was added in what this member still lacks: it may lead."""
         member = hello.member
         if member in self._machine.members or not hello.urls or not self._machine.index:
             return
-        if len(self._strangers) < STRANGERS_MAX or member in self._strangers:
-            self._strangers[member] = hello.urls[:STRANGER_URLS_MAX]
+        if len(self._unknown) < UNKNOWN_MAX or member in self._unknown:
+            self._unknown[member] = hello.urls[:UNKNOWN_URLS_MAX]
             asyncio.get_running_loop().call_soon(self.follow_members)
 
     def send(self, messages: list[Message]) -> None:
@@ -238,7 +238,7 @@ class Peers:
                 "of its data directory or machine; stop one of the two, empty its directory, and "
                 "add it as a new member"
             )
-        self._meet(hello)
+        self._link_unknown(hello)
         return ""
 
     def _was_replaced(self, hello: PeerHello) -> bool:
@@ -248,17 +248,17 @@ class Peers:
         once it has come back after another one, which shows that both are there.
         """
         run = hello.incarnation
-        greeted = self._runs.setdefault(hello.member, GreetedRuns([], set()))
-        if run in greeted.runs:
-            if run != greeted.latest:
-                greeted.returned.add(run)
+        history = self._runs.setdefault(hello.member, _Incarnations([], set()))
+        if run in history.runs:
+            if run != history.latest:
+                history.returned.add(run)
         else:
-            greeted.runs.append(run)
-            del greeted.runs[:-RUNS_KEPT]
-            greeted.returned.intersection_update(greeted.runs)
-        greeted.latest = run
-        later = greeted.runs[greeted.runs.index(run) + 1 :]
-        return not greeted.returned.isdisjoint(later)
+            history.runs.append(run)
+            del history.runs[:-RUNS_KEPT]
+            history.returned.intersection_update(history.runs)
+        history.latest = run
+        later = history.runs[history.runs.index(run) + 1 :]
+        return not history.returned.isdisjoint(later)
 
     def refused(self, member: int, reason: str) -> None:
         """Stop if this member is refused for good; otherwise log why there is no link."""
@@ -267,8 +267,8 @@ class Peers:
         ):
             self.on_refused(reason)
         else:
-            is_stranger = "this is " in reason and ", not " in reason
-            remedy = _OTHER_CLUSTER_REMEDY if is_stranger else ""
+            is_other_cluster = "this is " in reason and ", not " in reason
+            remedy = _OTHER_CLUSTER_REMEDY if is_other_cluster else ""
             _log.warning("no link to member %016x: %s%s", member, reason, remedy)
 
     def describe(self) -> bytes:
@@ -294,7 +294,7 @@ class Peers:
     def take(self, member: int, parts: PeerFrame) -> None:
         """Take what a frame holds; placed entries before anything that might apply them."""
         for clock_ms in parts.clocks:
-            self.forwarding.told_clock(member, clock_ms)
+            self.forwarding.note_clock(member, clock_ms)
         for placed in parts.placed:
             self.forwarding.placed(placed)
         for forward in parts.forwards:
@@ -319,9 +319,9 @@ class Peers:
     def _step(self, member: int, message: Message) -> None:
         # A snapshot comes on a connection of its own, a command in a frame of its own, and
         # everybody speaks for himself.
-        if message.type in _ELSEWHERE or message.to != self.identity.member_id:
+        if message.type in _SENT_SEPARATELY or message.to != self.identity.member_id:
             return
-        if message.from_ != member and message.type not in _PASSED_ON:
+        if message.from_ != member and message.type not in _FORWARDED:
             return
         try:
             self.raw.step(message)
@@ -352,6 +352,6 @@ class Peers:
         return self.receiver.open(member, head)
 
 
-_PASSED_ON: Final[frozenset[Any]] = frozenset((MessageType.MSG_TRANSFER_LEADER,))
+_FORWARDED: Final[frozenset[Any]] = frozenset((MessageType.MSG_TRANSFER_LEADER,))
 """Messages that a follower passes on in the name of another."""
-_ELSEWHERE: Final[frozenset[Any]] = frozenset((MSG_SNAP, MessageType.MSG_PROP))
+_SENT_SEPARATELY: Final[frozenset[Any]] = frozenset((MSG_SNAP, MessageType.MSG_PROP))

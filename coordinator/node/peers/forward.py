@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from coordinator.replica.replica import Replica
     from coordinator.replica.requests import Outcome
 
-TAKEN_MAX: Final = 4096
+SEEN_CALLS_MAX: Final = 4096
 """Commands of others without a request id that are known again should they arrive twice."""
 
 
@@ -46,7 +46,7 @@ class Forwarding:
         propose: Proposes a command here, after whatever a leader has to look at before.
         first_call: Where the numbers of calls begin. It must not be near that of an earlier run of
             this member: the leader may still answer the calls of that one.
-        patience_ms: How long a command waits for a leader.
+        timeout_ms: How long a command waits for a leader.
     """
 
     def __init__(
@@ -56,24 +56,24 @@ class Forwarding:
         *,
         propose: Callable[[Proposal], None],
         first_call: int,
-        patience_ms: int,
+        timeout_ms: int,
     ) -> None:
         self._replica = replica
         self._outbox = outbox
         self._propose = propose
-        self._patience_ms = patience_ms
+        self._timeout_ms = timeout_ms
         self._waiting: list[Proposal] = []
         self._sent: dict[int, tuple[int, Proposal, int]] = {}
         """Commands without an answer, by call: the leader, the command, and when it was sent."""
         self._next_call = first_call
         self._lead = 0
-        self._is_held = False
+        self._is_paused = False
         """Whether what waits is left alone until the next tick, or until another member leads."""
-        self._taken: dict[tuple[int, int], None] = {}
+        self._seen_calls: dict[tuple[int, int], None] = {}
         self._clocks: dict[int, tuple[int, int]] = {}
         """A time on each member's clock, and that on this one's when it was heard of."""
-        self._told_clocks: dict[int, int] = {}
-        replica.ask_again = self._ask_again
+        self._received_clocks: dict[int, int] = {}
+        replica.ask_again = self._retry
 
     def submit(self, proposal: Proposal) -> None:
         """Pass a command on to the leader, now or when there is one."""
@@ -85,23 +85,23 @@ class Forwarding:
         proposal.until_ms = proposal.until_ms or replica.now_ms + VALID_MS
         self._waiting.append(proposal)
 
-    def told_clock(self, member: int, clock_ms: int) -> None:
+    def note_clock(self, member: int, clock_ms: int) -> None:
         """Note the time on a member's clock when it sent a frame."""
-        self._told_clocks[member] = clock_ms
+        self._received_clocks[member] = clock_ms
 
     def _clock_of(self, member: int) -> tuple[int, int] | None:
         """Give what a member's clock said at least, and when, on this member's clock."""
-        sent_ms = self._told_clocks.pop(member, None)
+        sent_ms = self._received_clocks.pop(member, None)
         if sent_ms is not None:
             # The time of this turn: that of the last one is too early if this member stood still.
             self._clocks[member] = (sent_ms, self._replica.now_ms)
         return self._clocks.get(member)
 
-    def _ask_again(self, proposal: Proposal) -> None:
+    def _retry(self, proposal: Proposal) -> None:
         proposal.since_ms = self._replica.now_ms
         proposal.until_ms = proposal.until_ms or proposal.since_ms + VALID_MS
         self._waiting.append(proposal)
-        self._is_held = True
+        self._is_paused = True
 
     def dispatch(self) -> None:
         """Send what waits, if there is a leader to send it to."""
@@ -110,9 +110,9 @@ class Forwarding:
             refuse_late(self._waiting, replica.now_ms, replica.refuse)
         if lead != self._lead:
             self._lead = lead
-            self._is_held = False
+            self._is_paused = False
             self._resend(lead)
-        if not self._waiting or self._is_held:
+        if not self._waiting or self._is_paused:
             return
         if replica.standing.is_leader:
             waiting, self._waiting = self._waiting, []
@@ -123,8 +123,8 @@ class Forwarding:
 
     def _resend(self, lead: int) -> None:
         """Queue unanswered commands for the new leader, if they have a request id."""
-        for call, (whom, proposal, _) in list(self._sent.items()):
-            if whom != lead and proposal.client:
+        for call, (leader, proposal, _) in list(self._sent.items()):
+            if leader != lead and proposal.client:
                 del self._sent[call]
                 self._in_doubt(proposal)
 
@@ -147,7 +147,7 @@ class Forwarding:
         """Queue commands again that could not be sent because the link was full."""
         kept = [self._sent.pop(call)[1] for call in calls if call in self._sent]
         self._waiting[:0] = kept
-        self._is_held = True
+        self._is_paused = True
 
     def placed(self, placed: Placed) -> None:
         """Take the leader's answer about a forwarded command."""
@@ -162,7 +162,7 @@ class Forwarding:
         elif not placed.index:
             # Not proposed: whoever leads next may have it, or this one, but not at once.
             self._waiting.append(proposal)
-            self._is_held = True
+            self._is_paused = True
         elif not self._replica.order.expect(proposal, placed.index, placed.term):
             outcome = self._earlier_outcome(proposal, placed.index)
             if outcome is None or proposal.done is None:
@@ -181,7 +181,7 @@ class Forwarding:
 
     def lost(self, member: int) -> None:
         """Treat unanswered commands as in doubt, because the link to the leader ended."""
-        calls = [call for call, (whom, _, _) in self._sent.items() if whom == member]
+        calls = [call for call, (leader, _, _) in self._sent.items() if leader == member]
         for call in calls:
             self._in_doubt(self._sent.pop(call)[1])
 
@@ -197,17 +197,17 @@ class Forwarding:
 
         A command in doubt waits longer: it can't be said that it was not applied.
         """
-        self._is_held = False
-        oldest_ms = self._replica.waiting_since(self._patience_ms)
+        self._is_paused = False
+        oldest_ms = self._replica.waiting_since(self._timeout_ms)
         late = [p for p in self._waiting if p.since_ms < oldest_ms and not p.in_doubt]
         if late:
             self._waiting = [p for p in self._waiting if p.since_ms >= oldest_ms or p.in_doubt]
             for proposal in late:
                 self._replica.refuse(proposal, no_leader())
         # The answer got lost, if it was not the question: only the former can be asked for again.
-        again_ms = self._replica.now_ms - self._patience_ms // 2
+        resend_before_ms = self._replica.now_ms - self._timeout_ms // 2
         for call, (_, proposal, sent_ms) in list(self._sent.items()):
-            if sent_ms < (again_ms if proposal.client else oldest_ms):
+            if sent_ms < (resend_before_ms if proposal.client else oldest_ms):
                 del self._sent[call]
                 self._in_doubt(proposal)
 
@@ -227,7 +227,7 @@ class Forwarding:
         except UnknownCommand:
             placed(0, 0, UnknownOperation("the leader runs a program too old for this command"))
             return
-        if not envelope.client and self._has_taken(member, call):
+        if not envelope.client and self._is_duplicate(member, call):
             return
         self._propose(
             Proposal(
@@ -248,12 +248,12 @@ class Forwarding:
             )
         )
 
-    def _has_taken(self, member: int, call: int) -> bool:
+    def _is_duplicate(self, member: int, call: int) -> bool:
         """Tell whether a command has come before. A link repeats nothing, but it is not asked."""
-        taken = self._taken
-        if (member, call) in taken:
+        seen_calls = self._seen_calls
+        if (member, call) in seen_calls:
             return True
-        taken[member, call] = None
-        if len(taken) > TAKEN_MAX:
-            del taken[next(iter(taken))]
+        seen_calls[member, call] = None
+        if len(seen_calls) > SEEN_CALLS_MAX:
+            del seen_calls[next(iter(seen_calls))]
         return False

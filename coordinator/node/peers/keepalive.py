@@ -19,7 +19,7 @@ OnLeaseTimes = Callable[["list[int] | CoordinatorError"], None]
 """Given the milliseconds that each lease lives on, or the error that prevents it."""
 
 WAITING_MAX: Final = 65_536
-AGAIN_MS: Final = 500
+RESEND_MS: Final = 500
 """When a question, or its answer, counts as lost: it is asked again, which does no harm."""
 
 
@@ -40,20 +40,20 @@ class Keepalive:
         outbox: Takes what leaves for the peers.
         first_call: Where the numbers of calls begin. It must not be near that of an earlier run of
             this member: the leader may still answer the calls of that one.
-        patience_ms: How long to wait for a leader's answer.
+        timeout_ms: How long to wait for a leader's answer.
     """
 
     def __init__(
-        self, replica: Replica, outbox: Outbox, *, first_call: int, patience_ms: int
+        self, replica: Replica, outbox: Outbox, *, first_call: int, timeout_ms: int
     ) -> None:
         self._replica = replica
         self._outbox = outbox
-        self._patience_ms = patience_ms
+        self._timeout_ms = timeout_ms
         self._waiting: list[_Renewal] = []
         self._sent: dict[int, _Renewal] = {}
         self._next_call = first_call
         self._lead = 0
-        self._is_held = False
+        self._is_paused = False
         """Whether what waits is left alone until the next tick, or until another member leads."""
 
     def ask(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool = False) -> None:
@@ -87,8 +87,8 @@ class Keepalive:
                 done(no_leader())
             elif replica.machine.term == replica.standing.term:
                 clock, now_ms = replica.clock, replica.now_ms
-                tell = clock.remaining_ms if only_look else clock.renew
-                left = [tell(lease, now_ms) for lease in leases]
+                measure = clock.remaining_ms if only_look else clock.renew
+                left = [measure(lease, now_ms) for lease in leases]
                 if is_last or min(left, default=1) > 0:
                     done(left)
                 else:
@@ -103,9 +103,9 @@ class Keepalive:
         lead = self._replica.standing.lead
         if lead != self._lead:
             self._lead = lead
-            self._is_held = False
+            self._is_paused = False
             self._waiting += self._pop_sent(lambda renewal: renewal.member != lead)
-        if not self._waiting or self._is_held:
+        if not self._waiting or self._is_paused:
             return
         waiting, self._waiting = self._waiting, []
         for renewal in waiting:
@@ -139,7 +139,7 @@ class Keepalive:
             return
         if renewed.remaining_ms is None:
             self._waiting.append(renewal)
-            self._is_held = True  # Until somebody leads, or it has had the time to take office.
+            self._is_paused = True  # Until somebody leads, or it has had the time to take office.
         else:
             renewal.done(renewed.remaining_ms)
 
@@ -150,17 +150,17 @@ class Keepalive:
     def unsent(self, calls: Iterable[int]) -> None:
         """Ask again with the next tick what could not be sent because the link was full."""
         self._waiting += [self._sent.pop(call) for call in calls if call in self._sent]
-        self._is_held = True
+        self._is_paused = True
 
     def tick(self) -> None:
         """Give up what has waited too long; ask again what was not answered."""
-        self._is_held = False
-        oldest_ms = self._replica.waiting_since(self._patience_ms)
+        self._is_paused = False
+        oldest_ms = self._replica.waiting_since(self._timeout_ms)
         late = self._pop_sent(lambda renewal: renewal.since_ms < oldest_ms)
         late += [renewal for renewal in self._waiting if renewal.since_ms < oldest_ms]
         self._waiting = [renewal for renewal in self._waiting if renewal.since_ms >= oldest_ms]
-        again_ms = self._replica.now_ms - AGAIN_MS
-        self._waiting += self._pop_sent(lambda renewal: renewal.sent_ms < again_ms)
+        resend_before_ms = self._replica.now_ms - RESEND_MS
+        self._waiting += self._pop_sent(lambda renewal: renewal.sent_ms < resend_before_ms)
         for renewal in late:
             renewal.done(no_leader())
 

@@ -44,21 +44,21 @@ class ConnectedClients:
     def __init__(self, machine: Callable[[], Machine], propose: Propose) -> None:
         self._machine = machine
         self._propose = propose
-        self._here: dict[object, int] = {}
+        self._connected: dict[object, int] = {}
         self._gone: dict[int, int] = {}
         """Clients that have said goodbye, and the applied index when they did."""
-        self._untold: list[int] = []
+        self._unreported: list[int] = []
         """Connected clients that the cluster is to hear of."""
-        self._told_registered = 0
+        self._reported_registered = 0
         """How many clients had ever registered when it was last told who is connected."""
         self._due_ms = 0
-        self._is_telling = False
+        self._is_reporting = False
 
     def came(self, connection: object, client: int) -> None:
         """A client has been greeted on a connection; one without an id is not known to anybody."""
         if not client:
             return
-        self._here[connection] = client
+        self._connected[connection] = client
         self._gone.pop(client, None)
 
     def went(self, connection: object, *, is_goodbye: bool) -> None:
@@ -68,7 +68,7 @@ class ConnectedClients:
             connection: The connection.
             is_goodbye: Whether its client will never ask for anything again.
         """
-        client = self._here.pop(connection, 0)
+        client = self._connected.pop(connection, 0)
         if client and is_goodbye and len(self._gone) < GONE_MAX:
             self._gone[client] = self._machine().index
 
@@ -79,26 +79,29 @@ class ConnectedClients:
             self._gone.clear()
             return
         registered = machine.requests.registered
-        if not self._untold and registered - self._told_registered >= requests.CLIENTS_MAX // 4:
-            self._told_registered = registered
-            self._untold = list(dict.fromkeys(self._here.values()))
+        if (
+            not self._unreported
+            and registered - self._reported_registered >= requests.CLIENTS_MAX // 4
+        ):
+            self._reported_registered = registered
+            self._unreported = list(dict.fromkeys(self._connected.values()))
         if self._gone and not self._due_ms:
             self._due_ms = now_ms + GOODBYE_MS
-        if not self._is_telling and (self._untold or 0 < self._due_ms <= now_ms):
+        if not self._is_reporting and (self._unreported or 0 < self._due_ms <= now_ms):
             self._due_ms = 0
-            self._tell()
+            self._report()
 
-    def _tell(self) -> None:
-        here, self._untold = self._untold[:BATCH], self._untold[BATCH:]
+    def _report(self) -> None:
+        here, self._unreported = self._unreported[:BATCH], self._unreported[BATCH:]
         gone = list(self._gone.items())[:BATCH]
         for client, _ in gone:
             del self._gone[client]
-        self._is_telling = True
+        self._is_reporting = True
 
         def on_outcome(outcome: Outcome) -> None:
-            self._is_telling = False
+            self._is_reporting = False
             if outcome.error is not None:
-                self._untold += here
+                self._unreported += here
                 self._gone.update(gone)
 
         self._propose(ClientsSeen(here, gone), done=on_outcome)

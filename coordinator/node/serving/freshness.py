@@ -26,16 +26,16 @@ class Freshness:
     def __init__(self, replica: Replica, environment: Environment) -> None:
         self._replica = replica
         self._now_ns = environment.sleepless_ns
-        self._sure_ns: int | None = None
+        self._fresh_as_of_ns: int | None = None
         """The state has whatever was committed before this moment."""
 
     def is_within(self, max_staleness_ms: int) -> bool:
         """Whether the state lacks nothing that is older than this; 0 accepts any age."""
         if not max_staleness_ms:
             return True
-        if self._sure_ns is None:
+        if self._fresh_as_of_ns is None:
             return False
-        return self._now_ns() - self._sure_ns <= max_staleness_ms * 1_000_000
+        return self._now_ns() - self._fresh_as_of_ns <= max_staleness_ms * 1_000_000
 
     def read(self, done: Callable[[CoordinatorError | None], None]) -> None:
         """Read linearizably, and remember when that was."""
@@ -43,7 +43,7 @@ class Freshness:
 
         def answered(error: CoordinatorError | None) -> None:
             if error is None:
-                self._sure_ns = max(self._sure_ns or 0, began_ns)
+                self._fresh_as_of_ns = max(self._fresh_as_of_ns or 0, began_ns)
             done(error)
 
         self._replica.read(answered)

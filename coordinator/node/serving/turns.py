@@ -36,7 +36,7 @@ class Turns:
     async def next(self) -> None:
         """Wait until it is this read's turn."""
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.soon(partial(_begin, turn))
+        self.soon(partial(_wake, turn))
         await turn
 
     def soon(self, work: Callable[[], object]) -> None:
@@ -44,16 +44,16 @@ class Turns:
         self._waiting.append(work)
         if not self._is_scheduled:
             self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._give)
+            asyncio.get_running_loop().call_soon(self._run_next)
 
-    def _give(self) -> None:
+    def _run_next(self) -> None:
         work = self._waiting.popleft()
         self._is_scheduled = bool(self._waiting)
         if self._waiting:
-            asyncio.get_running_loop().call_soon(self._give)
+            asyncio.get_running_loop().call_soon(self._run_next)
         work()
 
 
-def _begin(turn: asyncio.Future[None]) -> None:
+def _wake(turn: asyncio.Future[None]) -> None:
     if not turn.done():  # Else its client is gone.
         turn.set_result(None)

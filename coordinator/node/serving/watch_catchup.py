@@ -60,20 +60,20 @@ class WatchCatchup:
         if self._is_scheduled:
             return
         if self._hub.has_told_many:
-            self._go_on_soon()
+            self._continue_soon()
             return
         self._fetches += self._hub.catch_up(CATCH_UP_EVENTS)
         if self._fetches and self._task is None:
             self._task = task = asyncio.ensure_future(self._feed())
-            task.add_done_callback(self._fed)
+            task.add_done_callback(self._on_feed_done)
         if self._hub.has_lagging:
-            self._go_on_soon()
+            self._continue_soon()
 
-    def _go_on_soon(self) -> None:
+    def _continue_soon(self) -> None:
         self._is_scheduled = True
-        self._soon(self._go_on)
+        self._soon(self._continue)
 
-    def _go_on(self) -> None:
+    def _continue(self) -> None:
         """Send some more, now that others have had their turn."""
         self._is_scheduled = False
         if not self._is_stopped:
@@ -101,7 +101,7 @@ class WatchCatchup:
                 past.fill(await self._persistence.old_values(past.missing))
             self._hub.feed(fetch, past.revisions, last)
 
-    def _fed(self, task: asyncio.Task[None]) -> None:
+    def _on_feed_done(self, task: asyncio.Task[None]) -> None:
         self._task = None
         if not task.cancelled() and (error := task.exception()) is not None:
             self._on_failure(error)

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.node.environment import DiskDirectory
 from coordinator.node.group import ReleaseTooOld
-from coordinator.node.opened import Opened
+from coordinator.node.opened import OpenedMember
 from coordinator.node.shared_log import streams
 from coordinator.node.shared_log.courier import require_cluster, unusable
-from coordinator.node.shared_log.patience import Complaints, Patience
+from coordinator.node.shared_log.retry import LogRetry, ThrottledWarnings
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.machine import Machine
 from coordinator.replica.replica import Replica
@@ -42,12 +42,12 @@ _log = logging.getLogger("coordinator.node.shared_log")
 
 LAGS_MS: Final = (100, 400)
 """So much later than the one who does the chores a replica ends leases."""
-PATIENCE_SECONDS: Final = 5.0
+TIMEOUT_SECONDS: Final = 5.0
 """How long a replica that has a state waits for the log before it serves that."""
 
 
 @dataclass
-class BootedReplica(Opened):
+class BootedReplica(OpenedMember):
     """A replica whose data directory is open and which has not begun to run.
 
     Attributes:
@@ -55,16 +55,16 @@ class BootedReplica(Opened):
         order: What the replica reads the log with.
         shared_log: The log.
         is_connected: Whether the log has answered, and is the right one.
-        is_wrong: Whether the state is not to be used by the next start.
-        is_copy: Whether the id is that of another replica, so that the next start needs a new one.
+        has_diverged: Whether the state is not to be used by the next start.
+        has_duplicate_id: Whether the id is that of another replica, so that the next start needs a new one.
     """
 
     cache: ReplicaDirectory
     order: SharedOrder
     shared_log: SharedLog
     is_connected: bool
-    is_wrong: bool = False
-    is_copy: bool = False
+    has_diverged: bool = False
+    has_duplicate_id: bool = False
 
     def facts(self) -> dict[str, object]:
         """Give how far the state has read the log."""
@@ -72,15 +72,15 @@ class BootedReplica(Opened):
 
     def close(self) -> None:
         """Give the directory free; blocks."""
-        if self.is_wrong:
+        if self.has_diverged:
             self.cache.forget_state()
-        if self.is_copy:
+        if self.has_duplicate_id:
             self.cache.forget_identity()
         super().close()
 
 
 @dataclass(slots=True)
-class _Kept:
+class _CachedState:
     """What a data directory holds.
 
     Attributes:
@@ -125,44 +125,46 @@ async def boot_replica(
         cache = await asyncio.to_thread(ReplicaDirectory.open, config.data_dir)
         directory = DiskDirectory(cache, commit_times=environment.commit_times)
         opened.callback(directory.close)
-        kept = await _load(cache, directory, domains)
-        opened.push_async_callback(kept.store.close)
-        limit_seconds = float("inf") if kept.is_empty else PATIENCE_SECONDS
-        patience = Patience(draw, limit_seconds, Complaints().tell)
+        cached = await _load(cache, directory, domains)
+        opened.push_async_callback(cached.store.close)
+        timeout_seconds = float("inf") if cached.is_empty else TIMEOUT_SECONDS
+        retry = LogRetry(draw, timeout_seconds, ThrottledWarnings().warn)
         is_connected = True
         try:
-            cluster = await patience.insist(shared_log.open)
+            cluster = await retry.call(shared_log.open)
             former = cache.identity
-            if former is None or (kept.is_empty and former.cluster_id != cluster):
+            if former is None or (cached.is_empty and former.cluster_id != cluster):
                 cache.create_identity(member_id=draw.getrandbits(62) + 1, cluster_id=cluster)
             require_cluster(cluster, cache.require().cluster_id)
-            installer = await fetch(shared_log, directory, kept.machine, kept.place, patience)
+            installer = await fetch_snapshot(
+                shared_log, directory, cached.machine, cached.place, retry
+            )
             if installer is not None:
-                await kept.store.close()
+                await cached.store.close()
                 await directory.finish_install(streams.applied_index(installer.header))
-                kept = await _load(cache, directory, domains)
-                opened.push_async_callback(kept.store.close)
+                cached = await _load(cache, directory, domains)
+                opened.push_async_callback(cached.store.close)
         except LogUnreachable as error:
             _log.warning("%s; serving what this replica has until then", error)
             is_connected = False
         except LogError as error:
             raise unusable(error) from None
-        if kept.is_empty:
-            begin(kept.machine)
+        if cached.is_empty:
+            begin(cached.machine)
         identity = cache.require()
         order = SharedOrder(
-            kept.place,
+            cached.place,
             member=identity.member_id,
             writer=draw.getrandbits(62),
             lag_ms=draw.randrange(*LAGS_MS),
         )
-        replica = Replica(order, kept.machine, on_events=on_events)
+        replica = Replica(order, cached.machine, on_events=on_events)
         opened.pop_all()
     return BootedReplica(
         directory,
         identity,
-        kept.store,
-        kept.machine,
+        cached.store,
+        cached.machine,
         replica,
         log=None,
         recent_log=None,
@@ -175,7 +177,7 @@ async def boot_replica(
 
 async def _load(
     cache: ReplicaDirectory, directory: DiskDirectory, domains: Sequence[Domain]
-) -> _Kept:
+) -> _CachedState:
     """Load the state of a data directory; one that is damaged, or known to be wrong, is forgotten.
 
     Raises:
@@ -189,7 +191,7 @@ async def _load(
             machine = await load_machine(domains, store)
             if not machine.differs_from:
                 require_release(machine)
-                return _Kept(store, machine, place_of(await store.load_meta()))
+                return _CachedState(store, machine, place_of(await store.load_meta()))
             problem = "differs from that of the others"
         except StateDamaged as error:
             problem = f"is damaged: {error}"
@@ -216,12 +218,12 @@ def require_release(machine: Machine) -> None:
         )
 
 
-async def fetch(
+async def fetch_snapshot(
     log: SharedLog,
     directory: DiskDirectory,
     machine: Machine,
     place: LogPlace,
-    patience: Patience,
+    retry: LogRetry,
 ) -> SnapshotInstaller | None:
     """Write the snapshot that counts beside the state database, if it is newer than a state.
 
@@ -230,16 +232,16 @@ async def fetch(
         directory: Where the state database is.
         machine: The state.
         place: How far that has read the log.
-        patience: How long to try again.
+        retry: How long to try again.
 
     Returns:
         The snapshot, complete and durable; None if the state is as new, or there is no snapshot.
     """
     while True:
-        newest = await patience.insist(log.snapshot)
+        newest = await retry.call(log.snapshot)
         if newest is None or (machine.index and newest.position <= place.position):
             return None
         installer = directory.new_installer()
-        if await streams.load(log, newest, installer, patience):
+        if await streams.load(log, newest, installer, retry):
             _log.info("took the state at batch %d from the shared log", newest.position)
             return installer

@@ -11,7 +11,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from coordinator.node.group import LogUnusable
-from coordinator.node.shared_log.patience import Complaints, Patience
+from coordinator.node.shared_log.retry import LogRetry, ThrottledWarnings
 from coordinator.sharedlog.appending import AppendBatch
 from coordinator.sharedlog.ports import (
     LogError,
@@ -64,7 +64,7 @@ class Courier:
     Args:
         booted: The replica, with its log and order.
         host: The node.
-        on_taken: Told of the batches that have come.
+        on_batches: Told of the batches that have come.
         on_appending: Told of each new batch that is on its way into the log.
         catch_up: Takes the state from a snapshot, as the log was trimmed above this replica's.
 
@@ -77,7 +77,7 @@ class Courier:
         booted: BootedReplica,
         host: GroupHost,
         *,
-        on_taken: Callable[[list[LoggedBatch]], None],
+        on_batches: Callable[[list[LoggedBatch]], None],
         on_appending: Callable[[], None],
         catch_up: Callable[[], Awaitable[None]],
     ) -> None:
@@ -85,13 +85,13 @@ class Courier:
         self._log = booted.shared_log
         self._order = booted.order
         self._host = host
-        self._on_taken = on_taken
+        self._on_batches = on_batches
         self._on_appending = on_appending
         self._catch_up = catch_up
         self._reader: asyncio.Task[None] | None = None
-        self._asking: set[asyncio.Task[None]] = set()
-        self._appended = ""
-        self._complaints = Complaints()
+        self._requests: set[asyncio.Task[None]] = set()
+        self._last_batch_name = ""
+        self._warnings = ThrottledWarnings()
         self.end = booted.order.place.position
 
     def start(self) -> None:
@@ -100,7 +100,7 @@ class Courier:
 
     async def stop(self) -> None:
         """End everything; an append that is under way may still arrive."""
-        tasks = [*self._asking, *([self._reader] if self._reader is not None else [])]
+        tasks = [*self._requests, *([self._reader] if self._reader is not None else [])]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -108,16 +108,16 @@ class Courier:
     def send(self) -> None:
         """Ask the log for what the order wants now."""
         for request in self._order.requests():
-            if isinstance(request, AppendBatch) and request.name != self._appended:
-                self._appended = request.name
+            if isinstance(request, AppendBatch) and request.name != self._last_batch_name:
+                self._last_batch_name = request.name
                 self._on_appending()
-            task = asyncio.create_task(self._guarded(self._ask, request))
-            self._asking.add(task)
-            task.add_done_callback(self._asking.discard)
+            task = asyncio.create_task(self._guarded(self._run_request, request))
+            self._requests.add(task)
+            task.add_done_callback(self._requests.discard)
 
     # ------------------------------------------------------------ asking
 
-    async def _ask(self, request: LogRequest) -> None:
+    async def _run_request(self, request: LogRequest) -> None:
         """Ask the log, and tell the order what came of it."""
         try:
             if isinstance(request, AppendBatch):
@@ -131,7 +131,7 @@ class Courier:
         except (LogRefused, LogRewound):
             raise
         except LogError as error:
-            self._complaints.tell(error)
+            self._warnings.warn(error)
             self._order.answer(request, error)
         self._host.schedule()
 
@@ -139,29 +139,29 @@ class Courier:
 
     async def _follow(self) -> None:
         """Read the log, for ever."""
-        patience = Patience(self._host.environment.random, on_failure=self._complaints.tell)
+        retry = LogRetry(self._host.environment.random, on_failure=self._warnings.warn)
         if not self._booted.is_connected:
-            require_cluster(await patience.insist(self._log.open), self._booted.identity.cluster_id)
+            require_cluster(await retry.call(self._log.open), self._booted.identity.cluster_id)
         while True:
             try:
                 async for batches in self._log.follow(self._order.follow_after):
                     self._order.take(batches)
                     if batches:
                         self.end = max(self.end, batches[-1].position)
-                        self._on_taken(batches)
-                    patience.restart()
+                        self._on_batches(batches)
+                    retry.reset()
                     self._host.schedule()
             except LogTrimmed as error:
                 _log.warning("%s: taking the state from the snapshot in the log", error)
                 await self._catch_up()
             except LogUnreachable as error:
-                self._complaints.tell(error)
-            await patience.wait()
+                self._warnings.warn(error)
+            await retry.wait()
 
-    async def _guarded(self, work: Callable[..., Awaitable[None]], *given: LogRequest) -> None:
+    async def _guarded(self, work: Callable[..., Awaitable[None]], *args: LogRequest) -> None:
         """Do some work; what it can't go on from stops the replica."""
         try:
-            await work(*given)
+            await work(*args)
         except LogError as error:
             self._host.on_failure(unusable(error))
         except Exception as error:

@@ -10,13 +10,13 @@ from coordinator.config.engines import system_of
 from coordinator.grpc.texts import BAD_TRANSFEREE
 from coordinator.node.group import Group, LogUnusable
 from coordinator.node.membership.changes import publication
-from coordinator.node.shared_log.boot import fetch, require_release
+from coordinator.node.shared_log.boot import fetch_snapshot, require_release
 from coordinator.node.shared_log.courier import Courier
 from coordinator.node.shared_log.letters import LogLinks
 from coordinator.node.shared_log.log_watch import LogWatch
-from coordinator.node.shared_log.patience import Complaints, Patience
-from coordinator.node.shared_log.snapshots import Snapshots
-from coordinator.node.snapshots.transfer import Installed, build
+from coordinator.node.shared_log.retry import LogRetry, ThrottledWarnings
+from coordinator.node.shared_log.snapshots import SnapshotWriter
+from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
 from coordinator.replica import formats, install
 from coordinator.sharedlog.batch import place_of
 from coordinator.wire.command import FORMAT
@@ -37,9 +37,9 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
-FAREWELL_SECONDS: Final = 1.0
+LEAVE_SECONDS: Final = 1.0
 """How long a replica that goes waits until the others know."""
-LOOK_SECONDS: Final = 0.01
+POLL_SECONDS: Final = 0.01
 PUBLISH_MS: Final = 5000
 """How often a replica looks whether what is known of it is true."""
 
@@ -81,7 +81,7 @@ class SharedGroup(Group):
         self._order = order = booted.order
         self._links = LogLinks(
             booted.identity.member_id,
-            order.say,
+            order.broadcast,
             on_linked=lambda member: self.relay.linked(member),
             on_lost=lambda member: self.relay.lost(member),
         )
@@ -92,38 +92,38 @@ class SharedGroup(Group):
         self.leader_watch = LogWatch(
             order, system_of(self.engine), sleepless_ns=host.environment.sleepless_ns
         )
-        self.snapshots = Snapshots(booted, host, self.comparison)
-        self._courier = Courier(
+        self.snapshots = SnapshotWriter(booted, host, self.comparison)
+        self._driver = Courier(
             booted,
             host,
-            on_taken=self.snapshots.count,
-            on_appending=self._links.posted,
+            on_batches=self.snapshots.count,
+            on_appending=self._links.on_batch_sent,
             catch_up=self._catch_up,
         )
-        order.on_letter = self._read_letter
-        order.on_namesake = self._leave_to_namesake
+        order.on_message = self._receive
+        order.on_duplicate_id = self._stop_duplicate
 
     # ------------------------------------------------------------ coming and going
 
     async def start(self) -> None:
         """Begin to read the log."""
-        self._courier.start()
+        self._driver.start()
 
     async def leave(self) -> None:
         """Let another replica do the chores, and tell all that this one goes."""
         self._order.leave()
         self._schedule()
         now = asyncio.get_running_loop().time
-        deadline = now() + FAREWELL_SECONDS
+        deadline = now() + LEAVE_SECONDS
         while (  # noqa: ASYNC110 - it has many parts, and tells of none
             self._order.pending and now() < deadline and not self.leader_watch.is_leaderless
         ):
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     async def stop(self) -> None:
         """Let go of the log."""
         await self.snapshots.stop()
-        await self._courier.stop()
+        await self._driver.stop()
         await self._upgrade.settle()
         await self._booted.shared_log.close()
 
@@ -147,12 +147,12 @@ class SharedGroup(Group):
     def leader(self) -> int:
         """Who does what one alone has to do, or this replica; 0 while the log is silent."""
         lead = self._replica.standing.lead
-        return self._order.place.keeper or lead if lead else 0
+        return self._order.place.duty_replica or lead if lead else 0
 
     @property
     def behind(self) -> int:
         """How many batches are known to be in the log, and not applied here yet."""
-        return max(0, self._courier.end - self._order.place.position)
+        return max(0, self._driver.end - self._order.place.position)
 
     @property
     def lacks_space(self) -> bool:
@@ -190,7 +190,9 @@ class SharedGroup(Group):
         """Whether this replica proposes whatever changes no members as it comes."""
         return self.comparison.tie is None and not self.leader_watch.is_leaderless
 
-    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
+    def request_lease_times(
+        self, leases: list[int], done: OnLeaseTimes, *, only_look: bool
+    ) -> None:
         """Renew leases, or tell how long they live on."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)
@@ -210,16 +212,16 @@ class SharedGroup(Group):
     @property
     def has_frames(self) -> bool:
         """Whether anything is to be said, or to be asked."""
-        has_letters = self._outbox.frames or self._links.has_letters
-        return bool(has_letters) or self._order.has_requests
+        has_queued = self._outbox.frames or self._links.has_queued
+        return bool(has_queued) or self._order.has_requests
 
     def send(self, messages: list[Message]) -> None:
         """Put what there is for the others into the log, and ask it what the order wants."""
         if self._outbox.frames:
             self._outbox.flush(self._replica.now_ms)
-        if self._links.has_letters:
-            self._links.post()
-        self._courier.send()
+        if self._links.has_queued:
+            self._links.flush()
+        self._driver.send()
 
     def tick(self) -> None:
         """Let one tick pass."""
@@ -229,16 +231,16 @@ class SharedGroup(Group):
         self._links.tick(now_ms, machine.members)
         self._upgrade.tick()
         self.comparison.tick()
-        if machine.differs_from and not self._booted.is_wrong:
-            self._leave_service()
+        if machine.differs_from and not self._booted.has_diverged:
+            self._stop_diverged()
         self.snapshots.tick()
-        self._stay_known(now_ms)
+        self._republish(now_ms)
         try:
             require_release(machine)
         except Exception as error:
             self._host.on_failure(error)
 
-    def _stay_known(self, now_ms: int) -> None:
+    def _republish(self, now_ms: int) -> None:
         """Make this replica known again if it was taken to be gone, or for another one."""
         machine, identity = self._replica.machine, self._booted.identity
         if self._publish_ms == 0 and identity.member_id not in machine.members:
@@ -252,10 +254,10 @@ class SharedGroup(Group):
 
     # ------------------------------------------------------------ what comes from the log
 
-    def _read_letter(self, sender: int, letter: bytes) -> None:
+    def _receive(self, sender: int, message: bytes) -> None:
         """Take what another replica says, if it is for this one."""
         try:
-            frame = self._links.read(sender, letter)
+            frame = self._links.read(sender, message)
             if frame is None:
                 return
             parts = decode_frame(frame)
@@ -271,19 +273,19 @@ class SharedGroup(Group):
         for relayed in parts.relayed:
             self.relay.take(sender, relayed)
 
-    def _leave_service(self) -> None:
+    def _stop_diverged(self) -> None:
         """Answer nobody any more, and stop: the next start takes the state from the log."""
         first = self._replica.machine.differs_from
         problem = f"the state of this replica differs from that of the others since entry {first}"
-        self._booted.is_wrong = True
+        self._booted.has_diverged = True
         self._host.on_diverged(Unavailable(f"{problem}; it begins anew"))
         self._host.on_failure(
             LogUnusable(f"{problem}: start it again, and it takes the state from the shared log")
         )
 
-    def _leave_to_namesake(self) -> None:
+    def _stop_duplicate(self) -> None:
         """Stop, as another process goes by this replica's id: the next start draws a new one."""
-        self._booted.is_copy = True
+        self._booted.has_duplicate_id = True
         self._host.on_failure(
             LogUnusable(
                 f"another replica runs with a copy of {self._booted.cache.path}: start this one "
@@ -294,9 +296,9 @@ class SharedGroup(Group):
     async def _catch_up(self) -> None:
         """Take the state from the snapshot in the log, which was trimmed above this replica's."""
         booted, order, replica = self._booted, self._order, self._replica
-        patience = Patience(self._host.environment.random, on_failure=Complaints().tell)
-        installer = await fetch(
-            booted.shared_log, booted.directory, replica.machine, order.place, patience
+        retry = LogRetry(self._host.environment.random, on_failure=ThrottledWarnings().warn)
+        installer = await fetch_snapshot(
+            booted.shared_log, booted.directory, replica.machine, order.place, retry
         )
         if installer is None:
             raise LogUnusable(
@@ -304,7 +306,7 @@ class SharedGroup(Group):
                 "holds it: somebody else has removed a part of the log. Restore a backup into an "
                 "empty one"
             )
-        machine = await build(installer, self._host.domains)
+        machine = await load_received(installer, self._host.domains)
         store = await installer.open()
         try:
             place = place_of(await store.load_meta())
@@ -323,7 +325,7 @@ class SharedGroup(Group):
             install.take_over(replica, machine)
 
         try:
-            await self._replacement.replace(Installed(machine, installer), take_over)
+            await self._replacement.replace(ReceivedSnapshot(machine, installer), take_over)
         except BaseException as error:
             self._host.on_failure(error)  # There is no state database: the next start goes on.
             raise

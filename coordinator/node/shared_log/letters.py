@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec import Struct
 
-from coordinator.sharedlog.batch import LETTER_BYTES_MAX
+from coordinator.sharedlog.batch import MESSAGE_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-PART_BYTES: Final = LETTER_BYTES_MAX - (8 << 10)
+PART_BYTES: Final = MESSAGE_BYTES_MAX - (8 << 10)
 """How much of a frame one letter has; the rest is for the ids of those whom it is for."""
 FRAME_BYTES_MAX: Final = 2 << 20
 """A larger frame is not sent."""
@@ -28,7 +28,7 @@ SILENT_MS: Final = 30_000
 """A replica that lives says something three times as often, whether or not it has to."""
 
 
-class Letter(Struct, array_like=True, gc=False):
+class FramePart(Struct, array_like=True, gc=False):
     """A part of a frame, and the replicas that it is for. Fields are only ever appended.
 
     Attributes:
@@ -47,7 +47,7 @@ class Letter(Struct, array_like=True, gc=False):
 
 
 @dataclass(slots=True)
-class _FrameInParts:
+class _Frame:
     """A frame that waits to be sent, or one of which not all has come.
 
     Attributes:
@@ -63,7 +63,7 @@ class _FrameInParts:
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(Letter).decode
+_decode: Final = msgspec.msgpack.Decoder(FramePart).decode
 
 
 class LogLinks:
@@ -71,7 +71,7 @@ class LogLinks:
 
     Args:
         own: Id of this replica.
-        say: Puts a letter into the next batch.
+        broadcast: Puts a letter into the next batch.
         on_linked: Told of a replica that can be talked to from now on.
         on_lost: Told of one that is gone.
     """
@@ -79,26 +79,26 @@ class LogLinks:
     def __init__(
         self,
         own: int,
-        say: Callable[[bytes], None],
+        broadcast: Callable[[bytes], None],
         *,
         on_linked: Callable[[int], None],
         on_lost: Callable[[int], None],
     ) -> None:
         self._own = own
-        self._say = say
+        self._broadcast = broadcast
         self._on_linked = on_linked
         self._on_lost = on_lost
         self._heard_ms: dict[int, int] = {}
-        self._met: set[int] = set()
+        self._known_members: set[int] = set()
         self._now_ms = 0
-        self._frames: list[_FrameInParts] = []
-        self._count = 0
-        self._partial: dict[int, _FrameInParts] = {}
-        self._waiting = 0
+        self._frames: list[_Frame] = []
+        self._last_number = 0
+        self._partial: dict[int, _Frame] = {}
+        self._waiting_bytes = 0
 
     @property
-    def has_letters(self) -> bool:
-        """Whether `post` has anything to do."""
+    def has_queued(self) -> bool:
+        """Whether `flush` has anything to do."""
         return bool(self._frames)
 
     def is_linked(self, member: int) -> bool:
@@ -107,35 +107,37 @@ class LogLinks:
 
     def waiting_bytes(self, member: int) -> int:
         """How much is on its way into the log; the same for all replicas."""
-        return self._waiting
+        return self._waiting_bytes
 
     def send(self, member: int, frame: bytes) -> bool:
         """Send a frame with the next batch; False if the replica is gone, or it is too large."""
-        has_room = self._waiting + len(frame) <= WAITING_BYTES_MAX
+        has_room = self._waiting_bytes + len(frame) <= WAITING_BYTES_MAX
         if member not in self._heard_ms or len(frame) > FRAME_BYTES_MAX or not has_room:
             return False
         last = self._frames[-1] if self._frames else None
         if last is not None and last.data == frame and member not in last.to:
             last.to.append(member)  # The same for several replicas is said once.
         else:
-            self._frames.append(_FrameInParts(frame, [member]))
-            self._waiting += len(frame)
+            self._frames.append(_Frame(frame, [member]))
+            self._waiting_bytes += len(frame)
         return True
 
-    def post(self) -> None:
+    def flush(self) -> None:
         """Give what has gathered to the log."""
         frames, self._frames = self._frames, []
         for frame in frames:
-            self._count += 1
+            self._last_number += 1
             data = frame.data
             parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)] or [b""]
-            for part, its in enumerate(parts):
+            for part, part_data in enumerate(parts):
                 left = len(parts) - part - 1
-                self._say(_encode(Letter(frame.to, its, self._count, part, left)))
+                self._broadcast(
+                    _encode(FramePart(frame.to, part_data, self._last_number, part, left))
+                )
 
-    def posted(self) -> None:
+    def on_batch_sent(self) -> None:
         """Hear that a new batch has taken along what waited."""
-        self._waiting = sum([len(frame.data) for frame in self._frames])
+        self._waiting_bytes = sum([len(frame.data) for frame in self._frames])
 
     def read(self, sender: int, data: bytes) -> bytes | None:
         """Give the frame of a letter if it is for this replica, and whole now; None if not.
@@ -143,28 +145,28 @@ class LogLinks:
         Raises:
             ValueError: It is no letter.
         """
-        self._hear(sender)
+        self._mark_alive(sender)
         try:
-            letter = _decode(data)
+            piece = _decode(data)
         except msgspec.DecodeError as error:
             raise ValueError(f"a replica sent an unreadable letter: {error}") from None
-        return self._join(sender, letter) if self._own in letter.to else None
+        return self._reassemble(sender, piece) if self._own in piece.to else None
 
-    def _join(self, sender: int, letter: Letter) -> bytes | None:
+    def _reassemble(self, sender: int, piece: FramePart) -> bytes | None:
         """Put a frame together; one of which a part got lost is none."""
         frame = self._partial.pop(sender, None)
-        if frame is None or frame.number != letter.number:
-            frame = _FrameInParts(b"", number=letter.number)
-        if letter.part != frame.parts:
+        if frame is None or frame.number != piece.number:
+            frame = _Frame(b"", number=piece.number)
+        if piece.part != frame.parts:
             return None
-        frame.data += letter.data
+        frame.data += piece.data
         frame.parts += 1
-        if letter.left:
+        if piece.left:
             self._partial[sender] = frame
             return None
         return frame.data
 
-    def _hear(self, member: int) -> None:
+    def _mark_alive(self, member: int) -> None:
         is_new = member not in self._heard_ms
         self._heard_ms[member] = self._now_ms
         if is_new:
@@ -178,11 +180,11 @@ class LogLinks:
             members: Those that have made themselves known. A new one is taken to be there.
         """
         self._now_ms = now_ms
-        self._met.intersection_update(members)
+        self._known_members.intersection_update(members)
         for member in members:
-            if member != self._own and member not in self._met:
-                self._met.add(member)
-                self._hear(member)
+            if member != self._own and member not in self._known_members:
+                self._known_members.add(member)
+                self._mark_alive(member)
         oldest_ms = now_ms - SILENT_MS
         for member, heard_ms in list(self._heard_ms.items()):
             if heard_ms < oldest_ms or member not in members:

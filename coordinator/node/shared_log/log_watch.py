@@ -37,7 +37,7 @@ class LogWatch(LeaderState):
         self._began_ms = -1
         self._was_silent = False
         self._silent_ms = 0
-        self._keeper = 0
+        self._duty_replica = 0
 
     @property
     def is_leaderless(self) -> bool:
@@ -61,11 +61,11 @@ class LogWatch(LeaderState):
 
     def tick(self, now_ms: int) -> None:
         """Check whether the log answers, and call back if that has changed."""
-        keeper = self._order.place.keeper
-        if keeper not in (0, self._keeper):
-            self._keeper = keeper
+        duty_replica = self._order.place.duty_replica
+        if duty_replica not in (0, self._duty_replica):
+            self._duty_replica = duty_replica
             self.leaders_seen += 1
-            _log.info("replica %016x does the chores in term %d", keeper, self._order.place.term)
+            _log.info("replica %016x is on duty in term %d", duty_replica, self._order.place.term)
         if self._began_ms < 0:
             self._began_ms = now_ms
         silent_ms = min(self._order.silent_ms, now_ms - self._began_ms)

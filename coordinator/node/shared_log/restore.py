@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.node.group import LogUnusable
 from coordinator.node.shared_log import streams
-from coordinator.node.shared_log.patience import Patience
-from coordinator.node.snapshots.restore import Restored, begin_again, write_first_state
+from coordinator.node.shared_log.retry import LogRetry
+from coordinator.node.snapshots.restore import Restored, prepare_new_cluster, write_first_state
 from coordinator.sharedlog.batch import LogPlace, facts_of
 from coordinator.storage.backup import restore_backup
 from coordinator.storage.state import StateStore
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from coordinator.replica.domain import Domain
     from coordinator.sharedlog.ports import SharedLog, SnapshotPlace
 
-PATIENCE_SECONDS: Final = 30.0
+TIMEOUT_SECONDS: Final = 30.0
 """How long the log may be silent until the restore is given up."""
 
 
@@ -48,22 +48,22 @@ async def restore_log(
         StorageError: This machine's disk is full, or failed.
     """
     draw = random.SystemRandom()
-    patience = Patience(draw, PATIENCE_SECONDS)
+    retry = LogRetry(draw, TIMEOUT_SECONDS)
     with tempfile.TemporaryDirectory(prefix="coordinator-") as folder:
         path = Path(folder) / "state.db"
         status = await asyncio.to_thread(restore_backup, backup, path)
         store = await StateStore.open(path)
         try:
-            cluster_id = await patience.insist(log.open)
-            _require_empty(await patience.insist(log.end), await patience.insist(log.snapshot))
-            machine, sessions_ended = await begin_again(store, domains, (), (), revision)
+            cluster_id = await retry.call(log.open)
+            _require_empty(await retry.call(log.end), await retry.call(log.snapshot))
+            machine, sessions_ended = await prepare_new_cluster(store, domains, (), (), revision)
             place = LogPlace(index=machine.index, term=machine.term)
             await write_first_state(store, machine, cluster_id, facts_of(place))
             name = f"restored-{draw.getrandbits(62):x}"
             async with aclosing(read_snapshot(store)) as chunks:
-                saved, _ = await streams.save(log, name, chunks, patience)
-            _require_empty(await patience.insist(log.end))  # Nobody may have begun meanwhile.
-            if not await patience.insist(lambda: log.publish_snapshot(saved, None)):
+                saved, _ = await streams.save(log, name, chunks, retry)
+            _require_empty(await retry.call(log.end))  # Nobody may have begun meanwhile.
+            if not await retry.call(lambda: log.publish_snapshot(saved, None)):
                 raise LogUnusable("somebody else has restored a backup into the same log meanwhile")
         finally:
             await store.close()

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.node.shared_log import streams
 from coordinator.node.shared_log.courier import unusable
-from coordinator.node.shared_log.patience import Patience
+from coordinator.node.shared_log.retry import LogRetry
 from coordinator.sharedlog.order import trim_until
 from coordinator.sharedlog.ports import LogError, LogRefused, LogRewound
 from coordinator.storage.errors import StorageError
@@ -40,18 +40,18 @@ URGENT_BYTES: Final = 4 * BYTES
 """By then it is written however short ago the last one was."""
 PAUSE_MS: Final = 300_000
 """The least time between two snapshots."""
-SHARE: Final = 10
+PAUSE_FACTOR: Final = 10
 """They take at most such a part of the time."""
 RETRY_MS: Final = 10_000
 """When to try again after one has failed."""
-PATIENCE_SECONDS: Final = 60.0
+TIMEOUT_SECONDS: Final = 60.0
 """How long the log may be silent until a snapshot is given up."""
-JUDGED_SECONDS: Final = 30.0
+CONFIRM_SECONDS: Final = 30.0
 """How long to wait until a majority is known to have the same state."""
-LOOK_SECONDS: Final = 0.1
+POLL_SECONDS: Final = 0.1
 
 
-class Snapshots:
+class SnapshotWriter:
     """Writes the state into the shared log now and then, and trims the log."""
 
     def __init__(self, booted: BootedReplica, host: GroupHost, comparison: Comparison) -> None:
@@ -83,8 +83,8 @@ class Snapshots:
             or self._grown_bytes >= BYTES
             or place.position // BATCHES > self._saved_position // BATCHES
         )
-        is_soon = replica.now_ms < self._saved_ms + PAUSE_MS
-        if is_due and not (is_soon and self._grown_bytes < URGENT_BYTES):
+        is_too_soon = replica.now_ms < self._saved_ms + PAUSE_MS
+        if is_due and not (is_too_soon and self._grown_bytes < URGENT_BYTES):
             self._task = asyncio.create_task(self._write(), name="snapshot into the shared log")
 
     async def stop(self) -> None:
@@ -106,7 +106,7 @@ class Snapshots:
             self._on_failure(error)
         else:
             now_ms = self._replica.now_ms
-            self._saved_ms, self._due_ms = now_ms, now_ms + SHARE * (now_ms - began_ms)
+            self._saved_ms, self._due_ms = now_ms, now_ms + PAUSE_FACTOR * (now_ms - began_ms)
         finally:
             self._task = None
 
@@ -117,39 +117,39 @@ class Snapshots:
             LogError: The log has no space, or does not answer.
             StorageError: The state could not be read.
         """
-        log, patience = self._log, Patience(self._draw, PATIENCE_SECONDS)
-        former = await patience.insist(log.snapshot)
+        log, retry = self._log, LogRetry(self._draw, TIMEOUT_SECONDS)
+        former = await retry.call(log.snapshot)
         await self._persistence.flush()
         grown_bytes = self._grown_bytes
         position = self._order.place.position
         name = f"{position:x}-{self._draw.getrandbits(62):x}"
         async with aclosing(self._persistence.read_snapshot()) as chunks:
-            saved, header = await streams.save(log, name, chunks, patience)
+            saved, header = await streams.save(log, name, chunks, retry)
         index = streams.applied_index(header)
-        counts = (
-            await self._is_right(index)
+        is_published = (
+            await self._is_confirmed(index)
             and (former is None or former.position < saved.position)
-            and await patience.insist(lambda: log.publish_snapshot(saved, former))
+            and await retry.call(lambda: log.publish_snapshot(saved, former))
         )
-        if counts:
+        if is_published:
             _log.info("snapshot at batch %d: %d bytes", saved.position, saved.nbytes)
         self._saved_index, self._saved_position = index, position
         self._grown_bytes -= grown_bytes
-        if counts and former is not None:
-            await patience.insist(lambda: log.trim(trim_until(former.position)))
-        await patience.insist(log.discard_snapshots)
+        if is_published and former is not None:
+            await retry.call(lambda: log.trim(trim_until(former.position)))
+        await retry.call(log.discard_snapshots)
 
-    async def _is_right(self, index: int) -> bool:
+    async def _is_confirmed(self, index: int) -> bool:
         """Wait until a majority is known to have this state; False if it has another one.
 
         Where too few are there to tell, it is taken to be right.
         """
         comparison, machine = self._comparison, self._replica.machine
-        deadline = asyncio.get_running_loop().time() + JUDGED_SECONDS
+        deadline = asyncio.get_running_loop().time() + CONFIRM_SECONDS
         while len(machine.conf_state.voters) > 1 and comparison.index < index:
             if machine.differs_from or comparison.tie is not None:
                 return False
             if asyncio.get_running_loop().time() >= deadline:
                 break
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
         return not machine.differs_from and comparison.tie is None

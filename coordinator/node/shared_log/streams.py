@@ -17,7 +17,7 @@ from coordinator.storage.stream import read_header
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from coordinator.node.shared_log.patience import Patience
+    from coordinator.node.shared_log.retry import LogRetry
     from coordinator.sharedlog.ports import SharedLog
     from coordinator.storage.snapshot import SnapshotInstaller
     from coordinator.storage.stream import SnapshotHeader
@@ -26,7 +26,7 @@ LENGTH_BYTES: Final = 4
 
 
 async def save(
-    log: SharedLog, name: str, chunks: AsyncIterator[bytes], patience: Patience
+    log: SharedLog, name: str, chunks: AsyncIterator[bytes], retry: LogRetry
 ) -> tuple[SnapshotPlace, SnapshotHeader]:
     """Write the pieces of a snapshot; it does not count yet.
 
@@ -34,7 +34,7 @@ async def save(
         log: The log.
         name: A name that no other snapshot ever has.
         chunks: The stream, as `coordinator.storage.stream` has it.
-        patience: How long to try again.
+        retry: How long to try again.
 
     Returns:
         What to publish, and the beginning of the stream.
@@ -43,30 +43,30 @@ async def save(
         LogError: It could not be written.
     """
     header: SnapshotHeader | None = None
-    digest, waiting, pieces, nbytes = hashlib.sha256(), bytearray(), 0, 0
+    digest, buffer, pieces, nbytes = hashlib.sha256(), bytearray(), 0, 0
 
     async def write(piece: bytes) -> None:
         nonlocal pieces, nbytes
-        await patience.insist(partial(log.save_piece, name, pieces, piece))
+        await retry.call(partial(log.save_piece, name, pieces, piece))
         digest.update(piece)
         pieces, nbytes = pieces + 1, nbytes + len(piece)
 
     async for chunk in chunks:
         if header is None:
             header = read_header(chunk)
-        waiting += len(chunk).to_bytes(LENGTH_BYTES, "big") + chunk
-        while len(waiting) >= PIECE_BYTES_MAX:
-            await write(bytes(waiting[:PIECE_BYTES_MAX]))
-            del waiting[:PIECE_BYTES_MAX]
-    if waiting:
-        await write(bytes(waiting))
+        buffer += len(chunk).to_bytes(LENGTH_BYTES, "big") + chunk
+        while len(buffer) >= PIECE_BYTES_MAX:
+            await write(bytes(buffer[:PIECE_BYTES_MAX]))
+            del buffer[:PIECE_BYTES_MAX]
+    if buffer:
+        await write(bytes(buffer))
     assert header is not None, "a stream begins with its header"
     position = place_of({fact: header.fact(fact) for fact in header.facts}).position
     return SnapshotPlace(name, position, pieces, nbytes, digest.digest()), header
 
 
 async def load(
-    log: SharedLog, place: SnapshotPlace, installer: SnapshotInstaller, patience: Patience
+    log: SharedLog, place: SnapshotPlace, installer: SnapshotInstaller, retry: LogRetry
 ) -> bool:
     """Write a snapshot beside the state database, complete and durable.
 
@@ -78,18 +78,18 @@ async def load(
         ArchiveDamaged: It is not what was written.
         StorageError: This machine's disk is full, or failed.
     """
-    digest, waiting = hashlib.sha256(), bytearray()
+    digest, buffer = hashlib.sha256(), bytearray()
     try:
         for number in range(place.pieces):
-            piece = await patience.insist(partial(log.load_piece, place.name, number))
+            piece = await retry.call(partial(log.load_piece, place.name, number))
             if piece is None:
                 await installer.abort()
                 return False
             digest.update(piece)
-            waiting += piece
-            for chunk in _whole_chunks(waiting):
+            buffer += piece
+            for chunk in _pop_chunks(buffer):
                 await installer.write(chunk)
-        if digest.digest() != place.sha256 or waiting:
+        if digest.digest() != place.sha256 or buffer:
             raise ArchiveDamaged(
                 f"snapshot {place.name} in the shared log is not what was written: its checksum "
                 "differs"
@@ -107,14 +107,14 @@ def applied_index(header: SnapshotHeader | None) -> int:
     return int(header.fact("applied_index"))
 
 
-def _whole_chunks(waiting: bytearray) -> list[bytes]:
+def _pop_chunks(buffer: bytearray) -> list[bytes]:
     """Take the chunks that are complete out of what has come."""
     chunks, begin = [], 0
-    while (start := begin + LENGTH_BYTES) <= len(waiting):
-        end = start + int.from_bytes(waiting[begin:start], "big")
-        if end > len(waiting):
+    while (start := begin + LENGTH_BYTES) <= len(buffer):
+        end = start + int.from_bytes(buffer[begin:start], "big")
+        if end > len(buffer):
             break
-        chunks.append(bytes(waiting[start:end]))
+        chunks.append(bytes(buffer[start:end]))
         begin = end
-    del waiting[:begin]
+    del buffer[:begin]
     return chunks

@@ -33,14 +33,14 @@ if TYPE_CHECKING:
 
     from coordinator.node.boot import Booted
     from coordinator.node.snapshots.replacement import Replacement
-    from coordinator.node.snapshots.transfer import Installed
+    from coordinator.node.snapshots.transfer import ReceivedSnapshot
     from coordinator.replica.effects import Append
     from coordinator.wire.raft import Message
 
 
 COMMIT_SECONDS: Final = 10.0
 """How long to wait for the log to be committed as far as a state that was asked for."""
-LOOK_SECONDS: Final = 0.05
+POLL_SECONDS: Final = 0.05
 
 
 class Installation:
@@ -64,52 +64,52 @@ class Installation:
         self._booted = booted
         self._schedule = schedule
         self._on_failure = on_failure
-        self._installed: Installed | None = None
-        self._decided: asyncio.Future[bool] | None = None
+        self._offered: ReceivedSnapshot | None = None
+        self._done: asyncio.Future[bool] | None = None
         self._replacement = replacement
 
-    async def offer(self, message: Message, installed: Installed) -> bool:
+    async def offer(self, message: Message, snapshot: ReceivedSnapshot) -> bool:
         """Offer a received snapshot to the core.
 
         Args:
             message: The MSG_SNAP, with the metadata of what was received.
-            installed: What was received; removed if the core does not want it.
+            snapshot: What was received; removed if the core does not want it.
 
         Returns:
             Whether it was installed, once that is done.
         """
-        if self._installed is not None:
-            await installed.installer.abort()
+        if self._offered is not None:
+            await snapshot.installer.abort()
             raise StorageError("another snapshot is being installed")
         replica = self._booted.replica
         if message.context == install.REBUILD:
-            return await self._rebuild(installed)
+            return await self._rebuild(snapshot)
         raw = self._booted.order.raw
         raw.step(message)
-        if not raw.has_taken(installed.index):
+        if not raw.has_taken(snapshot.index):
             self._schedule()
-            await installed.installer.abort()
+            await snapshot.installer.abort()
             return False
         install.stop_applying(replica)
-        self._installed = installed
-        self._decided = asyncio.get_running_loop().create_future()
+        self._offered = snapshot
+        self._done = asyncio.get_running_loop().create_future()
         self._schedule()
-        return await self._decided
+        return await self._done
 
-    async def _rebuild(self, installed: Installed) -> bool:
+    async def _rebuild(self, snapshot: ReceivedSnapshot) -> bool:
         """Put a state that was asked for in the place of the wrong one, whose log stays."""
         replica = self._booted.replica
         deadline = asyncio.get_running_loop().time() + COMMIT_SECONDS
-        while replica.is_frozen and replica.standing.committed < installed.index:
+        while replica.is_frozen and replica.standing.committed < snapshot.index:
             if asyncio.get_running_loop().time() >= deadline:
                 break
-            await asyncio.sleep(LOOK_SECONDS)
-        is_fit = replica.machine.index <= installed.index <= replica.standing.committed
-        if not (replica.is_frozen and is_fit):
-            await installed.installer.abort()
+            await asyncio.sleep(POLL_SECONDS)
+        is_usable = replica.machine.index <= snapshot.index <= replica.standing.committed
+        if not (replica.is_frozen and is_usable):
+            await snapshot.installer.abort()
             return False
         try:
-            await self._replacement.replace(installed, install.rebuild)
+            await self._replacement.replace(snapshot, install.rebuild)
         except BaseException as error:
             self._on_failure(error)  # There is no state database: the next start goes on.
             raise
@@ -123,18 +123,18 @@ class Installation:
         Raises:
             StorageError: The disk failed; the member must stop, and its next start goes on.
         """
-        installed, decided = self._installed, self._decided
-        assert installed is not None, "what is installed was offered"
-        assert decided is not None
+        snapshot, done = self._offered, self._done
+        assert snapshot is not None, "what is installed was offered"
+        assert done is not None
         assert append.snapshot is not None
-        assert append.snapshot.metadata.index == installed.index
+        assert append.snapshot.metadata.index == snapshot.index
         try:
-            await self._replacement.replace(installed, install.take_over)
+            await self._replacement.replace(snapshot, install.take_over)
         except BaseException as error:
-            if not decided.done():
-                decided.set_exception(StorageError(f"the installation failed: {error}"))
-                decided.exception()  # Whoever still waits is told; nobody need be.
+            if not done.done():
+                done.set_exception(StorageError(f"the installation failed: {error}"))
+                done.exception()  # Whoever still waits is told; nobody need be.
             raise
-        self._installed = self._decided = None
-        if not decided.done():
-            decided.set_result(True)
+        self._offered = self._done = None
+        if not done.done():
+            done.set_result(True)

@@ -10,9 +10,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from coordinator.keyspace.watch import WatchHub
-    from coordinator.node.opened import Opened
+    from coordinator.node.opened import OpenedMember
     from coordinator.node.persistence import Persistence
-    from coordinator.node.snapshots.transfer import Installed
+    from coordinator.node.snapshots.transfer import ReceivedSnapshot
     from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
     from coordinator.storage.state import StateStore
@@ -33,7 +33,7 @@ class Replacement:
 
     def __init__(
         self,
-        booted: Opened,
+        booted: OpenedMember,
         persistence: Persistence,
         hub: WatchHub,
         *,
@@ -47,17 +47,17 @@ class Replacement:
         self._stop_readers = stop_readers
         self._on_machine = on_machine
         self._schedule = schedule
-        booted.machine.on_life = self._follow
+        booted.machine.on_life = self._reset_watches
 
     async def replace(
-        self, installed: Installed, take_over: Callable[[Replica, Machine], None]
+        self, snapshot: ReceivedSnapshot, take_over: Callable[[Replica, Machine], None]
     ) -> None:
         """Replace the state by one that lies beside it, complete and durable.
 
         Not to be cancelled: until it is done, the member has no state database.
 
         Args:
-            installed: The snapshot.
+            snapshot: The snapshot.
             take_over: Lets the replica go over to its machine.
 
         Raises:
@@ -66,18 +66,18 @@ class Replacement:
         booted = self._booted
         await self._stop_readers()
         await self._persistence.release()
-        if not await booted.directory.finish_install(installed.index):
+        if not await booted.directory.finish_install(snapshot.index):
             raise StateDamaged("the received snapshot has disappeared before it was installed")
         store = await booted.directory.open_state()
         try:
-            if store.durable_index != installed.index:
+            if store.durable_index != snapshot.index:
                 raise StateDamaged("the received snapshot is not what was installed")
-            self._go_over(installed.machine, store, take_over)
+            self._switch(snapshot.machine, store, take_over)
         except BaseException:
             await store.close()
             raise
 
-    def _go_over(
+    def _switch(
         self,
         machine: Machine,
         store: StateStore,
@@ -86,14 +86,14 @@ class Replacement:
         """Let go of the old state. All at once: nobody may see one half of it."""
         booted = self._booted
         booted.store, booted.machine = store, machine
-        machine.on_life = self._follow
+        machine.on_life = self._reset_watches
         self._persistence.resume(machine, store)
         self._on_machine(machine)
-        self._follow()
+        self._reset_watches()
         take_over(booted.replica, machine)
         self._schedule()
 
-    def _follow(self) -> None:
+    def _reset_watches(self) -> None:
         """Let the watches go on where the revisions do."""
         keyspace = self._booted.machine.keyspace
         self._hub.reset(keyspace.log, keyspace.compact_revision)

@@ -176,7 +176,7 @@ async def _restore(
     voters = [member.member for member in origin.members] or [origin.member_id]
     store = await StateStore.open(directory.state_path)
     try:
-        machine, sessions_ended = await begin_again(
+        machine, sessions_ended = await prepare_new_cluster(
             store, domains, voters, origin.members, revision
         )
         await write_first_state(store, machine, cluster)
@@ -189,7 +189,7 @@ async def _restore(
     return RestoredDirectory(status, cluster, machine.keyspace.revision, sessions_ended, identity)
 
 
-async def begin_again(
+async def prepare_new_cluster(
     store: StateStore,
     domains: Sequence[Domain],
     voters: Sequence[int],
@@ -274,7 +274,7 @@ async def force_new_cluster(
         store = await StateStore.open(directory.state_path)
         try:
             machine = await load_machine(domains, store)
-            _begin(machine, contents)
+            _begin_state(machine, contents)
             if machine.conf_state.voters == (identity.member_id,) and not (
                 machine.conf_state.learners or _has_conf_change(contents, machine.index)
             ):
@@ -303,7 +303,7 @@ def _has_conf_change(contents: LogContents, index: int) -> bool:
     return any(entry.type for entry in contents.entries if entry.index > index)
 
 
-def _begin(machine: Machine, contents: LogContents) -> None:
+def _begin_state(machine: Machine, contents: LogContents) -> None:
     """Let an empty state stand where the group began, and refuse a gap behind it."""
     if not machine.index and contents.install is not None and contents.install.index == 1:
         first = contents.install

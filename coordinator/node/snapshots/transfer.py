@@ -49,10 +49,10 @@ FLUSH_SECONDS: Final = 60.0
 PAUSE_SECONDS_MIN: Final = 0.5
 PAUSE_SECONDS_MAX: Final = 5.0
 """How long a member that did not take its snapshot is left alone; doubled with every failure."""
-LOOK_SECONDS: Final = 0.1
-PATIENCE_SECONDS: Final = 30.0
+POLL_SECONDS: Final = 0.1
+STALL_SECONDS: Final = 30.0
 """How long entries are kept for a member that has its snapshot and does not move."""
-CLOSE_ENTRIES: Final = 1000
+CAUGHT_UP_ENTRIES: Final = 1000
 """So few entries behind, a member needs nothing kept for it."""
 
 
@@ -99,26 +99,26 @@ class SnapshotSender:
         """
         assert message.snapshot is not None, message
         member = message.to
-        self._give_up(member)
+        self._cancel(member)
         self._persistence.pin(member, message.snapshot.metadata.index)
         task = asyncio.create_task(self._run(message, done), name=f"snapshot to {member:016x}")
         self._tasks[member] = task
-        task.add_done_callback(lambda task: self._ended(member, task))
+        task.add_done_callback(lambda task: self._on_task_done(member, task))
 
     async def stop(self) -> None:
         """Give up everything under way, and let go of the state database."""
         tasks = list(self._tasks.values())
         for member in tuple(self._tasks):
-            self._give_up(member)
+            self._cancel(member)
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _give_up(self, member: int) -> None:
+    def _cancel(self, member: int) -> None:
         task = self._tasks.pop(member, None)
         if task is not None:
             task.cancel()
             self._persistence.unpin(member)
 
-    def _ended(self, member: int, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, member: int, task: asyncio.Task[None]) -> None:
         if self._tasks.get(member) is task:
             del self._tasks[member]
             self._persistence.unpin(member)
@@ -141,7 +141,7 @@ class SnapshotSender:
         done(delivered)
         if delivered:
             self._failures.pop(message.to, None)
-            await self._see_it_catch_up(message.to)
+            await self._pin_until_caught_up(message.to)
 
     def _pause_after_failure(self, member: int) -> float:
         failures = self._failures.get(member, 0)
@@ -165,25 +165,25 @@ class SnapshotSender:
         _log.info("member %016x has taken the snapshot", member)
         return True
 
-    async def _see_it_catch_up(self, member: int) -> None:
+    async def _pin_until_caught_up(self, member: int) -> None:
         """Keep the log entries that a member needs after its snapshot until it has caught up."""
         last_seen = -1
         deadline = 0.0
         now = asyncio.get_running_loop().time
         while (match := self._match_of(member)) is not None:
-            if match + CLOSE_ENTRIES >= self._last_index():
+            if match + CAUGHT_UP_ENTRIES >= self._last_index():
                 return
             if match > last_seen:
-                last_seen, deadline = match, now() + PATIENCE_SECONDS
+                last_seen, deadline = match, now() + STALL_SECONDS
                 # What it lacks begins after its snapshot, which it may not have reported yet.
                 self._persistence.raise_pin(member, match)
             elif now() >= deadline:
                 return
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
 
 @dataclass(slots=True)
-class Installed:
+class ReceivedSnapshot:
     """A snapshot that lies beside the state database, complete and durable.
 
     Attributes:
@@ -216,7 +216,7 @@ class SnapshotReceiver:
         domains: Sequence[Domain],
         *,
         applied_index: Callable[[], int],
-        offer: Callable[[Message, Installed], Coroutine[None, None, bool]],
+        offer: Callable[[Message, ReceivedSnapshot], Coroutine[None, None, bool]],
     ) -> None:
         self._directory = directory
         self._domains = domains
@@ -250,10 +250,10 @@ class SnapshotReceiver:
             or message.snapshot is None
         ):
             raise ArchiveDamaged("the snapshot has the head of something else")
-        before = self._current
-        if before is not None and before.is_complete:
+        previous = self._current
+        if previous is not None and previous.is_complete:
             raise StorageError("another snapshot is being installed")
-        self._current = _PendingSnapshot(self, message, before)
+        self._current = _PendingSnapshot(self, message, previous)
         return self._current
 
     async def stop(self) -> None:
@@ -262,7 +262,7 @@ class SnapshotReceiver:
             await self._current.abort()
 
 
-async def build(installer: SnapshotInstaller, domains: Sequence[Domain]) -> Machine:
+async def load_received(installer: SnapshotInstaller, domains: Sequence[Domain]) -> Machine:
     """Build the machine from what was received, leaving the loop to others in between."""
     store = await installer.open()
     try:
@@ -283,15 +283,15 @@ class _PendingSnapshot:
     """
 
     def __init__(
-        self, receiver: SnapshotReceiver, message: Message, before: _PendingSnapshot | None
+        self, receiver: SnapshotReceiver, message: Message, previous: _PendingSnapshot | None
     ) -> None:
         self.is_complete = False
         self._receiver = receiver
         self._message = message
-        self._before = before
+        self._previous = previous
         self._installer: SnapshotInstaller | None = None
-        self._is_over = False
-        self._one_at_a_time = asyncio.Lock()
+        self._is_closed = False
+        self._lock = asyncio.Lock()
 
     async def write(self, chunk: bytes) -> None:
         """Take the next chunk.
@@ -299,22 +299,22 @@ class _PendingSnapshot:
         Raises:
             StorageError: It is damaged, of no use, or can't be written; `abort` is left.
         """
-        if self._before is not None:
+        if self._previous is not None:
             # It writes to the same file: it must be gone before this one begins.
-            before, self._before = self._before, None
-            await before.abort()
-        async with self._one_at_a_time:
+            previous, self._previous = self._previous, None
+            await previous.abort()
+        async with self._lock:
             self._require_current()
             if self._installer is None:
                 self._installer = self._receiver._directory.new_installer()
             await self._installer.write(chunk)
-            self._require_useful()
+            self._require_newer()
 
     def _require_current(self) -> None:
-        if self._is_over or self._receiver._current is not self:
+        if self._is_closed or self._receiver._current is not self:
             raise StorageError("the snapshot was given up for another one")
 
-    def _require_useful(self) -> None:
+    def _require_newer(self) -> None:
         """Refuse a snapshot of what is here already; the log does the rest."""
         assert self._installer is not None
         header = self._installer.header
@@ -329,42 +329,42 @@ class _PendingSnapshot:
         Raises:
             StorageError: It is incomplete or damaged, or the disk failed.
         """
-        async with self._one_at_a_time:
+        async with self._lock:
             self._require_current()
             if self._installer is None:
                 raise ArchiveDamaged("the snapshot is incomplete")
             self.is_complete = True
             try:
                 await self._installer.finish()
-                machine = await build(self._installer, self._receiver._domains)
+                machine = await load_received(self._installer, self._receiver._domains)
             except BaseException:
                 self.is_complete = False
                 raise
             metadata = SnapshotMetadata(machine.conf_state, machine.index, machine.term)
             message = msgspec.structs.replace(self._message, snapshot=Snapshot(b"", metadata))
-            self._is_over = True
+            self._is_closed = True
             # The network may give up waiting; the installation may not be given up any more.
             offering = asyncio.ensure_future(
-                self._receiver._offer(message, Installed(machine, self._installer))
+                self._receiver._offer(message, ReceivedSnapshot(machine, self._installer))
             )
-            offering.add_done_callback(lambda _: self._leave())
+            offering.add_done_callback(lambda _: self._detach())
             await asyncio.shield(offering)
 
     async def abort(self) -> None:
         """Remove what was written."""
-        async with self._one_at_a_time:
-            if self._is_over:
+        async with self._lock:
+            if self._is_closed:
                 return
-            self._is_over = True
+            self._is_closed = True
             try:
-                if self._before is not None:
-                    before, self._before = self._before, None
-                    await before.abort()
+                if self._previous is not None:
+                    previous, self._previous = self._previous, None
+                    await previous.abort()
                 if self._installer is not None:
                     await self._installer.abort()
             finally:
-                self._leave()
+                self._detach()
 
-    def _leave(self) -> None:
+    def _detach(self) -> None:
         if self._receiver._current is self:
             self._receiver._current = None

@@ -8,4 +8,4 @@ from coordinator.sharedlog import order
 @pytest.fixture(autouse=True)
 def quick_attendance(monkeypatch: pytest.MonkeyPatch) -> None:
     """Have the cluster look often who has come and gone."""
-    monkeypatch.setattr(order, "ATTEND_MS", 20)
+    monkeypatch.setattr(order, "REPLICAS_CHECK_MS", 20)

@@ -83,7 +83,7 @@ async def test_a_wrong_state_is_not_used_again(tmp_path: Path):
 
 async def test_without_the_log_a_replica_serves_what_it_has(tmp_path: Path, monkeypatch):
     """One that comes back while the log is silent shows its state, and goes on with the log."""
-    monkeypatch.setattr(boot, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(boot, "TIMEOUT_SECONDS", 0.0)
     monkeypatch.setattr(log_watch, "SILENT_MS", 50)
     system = MemorySystem()
     await fill(tmp_path / "a", system, saves=False)

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from coordinator.node.shared_log.letters import FRAME_BYTES_MAX, PART_BYTES, SILENT_MS, LogLinks
-from coordinator.sharedlog.batch import LETTER_BYTES_MAX
+from coordinator.sharedlog.batch import MESSAGE_BYTES_MAX
 
 
 class Replica:
@@ -33,9 +33,9 @@ def test_a_letter_is_read_by_those_whom_it_is_for():
     for member in (2, 3):
         assert sender.links.send(member, b"same")
     assert sender.links.send(2, b"other")
-    assert sender.links.has_letters
-    sender.links.post()
-    assert not sender.links.has_letters
+    assert sender.links.has_queued
+    sender.links.flush()
+    assert not sender.links.has_queued
     assert len(sender.said) == 2
     for own, expected in ((2, [b"same", b"other"]), (3, [b"same", None]), (4, [None, None])):
         links = Replica(own, [1]).links
@@ -47,7 +47,7 @@ def test_the_same_frame_twice_arrives_twice():
     sender = Replica(1, [2])
     assert sender.links.send(2, b"tick")
     assert sender.links.send(2, b"tick")
-    sender.links.post()
+    sender.links.flush()
     assert len(sender.said) == 2
 
 
@@ -56,8 +56,8 @@ def test_a_large_frame_travels_in_parts() -> None:
     sender = Replica(1, [2, 3])
     large = bytes(range(256)) * (PART_BYTES // 100)
     assert all(sender.links.send(member, frame) for frame in (large, b"next") for member in (2, 3))
-    sender.links.post()
-    assert max(map(len, sender.said)) <= LETTER_BYTES_MAX
+    sender.links.flush()
+    assert max(map(len, sender.said)) <= MESSAGE_BYTES_MAX
     frames = [Replica(2, [1]).links.read(1, letter) for letter in sender.said[:1]]
     assert frames == [None]
     whole, torn = Replica(2, [1]).links, Replica(3, [1]).links
@@ -73,9 +73,9 @@ def test_too_much_is_refused():
     while links.send(2, bytes([sent]) * FRAME_BYTES_MAX):
         sent += 1
     assert links.waiting_bytes(2) == sent * FRAME_BYTES_MAX > 0
-    links.post()
+    links.flush()
     assert not links.send(2, bytes(FRAME_BYTES_MAX))
-    links.posted()
+    links.on_batch_sent()
     assert links.send(2, bytes(FRAME_BYTES_MAX))
 
 

@@ -62,7 +62,7 @@ async def test_a_log_in_which_nothing_changes_stays_short(
     async def renew_until(node: Node, condition: Callable[[], bool]) -> None:
         while not condition():
             answer = asyncio.get_running_loop().create_future()
-            node.group.ask_leases([1], answer.set_result, only_look=False)
+            node.group.request_lease_times([1], answer.set_result, only_look=False)
             assert await answer == [0]
 
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
@@ -102,7 +102,7 @@ async def test_a_replica_that_slept_too_long_catches_up(
     tmp_path: Path, small_window: None, monkeypatch: pytest.MonkeyPatch
 ):
     """Trimmed above what it has read, it goes on with the snapshot, and so do its watches."""
-    monkeypatch.setattr(snapshots, "JUDGED_SECONDS", 0.0)  # Nobody else is awake.
+    monkeypatch.setattr(snapshots, "CONFIRM_SECONDS", 0.0)  # Nobody else is awake.
     system, log = MemorySystem(), CuttableLog(MemorySystem())
     log.system = system
     async with (

@@ -26,27 +26,27 @@ QUIET_SECONDS: Final = 10.0
 Result = TypeVar("Result")
 
 
-class Patience:
+class LogRetry:
     """Pauses between tries: longer each time, and not the same for all replicas.
 
     Args:
         draw: Where chance comes from.
-        limit_seconds: After how long `insist` gives up.
+        timeout_seconds: After how long `call` gives up.
         on_failure: Told of each try that failed.
     """
 
     def __init__(
         self,
         draw: random.Random,
-        limit_seconds: float = float("inf"),
+        timeout_seconds: float = float("inf"),
         on_failure: Callable[[LogUnreachable], None] = lambda error: None,
     ) -> None:
         self._draw = draw
-        self._limit_seconds = limit_seconds
+        self._timeout_seconds = timeout_seconds
         self._on_failure = on_failure
         self._seconds = PAUSE_SECONDS_MIN
 
-    def restart(self) -> None:
+    def reset(self) -> None:
         """Begin with a short pause again, as it has worked."""
         self._seconds = PAUSE_SECONDS_MIN
 
@@ -55,7 +55,7 @@ class Patience:
         seconds, self._seconds = self._seconds, min(2 * self._seconds, PAUSE_SECONDS_MAX)
         await asyncio.sleep(seconds * (0.5 + self._draw.random()))
 
-    async def insist(self, call: Callable[[], Awaitable[Result]]) -> Result:
+    async def call(self, operation: Callable[[], Awaitable[Result]]) -> Result:
         """Call a shared log until it answers.
 
         Raises:
@@ -63,30 +63,30 @@ class Patience:
             LogError: It will not do it.
         """
         now = asyncio.get_running_loop().time
-        began = now()
+        started = now()
         while True:
             try:
-                result = await call()
+                result = await operation()
             except LogUnreachable as error:
                 self._on_failure(error)
-                if now() - began >= self._limit_seconds:
+                if now() - started >= self._timeout_seconds:
                     raise
                 await self.wait()
             else:
-                self.restart()
+                self.reset()
                 return result
 
 
-class Complaints:
+class ThrottledWarnings:
     """Tells operators of a log that does not answer, but not with every try."""
 
     def __init__(self) -> None:
-        self._told_at = -QUIET_SECONDS
+        self._warned_at = -QUIET_SECONDS
 
-    def tell(self, error: LogError) -> None:
+    def warn(self, error: LogError) -> None:
         """Log what went wrong, unless something was said a moment ago."""
         now = asyncio.get_running_loop().time()
-        if now - self._told_at >= QUIET_SECONDS:
-            self._told_at = now
+        if now - self._warned_at >= QUIET_SECONDS:
+            self._warned_at = now
             then = "; trying again" if isinstance(error, LogUnreachable) else ""
             _log.warning("the shared log: %s%s", error, then)

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
-CERTAIN: Final = 2
+BATCHES_TO_CONFIRM: Final = 2
 """So many batches tell that a process lives: one can arrive late, when its process has ended."""
 
 
-class Namesakes:
+class DuplicateIdDetector:
     """The processes that write under one id; the one that came last has to take another.
 
     Args:
@@ -22,20 +22,20 @@ class Namesakes:
     def __init__(self, writer: str) -> None:
         self._writer = writer
         self._has_written = False
-        self._later: set[str] = set()
-        self._batches: dict[str, set[str]] = {}
+        self._younger: set[str] = set()
+        self._older: dict[str, set[str]] = {}
         """By process that was there before this one: the last names of its batches."""
 
     def is_own(self, name: str) -> bool:
         """Whether this process has written a batch."""
         return name.startswith(self._writer)
 
-    def hear(self, name: str, *, greets: bool) -> bool:
+    def observe(self, name: str, *, is_hello: bool) -> bool:
         """Take note of a batch under this replica's id.
 
         Args:
             name: That of the batch.
-            greets: Whether its writer has just begun.
+            is_hello: Whether its writer has just begun.
 
         Returns:
             Whether another process lives that was there before this one.
@@ -44,10 +44,10 @@ class Namesakes:
             self._has_written = True
             return False
         writer = name.partition(".")[0]
-        if greets and self._has_written and writer not in self._batches:
-            self._later.add(writer)
-        if writer in self._later:
+        if is_hello and self._has_written and writer not in self._older:
+            self._younger.add(writer)
+        if writer in self._younger:
             return False
-        names = self._batches.setdefault(writer, set())
+        names = self._older.setdefault(writer, set())
         names.add(name)
-        return len(names) >= CERTAIN
+        return len(names) >= BATCHES_TO_CONFIRM

@@ -12,7 +12,7 @@ POLL_SECONDS: Final = (0.005, 0.1)
 """The shortest and the longest pause between two looks while it does not."""
 
 
-class News:
+class Wakeup:
     """Tells those who wait that there may be more.
 
     Attributes:
@@ -23,7 +23,7 @@ class News:
         self.count = 0
         self._event = asyncio.Event()
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         """Wake all who wait."""
         self.count += 1
         self._event.set()
@@ -42,22 +42,22 @@ class News:
                     await self._event.wait()
 
 
-class Pause:
+class PollInterval:
     """How long to wait until the next look at a log that may not tell of changes."""
 
     def __init__(self) -> None:
         self._seconds = POLL_SECONDS[0]
 
-    def after(self, *, is_told: bool, had_news: bool) -> float:
+    def after(self, *, is_notified: bool, had_batches: bool) -> float:
         """Give the pause in seconds.
 
         Args:
-            is_told: Whether PostgreSQL tells of changes.
-            had_news: Whether the last look has found any.
+            is_notified: Whether PostgreSQL tells of changes.
+            had_batches: Whether the last look has found any.
         """
-        if had_news:
+        if had_batches:
             self._seconds = POLL_SECONDS[0]
-        if is_told:
+        if is_notified:
             return LISTENING_SECONDS
         self._seconds, seconds = min(2 * self._seconds, POLL_SECONDS[1]), self._seconds
         return seconds
