@@ -1,4 +1,4 @@
-"""A shared log on etcd v3, for replicas that keep none of their own."""
+"""A shared log in an existing etcd v3 cluster."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def open_log(config: Config) -> EtcdLog:
-    """Make the log that the settings name; nothing is connected yet.
+    """Create the configured log, not yet connected.
 
     Raises:
         ConfigError: The settings are wrong.

@@ -1,4 +1,4 @@
-"""Calls to an etcd, through whichever of its members answers."""
+"""A client for etcd that fails over between its members."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ if TYPE_CHECKING:
 logger: Final = logging.getLogger("coordinator.etcdlog")
 
 PATIENCE_S: Final = 2.0
-"""How long a member may take for an answer, and for each further megabyte of it."""
+"""Timeout of a call; each megabyte of payload adds as much again."""
 TIMEOUT_FACTOR_MAX: Final = 4.0
-"""An etcd that is slow gets up to so many times as long, or nothing would ever be done."""
+"""Timeouts grow by up to this factor, or no call to a slow etcd would ever succeed."""
 GRACE_S: Final = 0.02
-"""Time to take in what has come while this process was busy."""
+"""Extra time to read an answer that arrived while this process was busy."""
 _MEMBER_FAILURES: Final = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
-"""Codes that say something about the member, not about the call."""
+"""Status codes that indicate a problem with the member, not with the call."""
 _REFUSALS: Final = (
     Code.INVALID_ARGUMENT,
     Code.PERMISSION_DENIED,
@@ -59,14 +59,14 @@ _REMEDIES: Final = {
     PERMISSION_DENIED: "our user needs a role with readwrite on all of --etcd-prefix",
     USER_EMPTY: "it wants to know who we are, by --etcd-user or --etcd-cert",
 }
-"""What operators can do about errors of etcd."""
+"""Advice for operators, by etcd's error message."""
 
 
 @contextlib.asynccontextmanager
 async def lenient_timeout(seconds: float) -> AsyncIterator[None]:
-    """Raise `TimeoutError` if the body takes longer than the other side may take for its part.
+    """Like `asyncio.timeout`, but do not blame the server for a stall of this process.
 
-    After a moment in which this process did something else, what has come meanwhile is in time.
+    When the time is up, the event loop still gets `GRACE_S` to read an answer that has arrived.
     """
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(None) as limit:
@@ -78,14 +78,14 @@ async def lenient_timeout(seconds: float) -> AsyncIterator[None]:
 
 
 class EtcdClient:
-    """Calls to an etcd.
+    """Makes calls to an etcd cluster.
 
-    There is one connection, to one member. When it breaks, or a call gets no answer in time, the
-    next call goes to the next member.
+    It keeps one connection, to one member. When that breaks or a call times out, the next call goes
+    to the next member.
 
     Args:
-        settings: Where it is, and who we are.
-        timeout_s: How long a member may take for an answer.
+        settings: The endpoints and credentials.
+        timeout_s: The timeout of a call.
     """
 
     def __init__(self, settings: EtcdSettings, timeout_s: float = PATIENCE_S) -> None:
@@ -93,7 +93,7 @@ class EtcdClient:
         self._timeout_s = timeout_s
         self._timeout_factor = 1.0
         self._addresses = deque(map(parse_url, settings.endpoints))
-        # So that the replicas of a cluster don't all lean on the same member.
+        # Spread the replicas of a cluster over the members of etcd.
         self._addresses.rotate(random.randrange(len(self._addresses)))
         self._connection: GrpcConnection | None = None
         self._connecting: asyncio.Task[GrpcConnection] | None = None
@@ -103,15 +103,15 @@ class EtcdClient:
         self._warnings: set[str] = set()
 
     async def call(self, name: str, request: dict[str, Any], megabytes: int = 0) -> Message:
-        """Make a call and give its answer.
+        """Make a unary call and return its response; log in again if the token has expired.
 
         Args:
             name: Service and method, such as ``KV/Txn``.
             request: The fields of the request.
-            megabytes: How much request and answer may have, if it is much.
+            megabytes: Approximate size of a large request or response, to extend the timeout.
 
         Raises:
-            LogError: It did not end well.
+            LogError: The call failed.
         """
         path = f"/etcdserverpb.{name}"
         message = METHODS[path].request(**request)
@@ -125,7 +125,7 @@ class EtcdClient:
                 raise self._handle_failure(connection, failure) from failure
         try:
             async with self._renewing:
-                if connection.token == token:  # Nobody else has renewed it meanwhile.
+                if connection.token == token:  # No concurrent call has renewed it.
                     await self._log_in(connection)
             return await self._call_with_timeout(connection, path, message, timeout_s)
         except CallFailed as failure:
@@ -134,17 +134,17 @@ class EtcdClient:
     async def do_all(
         self, operations: Sequence[dict[str, Any]], megabytes: int = 0
     ) -> list[Message]:
-        """Read or delete several keys at one moment, and give what each operation gives.
+        """Read or delete several keys in one transaction; return each operation's response.
 
-        Old releases refuse every transaction while they are full, even one that gives room: then
-        one is done after the other.
+        Old releases refuse every transaction while they are full, even one that frees space. The
+        operations then run one by one.
 
         Args:
             operations: Such as ``{"request_range": {"key": b"a"}}``.
-            megabytes: How much the answers may have, if it is much.
+            megabytes: Approximate size of large responses, to extend the timeout.
 
         Raises:
-            LogError: It did not end well.
+            LogError: The call failed.
         """
         try:
             answer = await self.call("KV/Txn", {"success": operations}, megabytes)
@@ -158,10 +158,10 @@ class EtcdClient:
         return [getattr(part, part.WhichOneof("response")) for part in answer.responses]
 
     async def watch(self, request: dict[str, Any]) -> OutgoingCall:
-        """Begin a watch; `next_answer` gives what comes.
+        """Start a watch, to be read with `next_answer`.
 
         Args:
-            request: What is watched: the fields of a WatchCreateRequest.
+            request: The fields of a WatchCreateRequest.
 
         Raises:
             LogError: There is no connection.
@@ -175,10 +175,10 @@ class EtcdClient:
             raise self._handle_failure(connection, failure) from failure
 
     async def next_answer(self, call: OutgoingCall, within_s: float) -> Message | None:
-        """Give the next answer of a watch; None if none comes in time.
+        """Return the next response of a watch; None if none arrives in time.
 
         Raises:
-            LogError: It has ended.
+            LogError: The watch has ended.
         """
         try:
             async with lenient_timeout(within_s):
@@ -192,7 +192,7 @@ class EtcdClient:
         return answer
 
     async def close(self) -> None:
-        """Close the connection; calls under way end with `LogUnreachable`."""
+        """Close the connection; calls in progress raise `LogUnreachable`."""
         self._is_closed = True
         if self._connecting is not None:
             self._connecting.cancel()
@@ -203,7 +203,7 @@ class EtcdClient:
     # ---------------------------------------------------------------- connecting
 
     async def _connected(self) -> GrpcConnection:
-        """Give the connection; if there is none, all who want one wait for the same."""
+        """Return the connection, connecting if needed; concurrent callers share one attempt."""
         if self._connection is not None and self._connection.is_open:
             return self._connection
         if self._is_closed:
@@ -212,7 +212,7 @@ class EtcdClient:
             self._connecting = asyncio.ensure_future(self._connect())
             self._connecting.add_done_callback(self._on_connect_done)
         connecting = self._connecting
-        # Whoever waits is told soon, while one member after the other is tried.
+        # Callers fail early, while the task keeps trying one member after the other.
         await asyncio.wait((connecting,), timeout=self._timeout_s / 2)
         if not connecting.done():
             raise LogUnreachable("no member of etcd has answered yet")
@@ -229,7 +229,7 @@ class EtcdClient:
             self._has_connected = True
 
     async def _connect(self) -> GrpcConnection:
-        """Connect to the first member that will do."""
+        """Connect to the first usable member."""
         problems: dict[str, bool] = {}
         for _ in range(len(self._addresses)):
             address = self._addresses[0]
@@ -246,7 +246,7 @@ class EtcdClient:
         raise kind(f"no member of etcd will do: {'; '.join(problems)}")
 
     async def _connect_to(self, address: Address) -> GrpcConnection:
-        """Connect to a member, log in, and look at its release."""
+        """Connect to a member, log in, and check its release."""
         connection = await dial(address, self._tls() if address.scheme == "https" else None)
         try:
             if self._settings.user:
@@ -263,21 +263,22 @@ class EtcdClient:
         return connection
 
     def _is_refusal(self, error: Exception) -> bool:
-        """Whether a member will never let us in, as far as anybody can tell."""
+        """Return whether an error looks permanent, so that retrying the member is pointless."""
         if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError | ssl.SSLSyscallError):
             return False
-        # Later on, certificates expire and are renewed.
+        # After a first success, a TLS error may be an expired certificate that is about to be
+        # renewed.
         is_first = not self._has_connected
         return isinstance(error, LogRefused) or (is_first and isinstance(error, ssl.SSLError))
 
     def _tls(self) -> ssl.SSLContext:
-        """Read our certificates, as they may have been renewed."""
+        """Reload the certificates, which may have been renewed."""
         try:
             self._context = self._settings.context()
         except OSError as error:
             if self._context is None:
                 raise LogRefused(str(error)) from error
-            # They may be amid being replaced.
+            # The files may be in the middle of being replaced.
             logger.warning("%s; the former files are used", error)
         return self._context
 
@@ -297,7 +298,7 @@ class EtcdClient:
         try:
             release = (await connection.call(path, METHODS[path].request())).version
         except CallFailed as failure:
-            # Some releases tell it to their root user alone; they are none of the grave ones.
+            # Some releases show the version only to root; none of those is one that is refused.
             if failure.code != Code.PERMISSION_DENIED:
                 raise
             release = ""
@@ -326,7 +327,7 @@ class EtcdClient:
             raise CallFailed(Code.DEADLINE_EXCEEDED, text) from None
 
     def _handle_failure(self, connection: GrpcConnection, failure: CallFailed) -> LogError:
-        """Translate a failure; if it is that of the member, turn to the next one."""
+        """Translate a failure; if the member is at fault, switch to the next one."""
         if failure.code in _MEMBER_FAILURES and connection is self._connection:
             connection.close(failure.message)
             self._connection = None
@@ -335,7 +336,7 @@ class EtcdClient:
 
 
 def _log_error(failure: CallFailed) -> LogError:
-    """Translate the status of a call."""
+    """Translate a gRPC status into an error of the shared log."""
     remedy = _REMEDIES.get(failure.message, "")
     text = f"etcd: {failure.message.removeprefix('etcdserver: ')}{remedy and f': {remedy}'}"
     if failure.message == NO_SPACE:
@@ -346,7 +347,7 @@ def _log_error(failure: CallFailed) -> LogError:
 
 
 def _describe(error: Exception) -> str:
-    """Say why a member can't be used."""
+    """Describe why a member can't be used."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason in _NO_TLS:

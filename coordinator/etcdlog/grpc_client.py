@@ -1,6 +1,6 @@
-"""Calls to a gRPC server, all over one HTTP/2 connection.
+"""A minimal gRPC client that multiplexes all calls over one HTTP/2 connection.
 
-Frames and messages are those with which etcd's clients are served (`coordinator.etcd`).
+It shares frames and messages with the server side of etcd's API (`coordinator.etcd`).
 """
 
 from __future__ import annotations
@@ -29,25 +29,25 @@ if TYPE_CHECKING:
     from coordinator.grpc.classes import Message, Method
 
 WINDOW_BYTES: Final = 8 << 20
-"""Bytes of the answers to one call that may be on their way to us."""
+"""Receive window of each stream."""
 CONNECTION_WINDOW_BYTES: Final = 1 << 30
 UNREAD_BYTES_MAX: Final = 4 << 20
-"""The server has to wait while that much of its answers to a call has not been read."""
+"""A stream's window is not replenished while this much of its responses is unread."""
 HEADER_BYTES_MAX: Final = 1 << 16
 CACHED_BLOCKS_MAX: Final = 64
 PONG_DELAY_S: Final = 0.05
-"""Servers ping whenever we send something: what we answer leaves with the next request."""
+"""Servers ping whenever we send data, so a pong waits this long to join the next request."""
 LOGIN: Final = "/etcdserverpb.Auth/Authenticate"
-"""The call that never bears a token: etcd would refuse it for an old one."""
+"""The one call that never carries a token, because etcd would refuse it for an expired one."""
 
 
 class CallFailed(Exception):
-    """A call did not end well.
+    """A call ended with an error.
 
     Attributes:
-        code: Why; `Code.UNAVAILABLE` if the connection broke, so that nobody knows what became
-            of the call.
-        message: The same in the server's words.
+        code: The status; `Code.UNAVAILABLE` if the connection broke, which leaves the outcome
+            unknown.
+        message: The status message.
     """
 
     def __init__(self, code: Code, message: str) -> None:
@@ -57,13 +57,13 @@ class CallFailed(Exception):
 
 
 class OutgoingCall:
-    """A call under way.
+    """A call in progress.
 
     Attributes:
-        connection: Whose call it is.
-        unsent: The rest of its requests.
-        is_unary: Whether no other request follows.
-        send_window: How many bytes the server takes now.
+        connection: The connection that carries it.
+        unsent: Request bytes that are not sent yet.
+        is_unary: Whether the request stream ends after the first message.
+        send_window: The stream's flow-control window for sending.
     """
 
     def __init__(self, connection: GrpcConnection, stream: int, method: Method, window: int):
@@ -82,10 +82,10 @@ class OutgoingCall:
         self._failure: CallFailed | None = None
 
     async def answer(self) -> Message | None:
-        """Wait for the next answer; None once the call has ended well.
+        """Wait for the next response; None once the call has ended successfully.
 
         Raises:
-            CallFailed: It has not.
+            CallFailed: The call has ended with an error.
         """
         while not self._answers:
             if self._failure is not None:
@@ -103,20 +103,20 @@ class OutgoingCall:
         return message
 
     def cancel(self) -> None:
-        """Give the call up, unless it has ended."""
+        """Cancel the call, unless it has ended."""
         if not self._has_ended:
             self.connection.cancel(self._stream)
             self.end(CallFailed(Code.CANCELLED, "cancelled"))
 
     def take(self, payload: bytes) -> None:
-        """Take a part of the answers."""
+        """Buffer the payload of a DATA frame, and decode the complete messages."""
         self._uncredited_bytes += len(payload)
         body = self._body
         body += payload
         while len(body) >= 5:
             is_compressed, size = struct.unpack_from(">BL", body)
             if is_compressed:
-                self.cancel()  # We have not said that we could read it.
+                self.cancel()  # We did not offer any compression.
                 return
             if len(body) < 5 + size:
                 break
@@ -128,7 +128,7 @@ class OutgoingCall:
         self._credit()
 
     def end(self, failure: CallFailed | None) -> None:
-        """Take note that nothing comes any more."""
+        """Mark the call as ended, and wake its reader."""
         self._has_ended = True
         self._failure = failure
         self._wake()
@@ -138,7 +138,7 @@ class OutgoingCall:
             self._waiter.set_result(None)
 
     def _credit(self) -> None:
-        """Let the server go on, unless too much is unread."""
+        """Replenish the stream's window, unless too much is unread."""
         if self._uncredited_bytes > WINDOW_BYTES // 4 and self._unread_bytes < UNREAD_BYTES_MAX:
             if not self._has_ended:
                 self.connection.write(frames.window_update(self._stream, self._uncredited_bytes))
@@ -146,7 +146,7 @@ class OutgoingCall:
 
 
 class GrpcConnection(asyncio.Protocol):
-    """The connection with one server.
+    """An HTTP/2 connection to one gRPC server.
 
     Args:
         authority: Host and port of the server.
@@ -164,7 +164,7 @@ class GrpcConnection(asyncio.Protocol):
         self._token = ""
         self._calls: dict[int, OutgoingCall] = {}
         self._unsent: dict[int, OutgoingCall] = {}
-        """Those that wait for a window."""
+        """Calls with request bytes that wait for flow control."""
         self._next_stream = 1
         self._send_window = self._stream_window = frames.DEFAULT_WINDOW
         self._frame_bytes_max = frames.FRAME_BYTES_MIN
@@ -180,7 +180,7 @@ class GrpcConnection(asyncio.Protocol):
 
     @property
     def token(self) -> str:
-        """What proves in each call who we are; empty for nothing."""
+        """The auth token sent with each call; empty for none."""
         return self._token
 
     @token.setter
@@ -191,10 +191,10 @@ class GrpcConnection(asyncio.Protocol):
     # ---------------------------------------------------------------- calls
 
     def begin(self, path: str, request: Message, *, is_unary: bool) -> OutgoingCall:
-        """Begin a call.
+        """Start a call.
 
         Args:
-            path: Of its method, such as ``/etcdserverpb.KV/Txn``.
+            path: The method's path, such as ``/etcdserverpb.KV/Txn``.
             request: The first request.
             is_unary: Whether it is the only one.
 
@@ -216,10 +216,10 @@ class GrpcConnection(asyncio.Protocol):
         return call
 
     async def call(self, path: str, request: Message) -> Message:
-        """Make a call of one request and one answer.
+        """Make a unary call and return its response.
 
         Raises:
-            CallFailed: It did not end well.
+            CallFailed: The call ended with an error.
         """
         call = self.begin(path, request, is_unary=True)
         try:
@@ -231,13 +231,13 @@ class GrpcConnection(asyncio.Protocol):
             call.cancel()
 
     def cancel(self, stream: int) -> None:
-        """Forget a call, and tell the server."""
+        """Drop a call and reset its stream."""
         self._unsent.pop(stream, None)
         if self._calls.pop(stream, None) is not None:
             self.write(frames.reset(stream, H2Error.CANCEL))
 
     def close(self, why: str) -> None:
-        """End the connection and every call, with what to say to their callers."""
+        """Abort the connection, and fail every call with the given reason."""
         self._end(CallFailed(Code.UNAVAILABLE, why))
         if self._transport is not None:
             self._transport.abort()
@@ -245,13 +245,13 @@ class GrpcConnection(asyncio.Protocol):
     def write(self, data: bytes) -> None:
         """Send frames; nothing happens if the connection is closed."""
         if self.is_open and data and self._transport is not None:
-            # uvloop raises if the connection has just broken: we hear of it in the next turn.
+            # uvloop raises if the connection has just broken; connection_lost follows.
             with contextlib.suppress(RuntimeError):
                 self._transport.write(self._pongs + data if self._pongs else data)
             self._pongs = b""
 
     def _request_block(self, path: str) -> bytes:
-        """Give the headers of a call: as no table has a part in them, always the same bytes."""
+        """Return a call's header block. It uses no dynamic table, so it can be cached."""
         block = self._request_blocks.get(path)
         if block is None:
             headers = [
@@ -270,7 +270,7 @@ class GrpcConnection(asyncio.Protocol):
         return block
 
     def _sendable(self) -> bytes:
-        """Take of what is unsent as much as the server has room for."""
+        """Return DATA frames for as many unsent bytes as flow control allows."""
         parts = []
         for stream, call in list(self._unsent.items()):
             while call.unsent:
@@ -301,7 +301,7 @@ class GrpcConnection(asyncio.Protocol):
         self.write(frames.PREFACE + frames.settings_frame(settings) + window)
 
     def connection_lost(self, error: Exception | None) -> None:
-        """End every call: nobody knows what became of them."""
+        """Fail every call; their outcomes are unknown."""
         self.error = self.error or error
         why = f"the connection broke: {error}" if error else "the server closed the connection"
         if not self._has_settings:
@@ -309,7 +309,7 @@ class GrpcConnection(asyncio.Protocol):
         self._end(CallFailed(Code.UNAVAILABLE, why))
 
     def data_received(self, data: bytes) -> None:
-        """Take all complete frames."""
+        """Handle all complete frames."""
         data = self._rest + data if self._rest else data
         at, end = 0, len(data)
         try:
@@ -392,7 +392,7 @@ class GrpcConnection(asyncio.Protocol):
             self._finish(stream, _failure_of(headers))
 
     def _decoded(self, block: bytes) -> dict[bytes, bytes]:
-        """Decode headers; those that change no table are looked up."""
+        """Decode a header block, caching those that leave the dynamic table unchanged."""
         headers = self._answer_blocks.get(block)
         if headers is None:
             changes = self._decoder.changes
@@ -420,7 +420,7 @@ class GrpcConnection(asyncio.Protocol):
 
 
 def _failure_of(headers: dict[bytes, bytes]) -> CallFailed | None:
-    """Read how a call ended; None if well."""
+    """Return the failure that a call's trailers report; None for success."""
     status = headers.get(b"grpc-status")
     if status == b"0":
         return None
@@ -436,7 +436,7 @@ async def dial(address: Address, context: ssl.SSLContext | None) -> GrpcConnecti
     """Connect to a server.
 
     Args:
-        address: Where it is.
+        address: Its host and port.
         context: For TLS; None for plain text.
 
     Raises:

@@ -1,15 +1,15 @@
-"""The keys that a shared log has in etcd: below its prefix, and nowhere else.
+"""The layout of a shared log's keys in etcd, all under its prefix.
 
 =============================  ===================================================================
-``about``                      which cluster of ours this is, in JSON
+``about``                      the cluster id and the format, in JSON
 ``log/head``                   empty: its version is the number of batches
-``log/b/SEEN/SIZE/NAME``       a batch, with up to where its writer had read the log
-``snapshot/current``           which snapshot counts, in JSON
+``log/b/SEEN/SIZE/NAME``       a batch; SEEN is how far its writer had read the log
+``snapshot/current``           describes the current snapshot, in JSON
 ``snapshot/pieces/NAME/N``     a piece of a snapshot
 =============================  ===================================================================
 
-Two batches with the same name, size and place in their writer's view are one: that is how a
-repeated try is found out. All of them and the head lie side by side, to be read at one moment.
+A retried append has the same name, size and ``seen``, and so the same key, which is how it is
+detected. The batches and the head are adjacent, so that one range reads them atomically.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from urllib.parse import quote, unquote
 
 
 class BatchKey(NamedTuple):
-    """What the key of a batch tells.
+    """The fields encoded in the key of a batch.
 
     Attributes:
-        seen: Up to which position its writer had read the log.
-        size: Of the batch, in bytes.
-        name: What its writer called it.
+        seen: How far its writer had read the log.
+        size: The batch's size in bytes.
+        name: The name that its writer gave it.
     """
 
     seen: int
@@ -33,16 +33,16 @@ class BatchKey(NamedTuple):
 
 
 class LogKeys:
-    """Names the keys below a prefix.
+    """Builds the keys under a prefix.
 
     Attributes:
-        about: Which cluster this is.
-        log: What the keys of head and batches begin with.
+        about: Holds the cluster id and the layout's format.
+        log: The common prefix of the head and the batches.
         head: Its version is the last position.
-        batches: What the keys of batches begin with.
+        batches: The prefix of the batches.
         nothing: A key that is never written.
-        current_snapshot: Which snapshot counts.
-        pieces: What the keys of pieces begin with.
+        current_snapshot: Describes the current snapshot.
+        pieces: The prefix of the pieces of all snapshots.
     """
 
     def __init__(self, prefix: str) -> None:
@@ -56,22 +56,22 @@ class LogKeys:
         self.pieces = self._prefix + b"snapshot/pieces/"
 
     def batch(self, name: str, seen: int, size: int) -> bytes:
-        """Name a batch."""
+        """Return the key of a batch."""
         return self.batches + f"{seen:016x}/{size:x}/{quote(name, safe='')}".encode()
 
     def parse_batch(self, key: bytes) -> BatchKey:
-        """Read the key of a batch."""
+        """Parse the key of a batch."""
         seen, size, name = key[len(self.batches) :].decode().split("/")
         return BatchKey(int(seen, 16), int(size, 16), unquote(name))
 
     def batches_from(self, seen: int) -> bytes:
-        """Give the first key that the batch of a writer can have who had read up to there."""
+        """Return the lowest possible key of a batch with this ``seen``."""
         return self.batches + f"{max(seen, 0):016x}".encode()
 
     def pieces_of(self, snapshot: str) -> bytes:
-        """Give what the keys of a snapshot's pieces begin with."""
+        """Return the prefix of a snapshot's pieces."""
         return self.pieces + quote(snapshot, safe="").encode() + b"/"
 
     def piece(self, snapshot: str, number: int) -> bytes:
-        """Name a piece of a snapshot."""
+        """Return the key of a piece of a snapshot."""
         return self.pieces_of(snapshot) + f"{number:08x}".encode()

@@ -1,4 +1,4 @@
-"""The shared log itself: what `SharedLog` promises, in calls to etcd."""
+"""Implements `SharedLog` with calls to etcd."""
 
 from __future__ import annotations
 
@@ -36,22 +36,22 @@ if TYPE_CHECKING:
 logger: Final = logging.getLogger("coordinator.etcdlog")
 
 FORMAT: Final = 1
-"""How the keys are laid out; a release refuses a log whose format it does not know."""
+"""Version of the key layout; a release refuses a log with a newer one."""
 READ_BYTES_MAX: Final = 4 << 20
-"""How much one answer may have, unless a single batch has more."""
+"""Limit on the batches in one response, unless a single batch is larger."""
 OPERATIONS_MAX: Final = 100
 """How many keys are read or removed in one transaction; etcd allows 128 by default."""
 WARN_BYTES: Final = 1 << 30
-"""Half of what an etcd may hold by default."""
+"""Database size at which to warn about missing compaction: half of etcd's default quota."""
 SILENCE_S: Final = 2.0
-"""After that long without a batch we look whether one has got lost."""
+"""Silence of the watch after which the end is queried, in case an event was lost."""
 
 
 class ClusterFacts(msgspec.Struct):
     """The value of the key ``about``.
 
     Attributes:
-        format: How the keys are laid out.
+        format: Version of the key layout.
         cluster: Id of the cluster, as 16 hexadecimal digits.
     """
 
@@ -60,7 +60,7 @@ class ClusterFacts(msgspec.Struct):
 
 
 class BatchIndex(NamedTuple):
-    """Which batches lie in the log, as of one revision of etcd.
+    """A listing of the log's last batches, as of one revision of etcd.
 
     Attributes:
         revision: That revision.
@@ -73,31 +73,31 @@ class BatchIndex(NamedTuple):
     keys: list[bytes]
 
     def key(self, position: int) -> bytes:
-        """Give the key of the batch at a position."""
+        """Return the key of the batch at a position."""
         return self.keys[position - self.end - 1]
 
 
 class EtcdLog:
-    """A shared log that lies in an etcd.
+    """A shared log in etcd.
 
-    Each position is a version of one key, the head, that is written together with each batch. So
-    etcd counts, without a gap, and whoever reads or watches both sees what is missing.
+    Every append also writes one key, the *head*, whose version is the batch's position. So etcd
+    numbers the batches without gaps, and a reader that has both can tell when one is missing.
 
     Args:
-        settings: Where the etcd is, and what is ours there.
-        timeout_s: How long one of its members may take for an answer.
+        settings: The endpoints, credentials and key prefix.
+        timeout_s: The timeout of a call.
     """
 
     def __init__(self, settings: EtcdSettings, timeout_s: float = PATIENCE_S) -> None:
         self._client = EtcdClient(settings, timeout_s)
         self._keys = LogKeys(settings.prefix)
         self._last: tuple[int, bytes] = 0, b""
-        """Position and key of the last batch that we know to be there."""
+        """Position and key of the last batch known to be in the log."""
         self._began_at = 0
-        """The revision of etcd at which the log was begun."""
+        """The revision of etcd at which the log was created."""
 
     async def open(self) -> int:
-        """Connect, and begin the log unless somebody has."""
+        """Connect, create the log if it does not exist, and return the cluster id."""
         about = self._keys.about
         answer = await self._client.call("KV/Range", {"key": about})
         if not answer.kvs:
@@ -117,7 +117,7 @@ class EtcdLog:
         return int(facts.cluster, 16)
 
     async def close(self) -> None:
-        """End all connections."""
+        """Close the connection."""
         await self._client.close()
 
     # ---------------------------------------------------------------- the log
@@ -133,7 +133,7 @@ class EtcdLog:
             {"key": head, "target": "VERSION", "result": "GREATER", "version": seen - 1},
         ]
         if last:
-            # Nothing is ever written behind another past than the one that we have seen.
+            # Never append to a log that has lost the last batch seen here.
             conditions.append(
                 {"key": last, "target": "CREATE", "result": "GREATER", "create_revision": 0}
             )
@@ -151,7 +151,7 @@ class EtcdLog:
         try:
             answer = await self._client.call("KV/Txn", transaction, len(data) >> 20)
         except LogFull:
-            # What finds an etcd full is written all the same, and refused afterwards.
+            # The write that fills etcd is applied, although it is reported as refused.
             if position := await self._position_of(key, seen):
                 return Appended(position, is_new=True)
             raise
@@ -162,12 +162,14 @@ class EtcdLog:
         position, has_last = (_version(part.response_range) for part in answer.responses)
         if position < max(reached, seen):
             raise _rewound(max(reached, seen), position)
-        if last and not has_last and position < reached + WINDOW:  # So it was not trimmed.
+        if (
+            last and not has_last and position < reached + WINDOW
+        ):  # Too recent to have been trimmed.
             raise LogRewound(f"the log in etcd lacks the batch that it had at position {reached}")
         return Appended(position, is_new=False)
 
     async def end(self) -> int:
-        """Give the last position."""
+        """Return the last position."""
         reached, _ = self._last
         position = await self._end()
         if position < reached:
@@ -178,17 +180,17 @@ class EtcdLog:
         return position
 
     async def follow(self, after: int) -> AsyncGenerator[list[LoggedBatch], None]:
-        """Give the batches behind a position as they come.
+        """Yield the batches after a position as they arrive.
 
-        What is there is read as keys, as etcd's history may be compacted at any time. What comes
-        is watched. If something is missing there, it is read again.
+        Existing batches are read as keys, because etcd's history may be compacted at any time. New
+        ones come from a watch. If the watch misses one, the keys are read again.
         """
         while True:
             index = await self._index_from(after)
             while after < index.end:
                 batches = await self._load(index, range(after + 1, index.end + 1))
                 if not batches:
-                    break  # They were removed meanwhile.
+                    break  # They were trimmed meanwhile.
                 after = batches[-1].position
                 yield batches
             else:
@@ -198,10 +200,10 @@ class EtcdLog:
                         yield batches
 
     async def trim(self, until: int) -> None:
-        """Remove the batches up to a position, but for the last ``WINDOW``.
+        """Remove the batches up to a position, but keep the last ``WINDOW``.
 
-        While a batch can still be tried again, it has to be there. The first ones go first: so
-        what is there is without a gap at any moment.
+        A batch must stay as long as its append can be retried. The oldest are removed first, so
+        that the log never has a gap.
         """
         index = await self._index_all()
         first = index.end - len(index.keys) + 1
@@ -213,7 +215,7 @@ class EtcdLog:
     # ---------------------------------------------------------------- snapshots
 
     async def save_piece(self, snapshot: str, number: int, data: bytes) -> None:
-        """Write a piece of a snapshot that does not count yet."""
+        """Write a piece of an unpublished snapshot."""
         _require_size("a piece of a snapshot", data, PIECE_BYTES_MAX)
         piece = {"key": self._keys.piece(snapshot, number), "value": data}
         await self._client.call("KV/Put", piece, len(data) >> 20)
@@ -225,25 +227,25 @@ class EtcdLog:
         return answer.kvs[0].value if answer.kvs else None
 
     async def snapshot(self) -> SnapshotPlace | None:
-        """Tell which snapshot counts."""
+        """Return the current snapshot; None if there is none yet."""
         place, _ = await self._current_snapshot()
         return place
 
     async def publish_snapshot(self, new: SnapshotPlace, former: SnapshotPlace | None) -> bool:
-        """Make a snapshot the one that counts, and remove the former one, at one moment.
+        """Atomically make a snapshot the current one, and remove the former one.
 
         Returns:
-            False if another one than ``former`` counts by now, or pieces of ``new`` are missing.
+            False if ``former`` is no longer the current snapshot, or pieces of ``new`` are missing.
         """
         keys = self._keys
         place, revision = await self._current_snapshot()
         if place == new:
-            return True  # An earlier try has done it.
+            return True  # An earlier attempt has published it.
         pieces = await self._list_keys(keys.pieces_of(new.name))
         if place != former or len(pieces) != new.pieces:
             return False
         conditions = [{"key": keys.current_snapshot, "target": "MOD", "mod_revision": revision}]
-        # Pieces are only removed all together: if the first is the same, none is missing.
+        # Pieces are only deleted together, so if the first is unchanged, none is missing.
         conditions += [
             {"key": piece.key, "target": "CREATE", "create_revision": piece.create_revision}
             for piece in pieces[:1]
@@ -263,7 +265,7 @@ class EtcdLog:
         return await self.snapshot() == new
 
     async def discard_snapshots(self) -> None:
-        """Remove what was begun before the snapshot that counts came to do so: it never can."""
+        """Remove snapshots begun before the current one was published; they can't succeed it."""
         keys = self._keys
         place, revision = await self._current_snapshot()
         if place is None:
@@ -278,10 +280,10 @@ class EtcdLog:
             await self._client.call("KV/DeleteRange", _range(pieces))
 
     async def check_size(self) -> None:
-        """Warn if the etcd fills up with history that nobody removes: only its owner may.
+        """Warn if etcd is large and has never been compacted, which only its operator may do.
 
         Raises:
-            LogError: It does not tell its size, or its history was compacted since the log began.
+            LogError: etcd does not report its size, or it was compacted since the log was created.
         """
         status = await self._client.call("Maintenance/Status", {})
         if status.dbSize >= WARN_BYTES:
@@ -300,9 +302,9 @@ class EtcdLog:
         return _version(await self._client.call("KV/Range", {"key": self._keys.head}))
 
     async def _sync_member(self) -> None:
-        """Have the member that we talk to apply all that the others have confirmed.
+        """Make the connected member apply everything that the cluster has committed.
 
-        Old releases may answer a read with the past; a write, even one without effect, they order.
+        Old releases may serve stale reads, but they order every write, even one without effect.
         """
         await self._client.call("KV/DeleteRange", {"key": self._keys.nothing})
 
@@ -316,7 +318,7 @@ class EtcdLog:
         return LoggedBatch(position, batch.name, batch.seen, data)
 
     async def _index_all(self, seen: int = 0) -> BatchIndex:
-        """List the batches whose writers had read the log up to a position at least."""
+        """List the batches whose ``seen`` is at least the given position."""
         head = self._keys.head
         request = {
             "key": self._keys.batches_from(seen),
@@ -329,14 +331,14 @@ class EtcdLog:
         return BatchIndex(answer.header.revision, end, [keys[at] for at in sorted(keys)])
 
     async def _index_from(self, after: int) -> BatchIndex:
-        """List the batches from a position on, and prove that nothing is missing.
+        """List the batches from a position on, and verify that none is missing.
 
         Raises:
-            LogTrimmed: The one behind it has been removed.
-            LogRewound: The log ends before it, or has had another past.
+            LogTrimmed: The batch after that position has been trimmed.
+            LogRewound: The log ends before that position, or its history has changed.
         """
         reached, last = self._last
-        # A batch at this position or later can't have a writer that was further behind.
+        # No batch at this position or later can have a lower ``seen``.
         seen = after - WINDOW
         index = await self._index_all(seen)
         if index.end < max(after, reached):
@@ -350,19 +352,19 @@ class EtcdLog:
             raise LogTrimmed(f"the log in etcd begins behind position {removed}")
         if reached > removed and reached >= after and index.key(reached) != last:
             raise LogRewound(f"the log in etcd has another batch at position {reached}")
-        # What stands before these may have gaps.
+        # The earlier part of the listing may have gaps.
         return index._replace(keys=index.keys[max(after - 1, removed) - index.end :])
 
     async def _position_of(self, key: bytes, seen: int) -> int:
-        """Give the position of a batch; 0 if it is not there."""
-        # All that can stand behind it, or its number would be wrong.
+        """Return the position of a batch; 0 if it is not there."""
+        # The listing must include every later batch, because positions count from the end.
         index = await self._index_all(seen - WINDOW)
         if key not in index.keys:
             return 0
         return index.end - len(index.keys) + 1 + index.keys.index(key)
 
     async def _load(self, index: BatchIndex, positions: range) -> list[LoggedBatch]:
-        """Read the first of these batches, as many as fit into an answer."""
+        """Read as many of these batches, from the first on, as fit into one response."""
         keys: list[bytes] = []
         size = 0
         for position in positions[:OPERATIONS_MAX]:
@@ -376,12 +378,12 @@ class EtcdLog:
         batches = []
         for position, key, answer in zip(positions, keys, answers, strict=False):
             if not answer.kvs:
-                break  # It was removed meanwhile.
+                break  # It was trimmed meanwhile.
             batches.append(self._batch(position, key, answer.kvs[0].value))
         return batches
 
     async def _watch(self, after: int, revision: int) -> AsyncGenerator[list[LoggedBatch], None]:
-        """Give what comes from a revision of etcd on; ends as soon as something is missing."""
+        """Yield new batches from a revision of etcd on; end as soon as one is missing."""
         request = _range(self._keys.log) | {"start_revision": revision, "filters": ["NODELETE"]}
         call = await self._client.watch(request)
         try:
@@ -405,7 +407,7 @@ class EtcdLog:
             call.cancel()
 
     def _batches_after(self, after: int, answer: Message) -> tuple[list[LoggedBatch], bool]:
-        """Give the new batches in an answer, and whether none is missing among them."""
+        """Return the new batches in a watch response, and whether they had no gap."""
         keys = self._keys
         puts = [event.kv for event in answer.events]
         positions = {kv.mod_revision: kv.version for kv in puts if kv.key == keys.head}
@@ -416,14 +418,14 @@ class EtcdLog:
             position = positions.get(kv.mod_revision, 0)
             if position != after + 1:
                 if 0 < position <= after:
-                    continue  # It comes again.
+                    continue  # A duplicate event.
                 return batches, False
             after = position
             batches.append(self._batch(position, kv.key, kv.value))
         return batches, True
 
     async def _current_snapshot(self) -> tuple[SnapshotPlace | None, int]:
-        """Tell which snapshot counts, and since which revision of etcd."""
+        """Return the current snapshot, and the revision of etcd at which it was published."""
         answer = await self._client.call("KV/Range", {"key": self._keys.current_snapshot})
         if not answer.kvs:
             return None, 0
@@ -437,12 +439,12 @@ class EtcdLog:
 
 
 def _range(prefix: bytes) -> dict[str, Any]:
-    """Name all keys that begin with a prefix."""
+    """Return the request fields for all keys with a prefix."""
     return {"key": prefix, "range_end": prefix_end(prefix)}
 
 
 def _version(answer: Message) -> int:
-    """Give the version of the key that was read; 0 if there is none."""
+    """Return the version of the key that was read; 0 if there is none."""
     return answer.kvs[0].version if answer.kvs else 0
 
 

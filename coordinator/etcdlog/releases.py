@@ -1,4 +1,4 @@
-"""Faults of etcd that a shared log would suffer from, as etcd's change logs name them."""
+"""Known faults of etcd releases that affect a shared log, according to etcd's change logs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from typing import Final, NamedTuple
 
 OLDEST: Final = (3, 4)
-"""The oldest release line that has all that is needed."""
+"""The oldest release line with all required features."""
 NEVER: Final = 1 << 30
 
 
@@ -15,9 +15,9 @@ class ReleaseFault(NamedTuple):
 
     Attributes:
         effect: What may happen.
-        fixed_in: The first patch without it, by release line; a line that is missing never had it.
-        loses_writes: Whether confirmed writes may get lost in an etcd of several members.
-        needs_users: Whether it only concerns an etcd that has users.
+        fixed_in: The first fixed patch release, by release line; other lines were never affected.
+        loses_writes: Whether a cluster of several members may lose acknowledged writes.
+        needs_users: Whether it only affects an etcd with authentication.
     """
 
     effect: str
@@ -57,10 +57,10 @@ FAULTS: Final = (
 
 
 class ReleaseVerdict(NamedTuple):
-    """What is known about a release.
+    """The known problems of a release.
 
     Attributes:
-        refusals: Why it should not be used, if it should not.
+        refusals: Reasons not to use it.
         warnings: What its operators should know.
     """
 
@@ -69,11 +69,11 @@ class ReleaseVerdict(NamedTuple):
 
 
 def check_release(release: str, *, has_users: bool) -> ReleaseVerdict:
-    """Tell what is known about a release.
+    """Return the known problems of a release.
 
     Args:
-        release: Such as ``3.5.1``; nothing is known about what is written in another way.
-        has_users: Whether we log in.
+        release: Such as ``3.5.1``; a version in another form has no known problems.
+        has_users: Whether the client logs in.
     """
     verdict = ReleaseVerdict([], [])
     numbers = re.match(r"(\d+)\.(\d+)\.(\d+)", release)

@@ -1,4 +1,4 @@
-"""Where an etcd is, who we are to it, and what is ours there."""
+"""The settings of a shared log in etcd: endpoints, credentials and key prefix."""
 
 from __future__ import annotations
 
@@ -19,19 +19,18 @@ _PREFIX = re.compile(r"[!-~]+/")
 
 @dataclass(frozen=True, slots=True)
 class EtcdSettings:
-    """How a shared log on etcd is reached.
+    """How to reach a shared log in etcd.
 
     Attributes:
-        endpoints: URLs of members of the etcd.
-        prefix: What all our keys begin with; it ends with a slash. Each cluster of ours has
-            another one, and none begins with that of another.
-        ca_file: Whose signature the members' certificates have, PEM; whom this machine trusts if
-            empty.
-        cert_file: Our certificate, PEM; empty for none.
+        endpoints: Client URLs of etcd's members.
+        prefix: The prefix of all keys of the log, ending with a slash. Each Coordinator cluster
+            needs its own, and none may begin with another's.
+        ca_file: The CA of the members' certificates, PEM; empty for the system's CAs.
+        cert_file: The client certificate, PEM; empty for none.
         key_file: Its private key, PEM.
-        user: A user of the etcd; empty for none, or if the certificate names it.
-        password: That of the user.
-        takes_faulty: Whether releases of etcd are used that may lose what they have confirmed.
+        user: The etcd user; empty for none, or if the certificate names it.
+        password: The user's password.
+        takes_faulty: Whether to accept releases of etcd that may lose acknowledged writes.
     """
 
     endpoints: tuple[str, ...]
@@ -44,7 +43,7 @@ class EtcdSettings:
     takes_faulty: bool = False
 
     def problems(self) -> list[str]:
-        """List everything that is wrong; each names flag, value and rule."""
+        """List all invalid settings; each message names the flag, its value and the rule."""
         return list(self._problems())
 
     def _problems(self) -> Iterator[str]:
@@ -75,7 +74,7 @@ class EtcdSettings:
                 yield f"--etcd-{flag} {path}: no such file"
 
     def context(self) -> ssl.SSLContext:
-        """Read the files, and make of them what connections with TLS need.
+        """Load the certificate files into a TLS context.
 
         Raises:
             OSError: One of them can't be used; the message names its flag.
@@ -96,7 +95,7 @@ class EtcdSettings:
 
 
 def _describe(error: Exception) -> str:
-    """Say what is wrong with a file."""
+    """Describe what is wrong with a file."""
     if isinstance(error, ssl.SSLError):
         reason = str(error.reason or "").replace("_", " ").lower()
         return f"can't be used: {reason or 'it is not PEM'}"
@@ -104,5 +103,5 @@ def _describe(error: Exception) -> str:
 
 
 def _no_passphrase() -> str:
-    """Keep OpenSSL from asking at the terminal."""
+    """Keep OpenSSL from prompting for a passphrase."""
     raise ValueError("the key is encrypted; it must be without a passphrase")

@@ -1,1 +1,1 @@
-"""Runs one member: its replica with the disk, the clocks, the other members and the callers."""
+"""Runs one member: connects its replica to the disk, the clocks, its peers and its callers."""

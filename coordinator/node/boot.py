@@ -53,10 +53,10 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node")
 
 FIRST_INDEX: Final = 1
-"""A new group begins as if a snapshot at this index had named its members."""
+"""A new group starts as if from a snapshot at this index that lists its members."""
 FIRST_TERM: Final = 1
 UNCOMMITTED_BYTES_MAX: Final = 64 << 20
-"""Payload that a leader has proposed and no majority has yet; more is refused."""
+"""Limit on the payload that a leader has proposed but not committed; more is refused."""
 
 
 @dataclass
@@ -85,20 +85,20 @@ async def boot(
     on_events: OnEvents,
     inquire: Inquire | None = None,
 ) -> Booted:
-    """Open a data directory, or make one, and build the replica from it.
+    """Open or create a data directory, and build the replica from it.
 
     Args:
-        config: The settings. Those of the cluster count for the first start only.
+        config: The settings. The cluster flags apply to the first start only.
         domains: The domains to serve.
-        environment: The machine underneath.
-        on_events: Takes the changes of each revision.
-        inquire: Asks the member at a peer URL who is in its cluster; needed by one that joins.
+        environment: Disk, network, clocks and randomness.
+        on_events: Called with the changes of each revision.
+        inquire: Asks the member at a peer URL for its cluster's members; needed to join.
 
     Raises:
-        ConfigError: The settings of the cluster do not fit together.
-        CannotJoin: The cluster can't be joined as they ask for.
-        DirectoryRefused: It is in use, belongs to another program or a newer release.
-        StorageDamaged: It can't be read back.
+        ConfigError: The cluster flags are inconsistent.
+        CannotJoin: The cluster can't be joined with these flags.
+        DirectoryRefused: The directory is in use, or belongs to another program or a newer release.
+        StorageDamaged: The directory is damaged.
     """
     draw = environment.random.getrandbits
     if config.force_new_cluster:
@@ -143,11 +143,11 @@ async def boot(
 
 
 async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberIdentity) -> Machine:
-    """Load the state. With a damaged one a member can vote until another has sent it a sound one.
+    """Load the state. If it is damaged, mark it: the member only votes until it is rebuilt.
 
     Raises:
-        StateDamaged: It is damaged beyond that, or there is no other voter.
-        FactsDamaged: The member can't even take part.
+        StateDamaged: It can't be loaded even unverified, or no other voter could rebuild it.
+        FactsDamaged: The metadata is damaged, so the member can't even vote.
     """
     try:
         return await load_machine(domains, store)
@@ -156,7 +156,7 @@ async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberId
     except StateDamaged as error:
         try:
             machine = await load_machine(domains, store, verify=False)
-        except Exception:  # What is not what was written may fail in any way.
+        except Exception:  # Damaged data may fail in any way.
             raise error from None
         if not any(voter != identity.member_id for voter in machine.conf_state.voters):
             raise
@@ -168,7 +168,7 @@ async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberId
 def raft_config(
     config: Config, member_id: int, storage: MemoryStorage, applied: int, seed: int
 ) -> RaftConfig:
-    """Give the settings of a member's consensus core."""
+    """Return the configuration of a member's Raft core."""
     return RaftConfig(
         id=member_id,
         storage=storage,
@@ -195,19 +195,19 @@ async def _begin_group(
     log: LogWriter,
     contents: LogContents,
 ) -> None:
-    """Make a group, or go on with a start that was interrupted while it did.
+    """Bootstrap a new group, or finish a bootstrap that was interrupted.
 
     Args:
         machine: The empty state.
-        identity: Who this member is.
-        members: The first members; none for a group of one.
+        identity: This member's identity.
+        members: The initial members; empty for a group of one.
         store: The state database.
         log: The log.
-        contents: What the log holds.
+        contents: The recovered contents of the log.
 
     Raises:
-        StateDamaged: The state database is gone, and with it the members.
-        DirectoryForeign: The directory belongs to a member that is none of them.
+        StateDamaged: The state database is lost, and the member list with it.
+        DirectoryForeign: The directory's member is not among the initial members.
     """
     ids = tuple(sorted(member.member for member in members)) or (identity.member_id,)
     if identity.member_id not in ids:
@@ -220,7 +220,7 @@ async def _begin_group(
         raise StateDamaged(f"the state database is empty, and so are the members; {REMEDY}")
     machine.begin(metadata.index, metadata.term, metadata.conf_state)
     if members:
-        # Before the log: what is in the database counts, and the log is begun behind it.
+        # The database is written first: it is authoritative, and the log starts after it.
         for member in members:
             machine.members[member.member] = member
             machine.note_member(member.member)
@@ -231,13 +231,13 @@ async def _begin_group(
 
 
 async def _mark_joiner(log: LogWriter, contents: LogContents) -> None:
-    """Note that the log is that of a joining member: it has a term and begins nowhere."""
+    """Mark the log as that of a joining member: it has a term, but no snapshot and no entries."""
     contents.hard_state = HardState(max(contents.hard_state.term, FIRST_TERM))
     await write_batch(log, LogBatch(hard_state=contents.hard_state))
 
 
 def _is_joiner(contents: LogContents) -> bool:
-    """Tell whether the log waits for its first snapshot; a new group's begins behind one."""
+    """Return whether the log waits for its first snapshot; a new group's log starts with one."""
     is_empty = contents.install is None and contents.last_index == 0
     return is_empty and contents.hard_state.term > 0
 
@@ -245,10 +245,10 @@ def _is_joiner(contents: LogContents) -> bool:
 async def _rejoin_peers(
     config: Config, identity: MemberIdentity, inquire: Inquire | None
 ) -> dict[int, tuple[str, ...]]:
-    """Give the members of a cluster that is being joined, by another start than the first.
+    """Return the peers of a member that restarts before it has finished joining.
 
     Raises:
-        CannotJoin: The flags do not say where they are, or they do not know this member.
+        CannotJoin: The flags do not name the peers, or the peers do not know this member.
     """
     if not config.initial_cluster or config.initial_cluster_state == "new":
         raise CannotJoin(
@@ -261,7 +261,7 @@ async def _rejoin_peers(
 
 
 async def _drop_log(machine: Machine, log: LogWriter, contents: LogContents) -> None:
-    """Begin the log anew behind the state database, if it lags behind what it has fed."""
+    """Restart the log at the index of the state database, which is ahead of it."""
     metadata = SnapshotMetadata(machine.conf_state, machine.index, machine.term)
     hard = contents.hard_state
     contents.hard_state = HardState(max(hard.term, machine.term), hard.vote, machine.index)
@@ -271,10 +271,10 @@ async def _drop_log(machine: Machine, log: LogWriter, contents: LogContents) -> 
 
 
 def first_snapshot(members: Sequence[int], contents: LogContents) -> SnapshotMetadata:
-    """Give the snapshot that a group begins behind: it names its members, all of them voters.
+    """Return the snapshot that a new group starts from; it lists all members as voters.
 
     Raises:
-        StateDamaged: The log is not new: what it led to was in a state database that is gone.
+        StateDamaged: The log is not new, so the state database must have been lost.
     """
     if contents.install is not None and contents.install.index == FIRST_INDEX:
         return contents.install
@@ -287,7 +287,7 @@ def first_snapshot(members: Sequence[int], contents: LogContents) -> SnapshotMet
 
 
 def raft_storage(machine: Machine, contents: LogContents) -> ReplicaLog:
-    """Put the durable log before the core, beginning where the state database ends or earlier.
+    """Load the durable log into memory for the Raft core.
 
     Raises:
         StateDamaged: The log begins after the state database ends: entries are missing.

@@ -1,4 +1,4 @@
-"""Chooses how a member keeps its log: with the other members, or in another system."""
+"""Selects the engine that keeps the log: Raft, etcd or PostgreSQL."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ if TYPE_CHECKING:
     from coordinator.sharedlog.ports import SharedLog
 
 LOGS: Final = {"etcd": "etcdlog", "postgres": "pglog"}
-"""The room of each system that can keep a log; it is imported when it is used."""
+"""The package of each shared-log engine; imported only when used."""
 
 
 def shared_log_of(config: Config) -> SharedLog | None:
-    """Give the log that the settings name, not open yet; None if the members keep one by Raft.
+    """Return the configured shared log, not yet open; None if the engine is Raft.
 
     Raises:
-        ConfigError: What they say of it is wrong.
-        LogUnusable: What it takes to reach it is not installed.
+        ConfigError: The engine's settings are invalid.
+        LogUnusable: The engine's driver is not installed.
     """
     if config.engine == "raft":
         return None

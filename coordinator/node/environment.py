@@ -1,7 +1,6 @@
 """The environment of a member: its disk, network, clocks and source of randomness.
 
-Everything the node takes from its machine goes through here, so that a simulator can put
-another one underneath.
+The node reaches the operating system only through here, so that a simulator can replace it.
 """
 
 from __future__ import annotations
@@ -32,37 +31,37 @@ if TYPE_CHECKING:
 
 
 class Environment(Protocol):
-    """Gives a member its disk, network, clocks and randomness."""
+    """Provides a member's disk, network, clocks and randomness."""
 
     random: random.Random
-    """Where ids and time-outs come from."""
+    """Source of ids and randomized timeouts."""
     sync_times: Histogram
-    """How long it took to make batches of the log durable."""
+    """Durations of log syncs."""
     commit_times: Histogram
-    """How long the transactions of the state database took."""
+    """Durations of state database transactions."""
 
     async def open_directory(self, path: str) -> DiskDirectory:
         """Lock a data directory, creating it if need be."""
 
     def open_network(self, config: Config) -> PeerNetwork:
-        """Give the network between members; it is not started yet."""
+        """Create the peer network, not yet started."""
 
     def monotonic_ns(self) -> int:
-        """Give nanoseconds on the clock that never jumps."""
+        """Return monotonic time in nanoseconds."""
 
     def sleepless_ns(self) -> int:
-        """Give nanoseconds on a clock that never jumps, and goes on while the machine sleeps."""
+        """Return monotonic time in nanoseconds, including time that the machine was suspended."""
 
     def wall_ms(self) -> int:
-        """Give Unix time in milliseconds."""
+        """Return Unix time in milliseconds."""
 
 
 class DiskDirectory:
-    """A locked data directory on this machine's disk, and what is opened in it.
+    """A locked data directory on the local disk; opens the log and the state database in it.
 
     Args:
         directory: The directory.
-        sync_times: Counts how long the syncs of its log take.
+        sync_times: Records the durations of log syncs.
         commit_times: Records the durations of state database transactions.
     """
 
@@ -80,40 +79,40 @@ class DiskDirectory:
 
     @property
     def identity(self) -> MemberIdentity | None:
-        """Who it belongs to; None in a new directory."""
+        """The member that owns the directory; None if it is new."""
         return self._directory.identity
 
     @property
     def format(self) -> int:
-        """The format of its cluster, as far as it is noted there."""
+        """The cluster format recorded in the directory."""
         return self._directory.format
 
     async def raise_format(self, format: int) -> None:
-        """Note that the cluster has a later format: older releases refuse the directory."""
+        """Record a newer cluster format, so that older releases refuse the directory."""
         await asyncio.to_thread(self._directory.raise_format, format)
 
     async def open_log(self, notify: Notify) -> tuple[LogWriter, LogContents]:
-        """Open the log, or begin one."""
+        """Open or create the log."""
         path = self._directory.log_path
         return await asyncio.to_thread(open_log, path, notify=notify, on_sync=self._on_sync)
 
     async def finish_install(self, index: int | None) -> bool:
-        """Put the received snapshot that the log notes in the place of the state database.
+        """Replace the state database by the received snapshot that the log records.
 
-        To be called while the database is not open, and before it is opened for the first time;
-        see `snapshot.finish_install`.
+        Call it only while the database is closed, and always before first opening it; see
+        `snapshot.finish_install`.
 
         Args:
-            index: The applied index of the snapshot that the log notes; None if it notes none.
+            index: The applied index of the snapshot that the log records; None if there is none.
         """
         return await asyncio.to_thread(finish_install, self._directory.state_path, index)
 
     def new_installer(self) -> SnapshotInstaller:
-        """Begin to receive a snapshot beside the state database."""
+        """Return an installer that writes a received snapshot next to the state database."""
         return SnapshotInstaller(self._directory.state_path)
 
     async def open_state(self) -> StateStore:
-        """Open the state database, or make one."""
+        """Open or create the state database."""
         store = await StateStore.open(self._directory.state_path)
         store.on_commit = self._on_commit
         return store
@@ -135,20 +134,20 @@ class SystemEnvironment:
         return DiskDirectory(directory, self.sync_times, self.commit_times)
 
     def open_network(self, config: Config) -> PeerNetwork:
-        """Give the network between members; it is not started yet."""
+        """Create the peer network, not yet started."""
         return StreamNetwork(
             [parse_url(url) for url in config.listen_peer_urls],
             credentials=peer_credentials(config),
         )
 
     def wall_ms(self) -> int:
-        """Give Unix time in milliseconds."""
+        """Return Unix time in milliseconds."""
         return time.time_ns() // 1_000_000
 
 
 def _clock_that_never_sleeps() -> Callable[[], int]:
-    """Give the clock of this system that counts suspension: ages are measured with it."""
-    # Where CLOCK_BOOTTIME is missing, as on macOS, CLOCK_MONOTONIC counts it, though
+    """Return the monotonic clock that includes suspended time; staleness is measured with it."""
+    # Where CLOCK_BOOTTIME is missing, as on macOS, CLOCK_MONOTONIC includes suspended time, though
     # `time.monotonic` does not.
     clock = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
     return time.monotonic_ns if clock is None else partial(time.clock_gettime_ns, clock)

@@ -1,6 +1,6 @@
 """Housekeeping of the leader: proposes compactions, and the quota when its setting changed.
 
-Pure decisions over the machine's state; the node calls them with every tick.
+The decisions are pure functions of the state and the time; the node asks on every tick.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class HistoryRetention:
 
     Attributes:
         age_ms: Revisions younger than this are kept.
-        revisions: That many of the newest revisions are kept.
+        revisions: Number of recent revisions to keep.
         history_bytes: History beyond this is compacted, whatever its age.
     """
 
@@ -33,29 +33,29 @@ class HistoryRetention:
 
 
 BELIEVED_MS: Final = 600_000
-"""How long the cluster's clock must have gone on steadily before history is judged by it."""
+"""How long a forward jump of the cluster's clock must last before compaction by age trusts it."""
 SAMPLE_MS: Final = 1000
 
 
 class SteadyClock:
-    """A clock that follows the cluster's clock ahead only after some steady minutes.
+    """Follows the cluster's clock, but accepts a forward jump only once it has lasted a while.
 
-    A wall clock that is wrong for a moment would make all history look old, and what is compacted
-    does not come back.
+    A wall clock that is briefly wrong would make all history look old, and compaction can't be
+    undone.
 
     Args:
-        clock_ms: The last that is known of the cluster's clock.
+        clock_ms: The last known value of the cluster's clock.
     """
 
     def __init__(self, clock_ms: int) -> None:
         self._begin_ms = clock_ms
         self._offsets: deque[tuple[int, int]] = deque()
-        """When the cluster's clock was last ahead of the monotonic one by so much or less: both
-        rise from one to the next."""
+        """Sliding-window minimum of the cluster clock's offset from the monotonic clock, as (time,
+        offset) pairs in which both values increase."""
         self._now_ms = 0
 
     def sample(self, now_ms: int, clock_ms: int) -> None:
-        """Compare the clocks; to be called often.
+        """Sample the offset between the two clocks; call it often.
 
         Args:
             now_ms: Monotonic time.
@@ -75,10 +75,10 @@ class SteadyClock:
             offsets.popleft()
 
     def time_ms(self, steady_ms: int) -> int:
-        """Give the cluster's time, without what its clock has gone ahead only of late.
+        """Return the cluster's time, ignoring recent forward jumps.
 
         Args:
-            steady_ms: For how long it must have been ahead for that to count.
+            steady_ms: How long a jump must have lasted to be accepted.
         """
         if not self._offsets:
             return self._begin_ms
@@ -87,11 +87,11 @@ class SteadyClock:
 
 
 class Housekeeping:
-    """Decides now and then how far to compact the history."""
+    """Decides periodically how far to compact the history."""
 
     PAUSE_MS = 10_000
     PAUSE_WHEN_FULL_MS = 2000
-    """As long as writes are refused: each time, half of the history may free nothing yet."""
+    """Shorter pause while the quota refuses writes: one halving of the history may free nothing."""
 
     def __init__(self, machine: Machine, retention: HistoryRetention, quota_bytes: int) -> None:
         self._machine = machine
@@ -109,12 +109,12 @@ class Housekeeping:
         return cls(machine, retention, config.quota_backend_bytes)
 
     def due(self, now_ms: int, *, is_leader: bool = True) -> list[tuple[object, str]]:
-        """Give the commands to propose now, each with its cause.
+        """Return the commands to propose now, each with its cause.
 
         Args:
             now_ms: Monotonic time.
-            is_leader: Whether this member leads; no other proposes anything, but all must call
-                this, to know how long the cluster's clock has gone as it does.
+            is_leader: Whether this member leads. Only the leader proposes, but every member must
+                call this to keep sampling the cluster's clock.
         """
         self._steady.sample(now_ms, self._machine.clock_ms)
         if now_ms < self._next_ms or not is_leader:
@@ -131,7 +131,7 @@ class Housekeeping:
         return commands
 
     def target(self) -> int:
-        """Give the revision to compact to; 0 if there is no reason to."""
+        """Return the revision to compact to; 0 if no compaction is needed."""
         machine, keep = self._machine, self._retention
         keyspace = machine.keyspace
         targets = [0]
@@ -141,7 +141,7 @@ class Housekeeping:
         if keep.revisions:
             targets.append(keyspace.revision - keep.revisions)
         if keep.history_bytes and keyspace.history_bytes > keep.history_bytes or machine.is_full:
-            # To where about half of the history is gone; in the end all of it, because what was
-            # deleted last is kept until the very revision that deleted it.
+            # Drop about half of the history. Rounding up lets repeated halving drop all of it,
+            # which is needed: the last deleted value is kept up to the revision that deleted it.
             targets.append((keyspace.compact_revision + keyspace.revision + 1) // 2)
         return min(max(targets), keyspace.revision)

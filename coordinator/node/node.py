@@ -72,13 +72,13 @@ class Node:
     Args:
         config: The resolved configuration.
         domains: The domains to serve.
-        environment: The machine underneath; this one by default.
-        shared_log: The log that another system keeps for all replicas; None for one of their own.
+        environment: Disk, network, clocks and randomness; the real ones by default.
+        shared_log: The log that another system keeps for all replicas; None to use Raft.
 
     Attributes:
         keyspace: The published state; read it only between turns, that is, from callbacks.
-        hub: Watches on it.
-        group: Its part among the other members; there once it starts.
+        hub: The watches on the keyspace.
+        group: This member's view of the cluster; available once `start` has opened the directory.
         cluster_id: Id of the cluster.
         member_id: Id of this member.
     """
@@ -100,25 +100,25 @@ class Node:
         self._booted: Booted | BootedReplica | None = None
         self._network: PeerNetwork | None = None
         self.on_machine: list[Callable[[], None]] = []
-        """Told when a snapshot has replaced machine and keyspace."""
+        """Called after a snapshot has replaced the machine and the keyspace."""
         self.on_tick: list[Callable[[], None]] = []
         """Called several times a second."""
         self.on_changes: Callable[[int, Events], None] | None = None
-        """Told of each revision but those of plain commands, with its events."""
+        """Called with each revision and its events, except for revisions of plain commands."""
         self._loop: TurnLoop
         self.refusal: NotApplied | None = None
-        """Why nobody is answered here at the moment; None if everybody is."""
+        """The error that all requests get at the moment; None while the member serves them."""
         self.on_refusal: list[Callable[[CoordinatorError], None]] = []
         self._publishing: asyncio.Task[None] | None = None
         self._awaiting_sweep: list[asyncio.Future[None]] = []
         self.turns = Turns()
-        """Lets whoever reads much give way to others."""
+        """Schedules long reads so that they do not block other requests."""
 
     async def start(self) -> None:
-        """Open the data directory, take part, and return once the member can answer.
+        """Open the data directory, join the cluster, and return once the member can serve.
 
-        That is when there is a leader. One that comes back to a cluster without any goes on with
-        the state that it has.
+        Normally that is when there is a leader. A member that restarts into a leaderless cluster
+        starts serving the state that it has.
 
         Raises:
             StorageError: The data directory can't be used; the message says what to do.
@@ -195,11 +195,11 @@ class Node:
         return RaftGroup(booted, self._network, host)
 
     def awaited(self) -> str:
-        """Say what a starting member waits for; empty if for nothing that is known."""
+        """Describe what a starting member waits for; empty if unknown."""
         return self.group.awaited() if self._booted is not None else ""
 
     async def _unless_failed(self, joining: Coroutine[None, None, None]) -> None:
-        """Wait for the group, but not for a member that will never answer again."""
+        """Await ``joining``, but raise at once if the member fails meanwhile."""
         joined = asyncio.ensure_future(joining)
         ended = asyncio.ensure_future(self.stopped.wait())
         try:
@@ -219,7 +219,7 @@ class Node:
             self._publishing = asyncio.create_task(self._publish_member())
 
     async def _wait_for_leader(self) -> bool:
-        """Wait until reads and writes work; False if that takes long and there is a state."""
+        """Wait until reads and writes work; False if leaderless for long, but with a state."""
         while True:
             answer: asyncio.Future[CoordinatorError | None] = _future()
             self.read(partial(_resolve, answer))
@@ -248,7 +248,7 @@ class Node:
                 await asyncio.sleep(0.5 if self.group.leader_watch.is_leaderless else 0.05)
 
     async def stop(self) -> None:
-        """Write everything, close everything. Safe to call more than once."""
+        """Flush and close everything. Safe to call more than once."""
         if self.is_stopping:
             await self.stopped.wait()
             return
@@ -271,7 +271,7 @@ class Node:
         self.stopped.set()
 
     def _fail(self, error: BaseException) -> None:
-        """Stop at once and answer nobody, because an invariant is broken."""
+        """Stop at once and answer no more requests, because an invariant is broken."""
         if self.failure is None:
             self.failure = error
             self._loop.stop()
@@ -287,11 +287,11 @@ class Node:
             for callback in self.on_refusal:
                 callback(error)
 
-    # What users ask for.
+    # Client requests.
 
     @property
     def is_stopping(self) -> bool:
-        """Whether it is told to stop, or has stopped."""
+        """Whether `stop` has been called."""
         return isinstance(self.refusal, Stopping)
 
     @property
@@ -323,18 +323,18 @@ class Node:
         """Propose a command.
 
         Args:
-            body: The command struct, checked already.
+            body: The command struct, already validated.
             done: Called once, in the turn in which it was applied or refused.
-            actor: Who asks.
-            origin: From where.
-            client: Client id, 0 for none; then ``sequence`` and ``floor`` count.
-            sequence: Number of the request.
+            actor: The calling user.
+            origin: Where the request came from.
+            client: Client id, 0 for none; ``sequence`` and ``floor`` apply only with one.
+            sequence: The client's number for the request.
             floor: The client no longer asks for outcomes below this number.
             trace: W3C trace parent.
-            auth_revision: The revision of users and roles at which the actor was known.
+            auth_revision: The revision of users and roles at which the actor was authenticated.
             scope: What the actor is limited to.
-            sent_ms: When the client sent it, on this member's clock; 0 if that is not known.
-            in_doubt: Whether an earlier try of the same request may have been applied.
+            sent_ms: When the client sent the request, on this member's clock; 0 if unknown.
+            in_doubt: Whether an earlier attempt of the same request may have been applied.
         """
         refusal = refusal_of(self, body, client, sequence)
         if refusal is not None:
@@ -351,7 +351,7 @@ class Node:
 
     @property
     def takes_all(self) -> bool:
-        """Whether this member leads, and nothing has to be looked at before it takes a change."""
+        """Whether this member leads and can propose commands without checking each one."""
         return (
             self.refusal is None
             and self.machine.format == FORMAT
@@ -360,7 +360,7 @@ class Node:
         )
 
     def propose_all(self, proposals: list[Proposal]) -> bool:
-        """Propose several commands at once while `takes_all`; False if there is no room."""
+        """Propose several commands at once, only while `takes_all`; False if the queue is full."""
         self._loop.schedule()
         return self.replica.propose_all(proposals)
 
@@ -368,7 +368,7 @@ class Node:
         """Propose a command and wait for its outcome.
 
         Raises:
-            CoordinatorError: What the command was refused with.
+            CoordinatorError: The command was refused.
         """
         answer: asyncio.Future[Outcome] = _future()
         self.propose(body, done=partial(_resolve, answer), **context)
@@ -385,14 +385,14 @@ class Node:
         serializable: bool = False,
         max_staleness_ms: int = 0,
     ) -> None:
-        """Ask to read the local state.
+        """Call back once the local state is fresh enough to read.
 
         Args:
-            done: Called with None as soon as the local state is as fresh as asked for, or
-                with the error that prevents it. The state is that of a whole entry.
-            min_revision: At least this revision.
-            serializable: Whether any state will do that is as new as ``min_revision``.
-            max_staleness_ms: With ``serializable``, how old it may be; 0 for any age.
+            done: Called with None once it is, or with the error that prevents it. The state never
+                shows a half-applied entry.
+            min_revision: The oldest acceptable revision.
+            serializable: Accept any state at ``min_revision`` or later.
+            max_staleness_ms: With ``serializable``, the greatest acceptable age; 0 for any.
         """
         is_fresh = serializable and self._freshness.is_within(max_staleness_ms)
         if self.refusal is not None:
@@ -406,10 +406,10 @@ class Node:
             self._loop.schedule()
 
     def keepalive(self, leases: list[int], done: OnLeaseTimes) -> None:
-        """Renew leases, once this member has proved that it leads.
+        """Renew leases, through the leader once a quorum has confirmed it, or the shared log.
 
         Args:
-            leases: Their ids.
+            leases: The lease ids.
             done: Called with the TTL of each in milliseconds, 0 for one that does not exist,
                 or with the error that prevents it.
         """
@@ -419,9 +419,9 @@ class Node:
         """Ask the leader for the remaining time of leases.
 
         Args:
-            leases: Their ids.
-            done: Called with what is left of each in milliseconds, -1 for one that does not
-                exist, or with the error that prevents it.
+            leases: The lease ids.
+            done: Called with the remaining milliseconds of each, -1 for one that does not exist, or
+                with the error that prevents it.
         """
         self._ask_leader(leases, done, only_look=True)
 
@@ -432,12 +432,12 @@ class Node:
         self.group.request_lease_times(leases, done, only_look=only_look)
 
     def soon(self, work: Callable[[], None]) -> None:
-        """Call ``work`` at the end of the turn under way, or in the next one of the event loop."""
+        """Call ``work`` at the end of the current turn, or in the event loop's next iteration."""
         self._loop.soon(work)
 
     @property
     def uptime_ms(self) -> int:
-        """For how long this member has run."""
+        """How long this member has been running."""
         return self._environment.monotonic_ns() // 1_000_000 - self._started_ms
 
     async def old_values(self, wanted: list[tuple[int, int]]) -> list[bytes | None]:
@@ -449,11 +449,11 @@ class Node:
         return await self._persistence.audit_records(begins)
 
     async def give_space_back(self) -> int:
-        """Give all the disk space back that the state database does not use; gives the bytes."""
+        """Return the state database's unused space to the file system; returns the bytes freed."""
         return await self._persistence.give_space_back()
 
     async def compacted_in_full(self) -> None:
-        """Wait until nothing is left here of the versions that compaction has released.
+        """Wait until all compacted versions are removed from memory and from the database.
 
         Raises:
             StorageError: The state database failed.
@@ -462,7 +462,7 @@ class Node:
             swept: asyncio.Future[None] = _future()
             self._awaiting_sweep.append(swept)
             await swept
-        with contextlib.suppress(StorageClosed):  # That of a snapshot takes its place.
+        with contextlib.suppress(StorageClosed):  # A snapshot is replacing the database.
             await self._persistence.flush()
 
     async def save_backup(self, target: Path) -> BackupStatus:
@@ -476,16 +476,16 @@ class Node:
         return await self._persistence.save_backup(target)
 
     def members(self) -> list[MemberInfo]:
-        """Give the members of the cluster, by id."""
+        """Return the members of the cluster, by id."""
         return membership.member_infos(self.machine)
 
     @property
     def is_disk_full(self) -> bool:
-        """Whether this member can store no more."""
+        """Whether this member's disk is out of space."""
         return self._persistence.is_disk_full
 
     def alarms(self) -> list[str]:
-        """Give the names of the alarms that are raised."""
+        """Return the names of the alarms that are raised."""
         raised = {alarm for _, alarm in self.machine.alarms}
         if self.machine.is_full or self.is_disk_full or self.group.lacks_space:
             raised.add("NOSPACE")
@@ -494,17 +494,17 @@ class Node:
         return sorted(raised)
 
     def status(self) -> ClusterStatusResult:
-        """Give the status of this member."""
+        """Return the status of this member."""
         return status_of(self)
 
     @property
     def peer_credentials(self) -> TlsCredentials | None:
-        """What members show to each other and accept; None if they do without TLS."""
+        """The TLS credentials of the peer port; None without TLS."""
         network = self._network
         return network.credentials if isinstance(network, StreamNetwork) else None
 
     def is_ready(self) -> bool:
-        """Tell whether reads and writes can be served."""
+        """Return whether reads and writes can be served."""
         return (
             self._booted is not None
             and self.refusal is None
@@ -512,10 +512,10 @@ class Node:
             and self.replica.standing.lead != 0
         )
 
-    # What the loop calls.
+    # Callbacks of the loop and the group.
 
     def _switch_machine(self, machine: Machine) -> None:
-        """Go over to the state machine of a snapshot."""
+        """Switch to the state machine of an installed snapshot."""
         machine.members_version = self.machine.members_version + 1
         machine.on_fault = _log_fault
         self.machine = machine
@@ -581,6 +581,6 @@ def _future() -> asyncio.Future[Any]:
 
 
 def _resolve(answer: asyncio.Future[Any], value: Any) -> None:
-    """Give an answer to whoever still waits for it."""
+    """Set a future's result, unless it is already done or cancelled."""
     if not answer.done():
         answer.set_result(value)

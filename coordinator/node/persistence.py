@@ -1,4 +1,4 @@
-"""Writes the state to its database, cuts the log to what is still needed, and reads the past."""
+"""Writes the state to its database, truncates the log, and reads old revisions."""
 
 from __future__ import annotations
 
@@ -40,38 +40,38 @@ if TYPE_CHECKING:
 Result = TypeVar("Result")
 
 LOOK_EVERY: Final = 5_000
-"""Entries between two looks at whether the log may be cut."""
+"""Entries between two checks of whether the log can be cut."""
 CUT_CHECK_BYTES: Final = 16 << 20
-"""The same in bytes: entries may be large."""
+"""Bytes between two such checks, because entries may be large."""
 LOG_BYTES_MAX: Final = 64 << 20
-"""What the entries kept in memory take, and so those in the log, whatever their number."""
+"""Limit on the size of the entries kept in memory, and so in the log, whatever their number."""
 PINNED_BYTES_MAX: Final = 256 << 20
-"""What they may take while a member that gets a snapshot will need them."""
+"""The higher limit while entries are pinned for a member that is receiving a snapshot."""
 ENTRY_BYTES: Final = 128
-"""What an entry takes beside its payload, about."""
+"""Approximate size of an entry without its payload."""
 COLLECT_ROWS: Final = 2_000
-"""Rows after which changes are handed over without waiting for the next tick."""
+"""Changed rows at which a batch is queued without waiting for the next tick."""
 SAVE_SECONDS: Final = 0.5
-"""How long changes gather until one transaction writes them, unless there are many."""
+"""How long changes are buffered for one transaction, unless there are many."""
 REVISIONS_ROWS: Final = 2_000
 TIMES_EVERY_MS: Final = 60_000
-"""How often the database is told when revisions happened."""
+"""How often the samples of revision times are saved."""
 TIMES_MAX: Final = 600
-"""Samples of that; fewer than in memory, evenly chosen."""
+"""Number of saved samples, evenly chosen from the larger set in memory."""
 
 _log = logging.getLogger("coordinator.node")
 
 
 class Persistence:
-    """Keeps the state database behind the machine, and the log short.
+    """Writes the machine's changes to the state database in the background, and cuts the log.
 
-    When a snapshot takes the place of the state, `release` closes the database and `resume` goes
-    on with the new one; reads of the past wait in between.
+    When a snapshot replaces the state, `release` closes the database and `resume` continues with
+    the new one; reads of old revisions wait in between.
 
     Args:
         booted: The opened member.
         entries_kept: Entries kept in the log for followers that lag.
-        on_failure: Told of an error after which the member must stop.
+        on_failure: Called with an error after which the member must stop.
     """
 
     def __init__(
@@ -128,7 +128,7 @@ class Persistence:
         return self._lacks_space or (log is not None and log.state is LogState.NO_SPACE)
 
     def note_space(self, has_space: bool) -> None:
-        """Hear whether the database finds space on the disk."""
+        """Record whether the database has disk space."""
         self._lacks_space = not has_space
 
     def _log_space(self) -> None:
@@ -141,12 +141,12 @@ class Persistence:
             _log.info("the disk has space again")
 
     def collect(self) -> None:
-        """Hand changes over if there are many."""
+        """Queue the collected changes for writing if there are many."""
         if len(self._machine.changes.versions) >= COLLECT_ROWS:
             self._queue_batch()
 
     def tick(self) -> None:
-        """Hand over whatever there is."""
+        """Queue all collected changes for writing, and cut the log to what has become durable."""
         if self.is_disk_full != self._was_full:
             self._was_full = not self._was_full
             self._log_space()
@@ -158,7 +158,7 @@ class Persistence:
         self._machine.keyspace.log.let_go()
 
     def save_facts(self) -> None:
-        """Hand over single facts that have changed without an entry."""
+        """Queue metadata for writing that has changed without an entry."""
         self._queue_batch()
 
     def _queue_batch(self) -> None:
@@ -170,13 +170,13 @@ class Persistence:
         batch = machine_batch(machine)
         batch.meta |= self._facts()
         due_in_ms = self._times_due_ms - machine.clock_ms
-        if not 0 < due_in_ms <= TIMES_EVERY_MS or self._is_closed:  # The clock may have come back.
+        if not 0 < due_in_ms <= TIMES_EVERY_MS or self._is_closed:  # The clock may have gone back.
             self._times_due_ms = machine.clock_ms + TIMES_EVERY_MS
             batch.meta["times"] = machine.keyspace.times.thinned(TIMES_MAX)
         self._write_behind.add(batch)
 
     def _on_durable(self, durable_index: int) -> None:
-        """The database is durable up to an index."""
+        """Release history and log entries now that the database is durable up to an index."""
         keyspace = self._machine.keyspace
         while self._revisions and self._revisions[0][0] <= durable_index:
             keyspace.log.persisted(self._revisions.popleft()[1])
@@ -184,7 +184,7 @@ class Persistence:
             self._maybe_cut(self._log, self._recent_log, durable_index)
 
     def _maybe_cut(self, log: LogWriter, recent: ReplicaLog, durable_index: int) -> None:
-        """Look now and then whether the log may be cut."""
+        """Cut the log if it has grown enough since the last check, or there are no followers."""
         self._count_entries(recent)
         new_entries = durable_index - self._cut_checked_index
         is_long = new_entries >= LOOK_EVERY or self._grown_bytes >= CUT_CHECK_BYTES
@@ -194,7 +194,7 @@ class Persistence:
             self._cut(log, recent, durable_index)
 
     def _count_entries(self, recent: ReplicaLog) -> None:
-        """Follow how much the log in memory has grown since somebody looked."""
+        """Add the size of new entries to the growth since the last check."""
         last = recent.last_index()
         first = max(self._counted_index + 1, recent.first_index())
         if first <= last:
@@ -202,14 +202,14 @@ class Persistence:
         self._counted_index = last
 
     def _cut(self, log: LogWriter, recent: ReplicaLog, durable_index: int) -> None:
-        """Drop the entries that neither a start nor a slow follower will ask for.
+        """Drop the entries that neither a restart nor a slow follower will need.
 
-        What the database does not hold durably is never dropped, and nothing above a pin unless
-        there is too much of it: whoever needs that gets another snapshot.
+        Entries that the database does not hold durably are never dropped. Pinned ones are dropped
+        only beyond `PINNED_BYTES_MAX`; the member that needed them then gets another snapshot.
         """
         first = recent.first_index()
         entries = recent.entries(first, recent.last_index() + 1)
-        # Far enough below the end; further, while what is left is too large, or nobody can lag.
+        # Keep some entries for slow followers, if there are any, but within the size limit.
         kept = self._entries_kept if self._has_followers else 0
         cut = max(durable_index - kept, _surplus_end(entries, LOG_BYTES_MAX))
         if self._pins:
@@ -222,7 +222,7 @@ class Persistence:
 
     @property
     def _has_followers(self) -> bool:
-        """Whether there are other members, who may need what is in the log."""
+        """Whether there are other members, which may need entries from the log."""
         group = self._machine.conf_state
         return len({*group.voters, *group.voters_outgoing, *group.learners}) > 1
 
@@ -231,19 +231,19 @@ class Persistence:
         self._pins[holder] = index
 
     def raise_pin(self, holder: Hashable, index: int) -> None:
-        """Need the entries only above a later index; what was never pinned stays so."""
+        """Move a holder's pin up to a later index; does nothing if it has no pin."""
         if holder in self._pins:
             self._pins[holder] = max(index, self._pins[holder])
 
     def unpin(self, holder: Hashable) -> None:
-        """Let go of what a holder pinned, if it did."""
+        """Remove a holder's pin, if it has one."""
         self._pins.pop(holder, None)
 
     async def flush(self) -> int:
-        """Make durable what has been applied by now; gives the index.
+        """Make everything applied so far durable; return the durable index.
 
         Raises:
-            StorageError: The database failed, or a snapshot takes its place.
+            StorageError: The database failed, or a snapshot is replacing it.
         """
         if self._is_released:
             raise StorageClosed("a snapshot takes the place of the state database")
@@ -252,14 +252,14 @@ class Persistence:
         return self._write_behind.durable_index
 
     def read_snapshot(self) -> AsyncGenerator[bytes, None]:
-        """Give the chunks of a snapshot of one state, no older than the last `flush`."""
+        """Return the chunks of a consistent snapshot, no older than the last `flush`."""
         return read_snapshot(self._store)
 
     async def save_backup(self, target: Path) -> BackupStatus:
         """Write a backup of everything applied so far to a file.
 
         Raises:
-            StorageError: The disk is full or failed, or a snapshot takes the place of the state.
+            StorageError: The disk is full or failed, or a snapshot is replacing the state.
         """
         if self._is_released:
             raise StorageClosed("there is no state database to save at the moment")
@@ -268,16 +268,16 @@ class Persistence:
             "cluster_id": self._identity.cluster_id,
             "saved_ms": time.time_ns() // 1_000_000,
             "saved_revision": self._machine.keyspace.revision,
-            # All of them, and up to now: a restore may ask for any moment.
+            # All samples, not the thinned ones: a restore may ask for any moment.
             "times": self._machine.keyspace.times.samples(),
         }
         return await save_backup(self._store, target, self._write_behind, facts)
 
     async def give_space_back(self) -> int:
-        """Give back all the space that the state database does not use; gives the bytes.
+        """Return the database's unused space to the file system; returns the bytes freed.
 
         Raises:
-            StorageError: The disk is full or failed, or a snapshot takes the place of the state.
+            StorageError: The disk is full or failed, or a snapshot is replacing the state.
         """
         if self._is_released:
             raise StorageClosed("there is no state database at the moment")
@@ -286,11 +286,11 @@ class Persistence:
         return await give_back(self._store)
 
     async def old_values(self, wanted: list[tuple[int, int]]) -> list[bytes | None]:
-        """Fetch values by (mod_revision, sub); None for those that are gone."""
+        """Fetch values by (mod_revision, sub); None for those that were compacted."""
         return await self._read(lambda queue: queue.fetch_values(wanted))
 
     async def audit_records(self, begins: list[int]) -> dict[int, AuditRecord]:
-        """Fetch records of the audit trail, by the revision at which each begins."""
+        """Fetch records of the audit log, by the first revision of each."""
         self._queue_batch()
         records = await self._read(lambda queue: queue.fetch_records("audit", begins))
         return {begin: decode_record(data) for begin, data in records.items()}
@@ -301,8 +301,8 @@ class Persistence:
         """Fetch the rows of revisions from ``first`` on.
 
         Returns:
-            The rows, and the revision that they reach up to: ``last``, or one before that if there
-            are so many of them, or so large ones, that memory would suffer.
+            The rows, and the last revision that they cover: ``last``, or an earlier one if the
+            limit on rows or bytes was reached first.
         """
         rows: list[VersionRow] = []
         size = 0
@@ -319,7 +319,7 @@ class Persistence:
         return rows, last
 
     async def _read(self, read: Callable[[WriteBehind], Awaitable[Result]]) -> Result:
-        """Read from the database, whichever it is; wait while it is being replaced."""
+        """Read from the current database; wait and retry while it is being replaced."""
         while True:
             await self._is_readable.wait()
             queue = self._write_behind
@@ -330,9 +330,9 @@ class Persistence:
                     raise
 
     async def release(self) -> None:
-        """Close the database, because what it holds is void: a snapshot takes its place.
+        """Close the database because a snapshot replaces it.
 
-        What is on its way to it is not written. Waits for the reads in progress.
+        Queued writes are discarded. Waits for the reads in progress.
         """
         self._is_released = True
         self._is_readable.clear()
@@ -341,10 +341,10 @@ class Persistence:
         await self._store.close()
 
     def resume(self, machine: Machine, store: StateStore) -> None:
-        """Go on with the state of a snapshot.
+        """Continue with the state of an installed snapshot.
 
         Args:
-            machine: The machine that takes the place of the old one.
+            machine: The new state machine.
             store: The open database that it was loaded from.
         """
         self._machine, self._store = machine, store
@@ -356,7 +356,7 @@ class Persistence:
         self._is_readable.set()
 
     async def close(self, *, flush: bool) -> None:
-        """Write what is left and close the database."""
+        """Close the database; with ``flush``, write the remaining changes first."""
         self._is_closed = True
         self._is_readable.set()
         await self._upkeep.stop()
@@ -374,7 +374,7 @@ def _entries_bytes(entries: list[Entry]) -> int:
 
 
 def _surplus_end(entries: list[Entry], bytes_max: int) -> int:
-    """Return the index up to which entries must go for the rest to take no more; 0 for none."""
+    """Return the index up to which to drop entries so that the rest fits; 0 if all fit."""
     surplus = _entries_bytes(entries) - bytes_max
     end = 0
     for entry in entries:
@@ -386,7 +386,7 @@ def _surplus_end(entries: list[Entry], bytes_max: int) -> int:
 
 
 def machine_batch(machine: Machine) -> StateBatch:
-    """Turn the machine's collected changes into one batch that leads to its present index."""
+    """Drain the machine's collected changes into one batch that ends at its current index."""
     written_bytes = machine.keyspace.written_bytes
     changes, machine.changes = machine.changes, type(machine.changes)(written_bytes)
     size = written_bytes - changes.written_bytes

@@ -1,4 +1,4 @@
-"""Keeps a log with the other members: links, forwarding, snapshots and membership changes."""
+"""The Raft engine's group: peer links, forwarding, snapshots and membership changes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node")
 
 LEADER_WAIT_MS = 2000
-"""How long requests wait for a leader, beside two election timeouts."""
+"""How long requests wait for a leader, in addition to two election timeouts."""
 
 
 class RaftGroup(Group):
@@ -146,13 +146,13 @@ class RaftGroup(Group):
         )
         self._peers.set_peers(self._booted.peers)
 
-    # ------------------------------------------------------------ coming and going
+    # ------------------------------------------------------------ lifecycle
 
     async def start(self) -> None:
-        """Listen for peers and dial them; a lone member that nobody gave addresses can do without.
+        """Listen for peers and dial them. A lone member with default URLs may run unreachable.
 
         Raises:
-            CannotListenForPeers: An address is taken.
+            CannotListenForPeers: An address is in use.
         """
         try:
             await self._network.start(self._peers)
@@ -167,7 +167,7 @@ class RaftGroup(Group):
 
     @property
     def leader(self) -> int:
-        """Who leads, as far as known; 0 if not."""
+        """The id of the leader; 0 if unknown."""
         return self._replica.standing.lead
 
     @property
@@ -176,7 +176,7 @@ class RaftGroup(Group):
         return self._replica.standing.committed - self._replica.machine.index
 
     def awaited(self) -> str:
-        """Say which members a starting member waits for; empty if for none."""
+        """Describe which members a starting member waits for; empty if none."""
         if self._booted.is_only_voter:
             return ""
         silent = [
@@ -191,18 +191,18 @@ class RaftGroup(Group):
         return "the members have not elected a leader yet"
 
     def links(self) -> list[LinkState]:
-        """Tell of the links to the others, for metrics."""
+        """Return the state of the peer links, for metrics."""
         network = self._network
         return network.links() if isinstance(network, StreamNetwork) else []
 
     @property
     def has_successor(self) -> bool:
-        """Whether another voter could lead."""
+        """Whether another voter is linked and so could lead."""
         voters = self._replica.machine.conf_state.voters
         return any(voter != self._member_id and self._is_linked(voter) for voter in voters)
 
     def reaches_leader(self) -> bool:
-        """Tell whether there are links to the leader, or from it to a majority."""
+        """Return whether the leader is linked or, on the leader, a majority of the voters."""
         own, lead = self._member_id, self._replica.standing.lead
         if lead != own:
             return lead != 0 and self._network.is_linked(lead)
@@ -211,29 +211,29 @@ class RaftGroup(Group):
         return 2 * linked > len(voters)
 
     async def leave(self) -> None:
-        """Let another member lead before this one goes, if there is one."""
+        """Transfer leadership before stopping, if this member leads and is not the only voter."""
         if self._replica.is_leader and len(self._replica.machine.conf_state.voters) > 1:
             with contextlib.suppress(CoordinatorError):
                 await self.membership.transfer_leadership()
 
     async def stop(self) -> None:
-        """End what is under way with the others."""
+        """Stop elections and snapshot transfers in progress."""
         self._failover.is_stopped = True
         await self._receiver.stop()
         await self._sender.stop()
         await self._upgrade.settle()
 
     async def install(self, append: Append) -> None:
-        """Put the snapshot of an append, which is durable, in the place of the state."""
+        """Replace the state by the snapshot of a durable append."""
         await self._installation.commit(append)
 
     async def _stop_snapshots(self) -> None:
         await self._sender.stop()
 
-    # ------------------------------------------------------------ what users ask for
+    # ------------------------------------------------------------ client requests
 
     def propose(self, proposal: Proposal) -> None:
-        """Have a command proposed, by this member or by the one that leads."""
+        """Propose a command here if this member leads, or else forward it to the leader."""
         machine = self._replica.machine
         if machine.format < FORMAT and (refused := formats.refusal(machine, proposal.body)):
             self._replica.refuse(proposal, refused)
@@ -247,7 +247,7 @@ class RaftGroup(Group):
 
     @property
     def takes_all(self) -> bool:
-        """Whether this member leads, and proposes whatever changes no members as it comes."""
+        """Whether this member leads, in contact with a quorum and with no tie between states."""
         return (
             self._replica.standing.is_leader
             and self.comparison.tie is None
@@ -263,9 +263,9 @@ class RaftGroup(Group):
             self._replica.propose(proposal)
 
     def _admitted(self, proposal: Proposal) -> None:
-        """Propose what the leader has looked at, or pass it on if another leads by now."""
+        """Propose an admitted membership change, or forward it if leadership has moved."""
         if self._replica.standing.is_leader or proposal.placed is not None:
-            # For another member: refused here, it turns to the new leader by itself.
+            # A follower's command is not forwarded again: once refused, it asks the new leader.
             self._replica.propose(proposal)
         else:
             self._forwarding.submit(proposal)
@@ -274,31 +274,31 @@ class RaftGroup(Group):
     def request_lease_times(
         self, leases: list[int], done: OnLeaseTimes, *, only_look: bool
     ) -> None:
-        """Have the leader renew leases, or tell how long they live on; see `Keepalive.ask`."""
+        """Ask the leader to renew leases or report their remaining time; see `Keepalive.ask`."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)
             return
         self._keepalive.ask(leases, done, only_look=only_look)
         self._schedule()
 
-    # ------------------------------------------------------------ what the loop calls
+    # ------------------------------------------------------------ called by the loop
 
     def gather(self) -> None:
-        """Pass on what waits for a leader; before each turn."""
+        """Dispatch requests that wait for a leader; called before each turn."""
         self._forwarding.dispatch()
         self._keepalive.dispatch()
 
     @property
     def has_frames(self) -> bool:
-        """Whether anything besides messages waits for the peers."""
+        """Whether anything besides Raft messages waits to be sent."""
         return bool(self._outbox.frames)
 
     def send(self, messages: list[Message]) -> None:
-        """Send messages, and whatever else there is for the peers."""
+        """Send Raft messages and everything else that is queued for the peers."""
         self._peers.send(messages)
 
     def tick(self) -> None:
-        """Let one tick pass."""
+        """Run the periodic checks and timeouts."""
         self.leader_watch.tick(self._replica.now_ms)
         self._failover.tick(self._replica.now_ms, self._election_timeout_ms)
         self._forwarding.tick()

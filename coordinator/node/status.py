@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def status_of(node: Node) -> ClusterStatusResult:
-    """Give the status of a member."""
+    """Return the status of a member."""
     standing = node.replica.standing
     keyspace = node.keyspace
     return ClusterStatusResult(
@@ -46,10 +46,10 @@ def status_of(node: Node) -> ClusterStatusResult:
 
 
 def client_urls(node: Node, *, others_only: bool = False) -> list[str]:
-    """Give the client URLs of all members, this one's first."""
+    """Return the client URLs of all members, this one's first."""
     own = node.member_id
     members = node.machine.members
-    # Each member goes on where its own id stands, so that those who lose it part ways.
+    # Each member rotates the list to its own id, so that clients fail over to different members.
     order = sorted(members, key=lambda member: (member < own, member))
     urls = [] if others_only else list(node.config.advertise_client_urls)
     for member in order:

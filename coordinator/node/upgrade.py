@@ -16,12 +16,12 @@ _log = logging.getLogger("coordinator.node")
 
 
 class Upgrade:
-    """Notes the cluster's format in the data directory, so that no older release opens it.
+    """Records the cluster's format in the data directory, so that no older release opens it.
 
     Args:
-        replica: This member's.
+        replica: This member's replica.
         directory: Its data directory.
-        on_failure: Told of an error of the disk.
+        on_failure: Called with a disk error.
     """
 
     def __init__(
@@ -37,7 +37,7 @@ class Upgrade:
         self._task: asyncio.Task[None] | None = None
 
     def tick(self) -> None:
-        """See whether the format has changed; to be called now and then."""
+        """Start recording the format if it has risen; call it periodically."""
         format = self._replica.machine.format
         if format > self._directory.format and self._task is None:
             self._task = asyncio.create_task(self._record(format))
@@ -52,6 +52,6 @@ class Upgrade:
             self._task = None
 
     async def settle(self) -> None:
-        """Wait until nothing is being written."""
+        """Wait for a write in progress."""
         if self._task is not None:
             await self._task

@@ -1,4 +1,4 @@
-"""A shared log in a PostgreSQL that its operator has anyway."""
+"""A shared log in an existing PostgreSQL."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def open_log(config: Config) -> PostgresLog:
-    """Make the log that the settings name; nothing is connected yet.
+    """Create the configured log, not yet connected.
 
     Raises:
         ConfigError: The settings are wrong.
@@ -38,7 +38,7 @@ def open_log(config: Config) -> PostgresLog:
     if config.postgres_password_file:
 
         def read_password() -> str:
-            """Read the file each time: passwords change while a replica runs."""
+            """Reread the file each time, because the password may change while a replica runs."""
             return read_secret(password_file)
 
     elif config.postgres_password:

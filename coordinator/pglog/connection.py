@@ -1,4 +1,4 @@
-"""One connection to PostgreSQL, which is made when needed and given up when it is silent."""
+"""One connection to PostgreSQL, opened on demand and dropped when a call times out."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ if TYPE_CHECKING:
     from coordinator.pglog.server import PostgresServer
 
 CALL_SECONDS: Final = 3.0
-"""How long a call may take, with connecting."""
+"""Default timeout of a call, including connecting."""
 
 
 class PostgresConnection:
-    """Asks PostgreSQL one thing after the other, over a connection of its own.
+    """Runs statements one at a time on a connection of its own.
 
     Args:
-        server: Where it connects to.
-        on_connect: Called with each new connection, which is one of the driver.
+        server: The PostgreSQL to connect to.
+        on_connect: Called with each new asyncpg connection.
     """
 
     def __init__(
@@ -38,15 +38,15 @@ class PostgresConnection:
     async def fetch(
         self, query: str, *arguments: object, seconds: float = CALL_SECONDS
     ) -> list[Any]:
-        """Run one statement, and give its rows.
+        """Run one statement, and return its rows.
 
         Args:
             query: The statement, in a transaction of its own.
-            arguments: For its parameters.
-            seconds: How long that may take.
+            arguments: The values of its parameters.
+            seconds: The timeout.
 
         Raises:
-            LogError: That did not work; after `LogUnreachable` it may have been done all the same.
+            LogError: It failed; after `LogUnreachable` it may still have taken effect.
         """
         rows: list[Any] = await self._run(
             lambda connection: connection.fetch(query, *arguments), seconds
@@ -54,14 +54,14 @@ class PostgresConnection:
         return rows
 
     async def run(self, script: str, seconds: float = CALL_SECONDS) -> None:
-        """Run several statements, all or none."""
+        """Run several statements in one transaction."""
         await self._run(lambda connection: connection.execute(script), seconds)
 
     async def write(self, query: str, *arguments: object, seconds: float = CALL_SECONDS) -> Any:
-        """Run a statement whose changes have to last, and give its only row.
+        """Run a statement whose changes must be durable, and return its only row.
 
-        If somebody ends the wait for synchronous standbys, PostgreSQL commits with a mere warning.
-        Then the outcome is in doubt, too.
+        If the wait for synchronous standbys is cancelled, PostgreSQL commits with only a warning.
+        That outcome is treated as in doubt, too.
         """
         self._warning = ""
         (row,) = await self.fetch(query, *arguments, seconds=seconds)
@@ -70,13 +70,13 @@ class PostgresConnection:
         return row
 
     def disconnect(self) -> None:
-        """End the connection at once; who waits for an answer gets `LogUnreachable`."""
+        """Drop the connection at once; a call in progress raises `LogUnreachable`."""
         if self._connection is not None:
             self._connection.terminate()
             self._connection = None
 
     def close(self) -> None:
-        """Hang up, and never connect again."""
+        """Disconnect for good."""
         self._is_closed = True
         self.disconnect()
 
@@ -87,8 +87,8 @@ class PostgresConnection:
                 try:
                     return await start(connection)
                 except asyncio.CancelledError:
-                    # At once, so that the driver can't ask for the call to be cancelled: PostgreSQL
-                    # would end its wait for the standbys, and show what these may not have.
+                    # Disconnect before the driver can send a cancel request: PostgreSQL would stop
+                    # waiting for the standbys, and expose a commit that they may not have.
                     self.disconnect()
                     raise
                 except Exception as error:
@@ -126,10 +126,10 @@ class PostgresConnection:
             self._warning = message.message
 
     async def _classify(self, error: Exception, connection: Any) -> None:
-        """Find out what an error means that can mean several things."""
+        """Handle the errors that depend on the connection: broken, pooled, or read-only."""
         state = state_of(error)
         if not state:
-            self.disconnect()  # It is the connection that is broken.
+            self.disconnect()  # Without a SQLSTATE, the connection itself is broken.
         if state in STATEMENT_LOST:
             self._server.is_pooled = self._server.loses_statements = True
             self.disconnect()

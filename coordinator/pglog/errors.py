@@ -1,4 +1,4 @@
-"""Tells what an error of PostgreSQL, or of the way there, means for a log that it keeps."""
+"""Translates errors of PostgreSQL and of the network into errors of the shared log."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from coordinator.sharedlog.ports import LogError, LogFull, LogRefused, LogUnreac
 DISK_FULL: Final = "53100"
 READ_ONLY: Final = "25006"
 STATEMENT_LOST: Final = frozenset(("26000", "42P05"))
-"""A prepared statement is missing, or there twice: a connection pooler changes the server."""
+"""A prepared statement is missing or duplicate, because a connection pooler switched sessions."""
 CREATED_CONCURRENTLY: Final = frozenset(("23505", "42P06", "42P07", "42710", "42723"))
-"""Somebody else has just made what was to be made."""
+"""Another replica has just created the same schema, table, function or row."""
 _PERMANENT: Final = ("0A", "22", "28", "3D", "3F", "42", "54", "XX001", "XX002")
-"""Classes of errors that no repetition mends.
+"""SQLSTATE prefixes of errors that a retry can't fix.
 
-Wrong values, credentials, names and rights, limits of the program, damaged tables.
+Invalid values, credentials, names or privileges; program limits; damaged tables.
 """
 
 
 def state_of(error: BaseException) -> str:
-    """Give the SQLSTATE of an error; empty if it is none of PostgreSQL."""
+    """Return the SQLSTATE of an error; empty if it does not come from PostgreSQL."""
     return getattr(error, "sqlstate", None) or ""
 
 
@@ -29,8 +29,8 @@ def log_error(error: Exception, server: str) -> LogError:
     """Translate an error.
 
     Args:
-        error: What the driver has raised.
-        server: Where the PostgreSQL is, as people call it.
+        error: The exception that the driver raised.
+        server: Display name of the server.
     """
     if isinstance(error, LogError):
         return error
@@ -39,7 +39,7 @@ def log_error(error: Exception, server: str) -> LogError:
     state = state_of(error)
     if state == DISK_FULL:
         return LogFull(text)
-    # The driver raises ValueErrors for parameters of the connection that it can't use.
+    # The driver raises ValueError for invalid connection parameters.
     is_permanent = state.startswith(_PERMANENT) or isinstance(
         error, ssl.SSLCertVerificationError | ValueError
     )

@@ -32,9 +32,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 LONG_SECONDS: Final = 30.0
-"""For what may move much data."""
+"""Timeout of statements that may move much data."""
 OWN_MAX: Final = 8
-"""That many own batches wait in memory for who follows the log."""
+"""Own batches cached for `follow`."""
 
 _log = logging.getLogger("coordinator.postgres")
 _encode_place = msgspec.msgpack.Encoder().encode
@@ -44,16 +44,16 @@ _decode_place = msgspec.msgpack.Decoder(SnapshotPlace).decode
 class PostgresLog:
     """A `coordinator.sharedlog.ports.SharedLog` in PostgreSQL.
 
-    All that is in the database lies in one schema. A replica has four connections: one to
-    append, one to ask for the end, one to follow the log, and one for snapshots.
+    All tables are in one schema. A replica has four connections: one to append, one to query the
+    end, one to follow the log, and one for snapshots.
 
     Args:
-        url: Where the PostgreSQL is.
-        schema: Where the log is there.
-        read_password: Gives the password for each connection; without it, the driver looks for one.
+        url: The connection URL.
+        schema: The schema that holds the log.
+        read_password: Returns the password for each connection; by default the driver finds one.
 
     Raises:
-        LogRefused: The URL is none.
+        LogRefused: The URL is invalid.
     """
 
     def __init__(self, url: str, schema: str, read_password: ReadPassword | None = None) -> None:
@@ -66,19 +66,19 @@ class PostgresLog:
         self._snapshots = PostgresConnection(self._server)
         self._cluster = 0
         self._newest = LoggedBatch(0, "", 0)
-        """The last batch that was seen in the log; without it, this is not the same log."""
+        """The last batch seen in the log. If the log lacks it, the database was rewound."""
         self._end = 0
-        """Where the log is said to end."""
+        """The last reported end of the log."""
         self._wakeup = Wakeup()
         self._own: dict[int, LoggedBatch] = {}
-        """What was appended here, by position, until it is followed: then nobody has to read it."""
+        """Batches appended by this process, by position, so that `follow` need not read them."""
         self._announcing: asyncio.Task[None] | None = None
         self._unannounced = 0
 
     # ------------------------------------------------------------ connecting
 
     async def open(self) -> int:
-        """Connect, and begin the log unless somebody has; gives the id of the cluster."""
+        """Connect, create the log if it does not exist, and return the cluster id."""
         (row,) = await self._snapshots.fetch(server_settings.QUERY)
         settings = server_settings.ServerSettings(*row)
         if reasons := server_settings.refusals(settings):
@@ -92,7 +92,7 @@ class PostgresLog:
             if not rows:
                 raise LogRefused(f"{self._server.name}: the table cluster is empty")
             self._cluster = rows[0]["id"]
-        # It was made before anybody knew whether there is a pooler.
+        # It was opened before it was known whether there is a pooler, so it caches no statements.
         self._snapshots.disconnect()
         return self._cluster
 
@@ -113,7 +113,7 @@ class PostgresLog:
                 raise
 
     async def close(self) -> None:
-        """End all connections; what waits raises `LogUnreachable`."""
+        """Close all connections; calls in progress raise `LogUnreachable`."""
         for connection in (self._writer, self._reader, self._follower, self._snapshots):
             connection.close()
         self._wakeup.notify()
@@ -123,7 +123,7 @@ class PostgresLog:
     # ------------------------------------------------------------ the log
 
     async def append(self, name: str, seen: int, data: bytes) -> Appended:
-        """Append a batch durably, unless one of that name is there, or ``seen`` is too long ago."""
+        """Append a batch durably, unless its name is in the log or ``seen`` is too old."""
         newest = self._newest
         row = await self._writer.write(
             self._statements.append,
@@ -146,7 +146,7 @@ class PostgresLog:
         return Appended(position, is_new=row["is_new"])
 
     async def end(self) -> int:
-        """Give the last position, no older than this call: nothing acknowledged is behind it."""
+        """Return the last position, including all appends acknowledged before this call."""
         newest = self._newest
         rows = await self._reader.fetch(
             self._statements.end, self._cluster, newest.position, newest.name
@@ -159,7 +159,7 @@ class PostgresLog:
         return position
 
     async def follow(self, after: int) -> AsyncIterator[list[LoggedBatch]]:
-        """Give the batches behind a position as they come, until something breaks."""
+        """Yield the batches after a position as they arrive, until an error occurs."""
         pause = PollInterval()
         while True:
             count = self._wakeup.count
@@ -180,9 +180,9 @@ class PostgresLog:
                 await self._wakeup.wait(count, seconds)
 
     async def trim(self, until: int) -> None:
-        """Remove the batches up to a position, but for the last ones.
+        """Remove the batches up to a position, but keep the last ``WINDOW``.
 
-        A try of a batch that comes late finds it, or is too late to count.
+        So a late retry of an append either finds its batch or is rejected as too old.
         """
         is_done = False
         while not is_done:
@@ -190,7 +190,7 @@ class PostgresLog:
             is_done = row["is_done"]
 
     async def _read(self, after: int) -> tuple[list[LoggedBatch], int]:
-        """Give the batches behind a position, and the end of the log."""
+        """Return the next batches after a position, and the end of the log."""
         newest = self._newest
         proof = self._cluster, newest.position, newest.name
         rows = await self._follower.fetch(self._statements.read, *proof, after)
@@ -211,24 +211,24 @@ class PostgresLog:
     # ------------------------------------------------------------ snapshots
 
     async def save_piece(self, snapshot: str, number: int, data: bytes) -> None:
-        """Write a piece of a snapshot that does not count yet."""
+        """Write a piece of an unpublished snapshot."""
         query = self._statements.save_piece
         await self._snapshots.fetch(query, snapshot, number, data, seconds=LONG_SECONDS)
 
     async def load_piece(self, snapshot: str, number: int) -> bytes | None:
-        """Read a piece of a snapshot; None if that was removed, as another one counts now."""
+        """Read a piece of a snapshot; None if a newer snapshot has replaced it."""
         query = self._statements.load_piece
         rows = await self._snapshots.fetch(query, snapshot, number, seconds=LONG_SECONDS)
         return rows[0]["data"] if rows else None
 
     async def snapshot(self) -> SnapshotPlace | None:
-        """Tell which snapshot counts; None if there is none yet."""
+        """Return the current snapshot; None if there is none yet."""
         (row,) = await self._snapshots.fetch(self._statements.snapshot)
         place = row["snapshot_place"]
         return _decode_place(place) if place is not None else None
 
     async def publish_snapshot(self, new: SnapshotPlace, former: SnapshotPlace | None) -> bool:
-        """Make a snapshot the one that counts, and remove the former one, at one moment."""
+        """Atomically make a snapshot the current one, and remove the former one."""
         row = await self._snapshots.write(
             self._statements.publish_snapshot,
             *(new.name, _encode_place(new), new.pieces, former.name if former else None),
@@ -237,15 +237,15 @@ class PostgresLog:
         return bool(row["is_new"])
 
     async def discard_snapshots(self) -> None:
-        """Remove pieces of snapshots that were begun before the one that counts was published."""
+        """Remove the pieces of snapshots that were begun before the current one was published."""
         await self._snapshots.fetch(self._statements.discard_snapshots, seconds=LONG_SECONDS)
 
-    # ------------------------------------------------------------ watching over it
+    # ------------------------------------------------------------ detecting failovers and rewinds
 
     def _checked_first_row(
         self, rows: list[Any], newest: LoggedBatch, connection: PostgresConnection
     ) -> Any:
-        """Give the first row, which tells of the log itself, after a look at what that says."""
+        """Return the first row, after checking that it shows a primary with the same log."""
         if rows and rows[0]["is_standby"]:
             connection.disconnect()
             raise LogUnreachable(f"{self._server.name} is a standby now")
@@ -263,7 +263,7 @@ class PostgresLog:
         if batch.position > self._newest.position:
             self._newest = LoggedBatch(batch.position, batch.name, batch.seen)
 
-    # ------------------------------------------------------------ waking each other
+    # ------------------------------------------------------------ notifications
 
     @property
     def _channel(self) -> str:
@@ -277,23 +277,23 @@ class PostgresLog:
     def _on_notification(
         self, _connection: Any, _process: int, _channel: str, position: str
     ) -> None:
-        """Wake who follows the log, unless this tells of what is there already."""
+        """Wake `follow`, unless the announced position has been seen already."""
         if position.isdecimal() and int(position) > self._newest.position:
             self._end = int(position)
             self._wakeup.notify()
 
     def _announce(self, position: int) -> None:
-        """Wake the other replicas.
+        """Notify the other replicas of a new position.
 
-        In a transaction of its own: while one that notifies commits, PostgreSQL has all others that
-        do so wait, in every database. This one has nothing to sync.
+        This is a separate transaction, with nothing to sync: while a notifying transaction commits,
+        PostgreSQL blocks all others that notify, in every database.
         """
         self._unannounced = position
         if self._announcing is None or self._announcing.done():
             self._announcing = asyncio.create_task(self._send_notifications())
 
     async def _send_notifications(self) -> None:
-        with suppress(LogError):  # They look by themselves, too.
+        with suppress(LogError):  # The others also poll.
             while self._unannounced:
                 position, self._unannounced = self._unannounced, 0
                 await self._reader.fetch("SELECT pg_notify($1, $2)", self._channel, str(position))

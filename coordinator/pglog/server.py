@@ -15,22 +15,22 @@ from coordinator.sharedlog.ports import LogError, LogRefused, LogUnreachable
 
 ReadPassword = Callable[[], str]
 CONNECT_SECONDS: Final = 1.5
-"""For one server, so that there is time left to try another."""
+"""Timeout for one server, short enough to leave time for another."""
 DURABLY: Final = """
 set_config('synchronous_commit',
     CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
     ELSE current_setting('synchronous_commit') END, true)
 """
-"""Has the transaction synced before it is acknowledged, whatever the user's settings say."""
+"""Makes the transaction sync before it is acknowledged, whatever the user's settings say."""
 _GREETING: Final = f"""
 SELECT pg_backend_pid() AS process, pg_is_in_recovery() AS is_standby, {DURABLY},
     CASE WHEN NOT pg_is_in_recovery()
     THEN pg_logical_emit_message(true, 'coordinator', '')::text END
 """
-"""Commits something that changes nothing.
+"""Identifies the session, and commits an empty change.
 
-A primary that was restarted shows what its synchronous standbys may not have yet, and what a
-failover would take back. With this commit they have all that is seen after it.
+A restarted primary exposes commits that its synchronous standbys may not have yet, and that a
+failover would lose. After this commit the standbys have everything that the connection can see.
 """
 
 
@@ -38,14 +38,14 @@ class PostgresServer:
     """A PostgreSQL: one server, or several of which one is the primary.
 
     Args:
-        url: Where it is; see `coordinator.config.postgres_rules`.
-        read_password: Gives the password for each connection; without it, the driver looks into the
+        url: The connection URL; see `coordinator.config.postgres_rules`.
+        read_password: Returns the password for each connection; by default the driver checks the
             URL, the environment and ``.pgpass``.
 
     Attributes:
-        is_pooled: Whether a connection pooler stands between: then every transaction may have
-            another session, without prepared statements or notifications. True until it is known.
-        loses_statements: Whether that was found out the hard way.
+        is_pooled: Whether there is a connection pooler. Then each transaction may get another
+            session, so prepared statements and notifications don't work. True until known.
+        loses_statements: Whether a lost prepared statement has revealed the pooler.
     """
 
     def __init__(self, url: str, read_password: ReadPassword | None = None) -> None:
@@ -66,7 +66,7 @@ class PostgresServer:
 
     @property
     def name(self) -> str:
-        """Where the next connection goes first, for people."""
+        """Display name of the server that the next connection tries first."""
         host, port = self._hosts[0]
         return f"PostgreSQL at {host or 'the default address'}{f':{port}' if port else ''}"
 
@@ -74,9 +74,9 @@ class PostgresServer:
         """Connect to the primary.
 
         Raises:
-            LogUnreachable: None of the servers is one, or answers, or lets us in any more: while a
-                password or certificate is renewed, both sides may have different ones.
-            LogRefused: All have refused from the beginning, for a reason that stays.
+            LogUnreachable: No server answers as the primary, or they refuse credentials that worked
+                before: during a rotation, the two sides may briefly have different ones.
+            LogRefused: All servers refuse with a permanent error, and none ever accepted.
         """
         errors: list[LogError] = []
         for _ in range(len(self._hosts)):

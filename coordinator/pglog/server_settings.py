@@ -1,4 +1,4 @@
-"""What the settings of a PostgreSQL mean for what Coordinator promises to its clients."""
+"""Checks that a PostgreSQL's settings support Coordinator's guarantees."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ SELECT current_setting('server_version_num')::integer / 10000 AS version,
 
 
 class ServerSettings(Struct, frozen=True):
-    """Settings that decide what a commit is worth.
+    """The settings that decide how durable a commit is.
 
     Attributes:
-        version: Of PostgreSQL, its first number.
+        version: The major version of PostgreSQL.
         fsync: ``on`` if anything is ever synced.
-        full_page_writes: ``on`` if pages that a crash has torn can be mended.
-        isolation: That of transactions which say nothing of it.
+        full_page_writes: ``on`` if pages torn by a crash can be repaired.
+        isolation: The default isolation level.
         synchronous_commit: What a commit of this user waits for.
-        synchronous_standbys: Whom it may wait for; empty for nobody.
-        standbys: How many there are.
+        synchronous_standbys: The standbys that a commit may wait for; empty for none.
+        standbys: The number of connected standbys.
     """
 
     version: int
@@ -42,7 +42,7 @@ class ServerSettings(Struct, frozen=True):
 
 
 def refusals(settings: ServerSettings) -> list[str]:
-    """List why a log can't be kept there; each says what to do."""
+    """List the reasons why the server can't keep a log; each says what to do."""
     reasons = []
     if settings.version < VERSION_MIN:
         reasons.append(f"release {settings.version} is too old: {VERSION_MIN} or newer is needed")
@@ -57,7 +57,7 @@ def refusals(settings: ServerSettings) -> list[str]:
 
 
 def warnings(settings: ServerSettings) -> list[str]:
-    """List what weakens the promises and is allowed."""
+    """List the settings that are allowed but weaken the guarantees."""
     texts = []
     if settings.full_page_writes != "on":
         texts.append("full_page_writes is off: unless the disk writes whole pages, a crash of the "

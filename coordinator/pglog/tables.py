@@ -1,7 +1,7 @@
-"""The tables of a log in PostgreSQL, and all that is asked of them.
+"""The SQL of a log in PostgreSQL: tables, functions and statements.
 
-The functions are there so that each change is one call: it needs one journey to the server, and a
-replica that ends, or is cut off, never leaves a transaction open in which others wait for it.
+The functions make each change a single call. It needs one round trip, and a replica that dies or is
+cut off never leaves an open transaction that blocks the others.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from coordinator.pglog.server import DURABLY
 from coordinator.sharedlog.ports import BATCH_BYTES_MAX, WINDOW
 
 LAYOUT: Final = 1
-"""Of tables and functions. Replicas of two releases use them at once, so these only grow."""
+"""Version of the tables and functions. Two releases use them at once, so they are only extended."""
 READ_BYTES: Final = 4 * BATCH_BYTES_MAX
 READ_ROWS: Final = 1000
 TRIM_ROWS: Final = 2000
@@ -24,10 +24,10 @@ _SAME: Final = r"""
         SELECT FROM $schema.log WHERE position = \2 AND name = \3
     )))
 """
-"""Whether this is the log of that cluster, with a batch of that name at a position.
+"""Whether the log belongs to a cluster, and has the named batch at a position or has trimmed it.
 
-If not, the database was put back to an earlier state, or its standby has taken over without the
-last changes.
+If not, the database was restored to an earlier state, or a standby that lacked the last changes has
+taken over.
 """
 
 _CREATE: Final = """
@@ -126,7 +126,7 @@ $body$;
 
 @dataclass(frozen=True)
 class Statements:
-    """What is asked of the tables of one schema. Each is a statement with its parameters."""
+    """The parameterized statements for the tables of one schema."""
 
     cluster: str = "SELECT id FROM $schema.cluster"
     append: str = "SELECT * FROM $schema.append_batch($1, $2, $3, $4, $5, $6, $7)"
@@ -161,23 +161,23 @@ class Statements:
 
     @classmethod
     def of(cls, schema: str) -> Statements:
-        """Give the statements for a schema."""
+        """Return the statements for a schema."""
         return cls(*(_expand(str(field.default), schema) for field in fields(cls)))
 
 
 def creation_script(schema: str, cluster: int, *, with_schema: bool) -> str:
-    """Give the script that begins a log.
+    """Return the script that creates a log.
 
     Args:
-        schema: Where.
+        schema: The schema for its tables.
         cluster: Id of the new cluster.
-        with_schema: Whether to make the schema, too.
+        with_schema: Whether to create the schema, too.
     """
     row = f"INSERT INTO $schema.cluster (id, layout) VALUES ({cluster}, {LAYOUT});"
     return _expand(f"{'CREATE SCHEMA $schema;' if with_schema else ''}{_CREATE}{row}", schema)
 
 
 def _expand(text: str, schema: str) -> str:
-    """Put the schema, and expressions that several statements share, into their places."""
+    """Expand the placeholders ``$schema``, ``$same`` and ``$durably``."""
     text = re.sub(r"\$same\((.+?), (.+?), (.+?)\)", _SAME, text).replace("$durably", DURABLY)
     return text.replace("$schema", '"' + schema.replace('"', '""') + '"')

@@ -1,4 +1,4 @@
-"""Wakes those who follow a log as soon as there may be more of it."""
+"""Wakes the follower of a log when there may be new batches."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from contextlib import suppress
 from typing import Final
 
 LISTENING_SECONDS: Final = 1.0
-"""Between two looks while PostgreSQL tells of changes: a notification can be lost."""
+"""Poll interval while notifications work, because one can be lost."""
 POLL_SECONDS: Final = (0.005, 0.1)
-"""The shortest and the longest pause between two looks while it does not."""
+"""The shortest and the longest poll interval without notifications."""
 
 
 class Wakeup:
-    """Tells those who wait that there may be more.
+    """An event that does not miss a notification between a read and the following wait.
 
     Attributes:
-        count: How often that was told.
+        count: The number of notifications so far.
     """
 
     def __init__(self) -> None:
@@ -24,17 +24,17 @@ class Wakeup:
         self._event = asyncio.Event()
 
     def notify(self) -> None:
-        """Wake all who wait."""
+        """Wake all waiters."""
         self.count += 1
         self._event.set()
         self._event = asyncio.Event()
 
     async def wait(self, count: int, seconds: float) -> None:
-        """Wait until there may be more, or for so long.
+        """Wait for a notification or a timeout.
 
         Args:
-            count: What ``count`` was before the last look.
-            seconds: The longest wait.
+            count: The value of ``count`` before the last read.
+            seconds: The timeout.
         """
         if self.count == count:
             with suppress(TimeoutError):
@@ -43,17 +43,17 @@ class Wakeup:
 
 
 class PollInterval:
-    """How long to wait until the next look at a log that may not tell of changes."""
+    """The time until the next poll of the log; without notifications, it backs off when idle."""
 
     def __init__(self) -> None:
         self._seconds = POLL_SECONDS[0]
 
     def after(self, *, is_notified: bool, had_batches: bool) -> float:
-        """Give the pause in seconds.
+        """Return the pause in seconds.
 
         Args:
-            is_notified: Whether PostgreSQL tells of changes.
-            had_batches: Whether the last look has found any.
+            is_notified: Whether notifications work.
+            had_batches: Whether the last poll found batches.
         """
         if had_batches:
             self._seconds = POLL_SECONDS[0]

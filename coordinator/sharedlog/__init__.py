@@ -1,1 +1,1 @@
-"""Replicas of one cluster on a log that another system keeps."""
+"""Replication over a log that another system keeps, without a leader. Pure."""

@@ -1,4 +1,4 @@
-"""Brings a replica's batches into a shared log: each once, however often that has to be tried."""
+"""Appends a replica's batches to the shared log exactly once, retrying as needed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from coordinator.sharedlog.ports import LogError
 
 PROBE_MS: Final = 1000
-"""When to try again whether a full log takes something."""
+"""Delay before an append to a full log is retried."""
 
 
 class AppendBatch(Struct, frozen=True):
@@ -28,11 +28,11 @@ class AppendBatch(Struct, frozen=True):
 
 
 class Appending:
-    """The batches of this replica that are not known to lie in the log; one is sent at a time.
+    """Tracks this replica's batches until they are read from the log; sends one at a time.
 
     Args:
         replica: This replica.
-        outgoing: What waits for a batch; takes back what was not written.
+        outgoing: Makes the batches, and takes back those that were not written.
 
     Attributes:
         is_full: Whether the log's system has no space left.
@@ -44,8 +44,8 @@ class Appending:
         self._own: dict[str, OwnBatch] = {}
         self._sending: OwnBatch | None = None
         self._refused: list[tuple[int, OwnBatch]] = []
-        """Batches that were not written by their last try, and up to where the log has to be read
-        to tell whether an earlier one did."""
+        """Batches that their last attempt did not write, each with the position up to which the log
+        must be read to know whether an earlier attempt did."""
         self.is_full = False
 
     def __len__(self) -> int:
@@ -53,27 +53,27 @@ class Appending:
 
     @property
     def pending(self) -> int:
-        """How many commands are on their way."""
+        """The number of commands in unconfirmed batches."""
         return sum(len(own.commands) + len(own.duties) for own in self._own.values())
 
     @property
     def is_idle(self) -> bool:
-        """Whether there is no batch to send, so that the next one may come."""
+        """Whether no batch is being sent, so that the next one may be made."""
         return self._sending is None
 
     @property
     def is_due(self) -> bool:
-        """Whether `request` would give something."""
+        """Whether an attempt is due, so that `request` must be called."""
         own = self._sending
         return own is not None and not own.is_in_flight and self._replica.now_ms >= own.retry_at_ms
 
     def send(self, own: OwnBatch) -> None:
-        """Have a batch appended."""
+        """Queue a batch for appending."""
         assert self._sending is None
         self._sending = self._own[own.name] = own
 
     def request(self) -> AppendBatch:
-        """Give what is to be appended now."""
+        """Return the request for the next attempt."""
         own = self._sending
         assert own is not None
         own.is_in_flight = True
@@ -81,12 +81,12 @@ class Appending:
         return AppendBatch(own.name, own.seen, own.data)
 
     def answer(self, request: AppendBatch, answer: Appended | LogError) -> LoggedBatch | None:
-        """Take in what came of a request; gives the batch if it lies in the log."""
+        """Handle the result of an attempt; return the batch if this attempt wrote it."""
         if isinstance(answer, Appended):
             self.is_full = False
         own = self._sending
         if own is None or own.name != request.name:
-            return None  # It was read before the answer came, or was given up.
+            return None  # The batch was read before the answer came, or was abandoned.
         own.is_in_flight = False
         if isinstance(answer, Appended):
             self._sending = None
@@ -107,14 +107,14 @@ class Appending:
         return None
 
     def claim(self, name: str) -> OwnBatch | None:
-        """Give the batch of this replica that has been read, if it is one and awaits that."""
+        """Remove and return the unconfirmed own batch with this name; None if there is none."""
         own = self._own.get(name)
         if own is not None:
             self._forget(own)
         return own
 
     def has_read(self, position: int) -> None:
-        """Let wait again what has not been read up to where it was refused: it never will be."""
+        """Requeue rejected batches that did not appear up to a position: they never will."""
         while self._refused and self._refused[0][0] <= position:
             own = self._refused.pop(0)[1]
             if own.name in self._own:
@@ -122,7 +122,7 @@ class Appending:
                 self._outgoing.take_back(own)
 
     def give_up(self, oldest_ms: int) -> None:
-        """Answer those who have waited since before a moment, and send nothing for too long."""
+        """Time out callers from before ``oldest_ms``, and stop retrying a batch past its time."""
         for own in self._own.values():
             self._outgoing.doubt_since(own, oldest_ms)
         sending = self._sending
@@ -131,7 +131,7 @@ class Appending:
             self._outgoing.give_up(sending)
 
     def give_up_all(self) -> None:
-        """Send nothing of this any more; who waits is told that it is in doubt."""
+        """Abandon all unconfirmed batches; their callers learn that the outcome is unknown."""
         own_batches = [*self._own.values()]
         self._own.clear()
         self._refused.clear()
@@ -146,5 +146,5 @@ class Appending:
 
 
 def no_space() -> NoSpace:
-    """Give the refusal of what a full log does not take."""
+    """Return the error for a write to a full log."""
     return NoSpace("the system that keeps the log has no space left", limit="log")

@@ -1,7 +1,7 @@
-"""Which replicas there are, and which of them does the chores that need one alone.
+"""Tracks which replicas are alive, and when to take over from the replica on duty.
 
-All that is known of others is what they write into the log. Whoever does the chores writes at least
-once a second; when that ends, another one takes over, in a new term.
+Replicas know each other only by the batches that they write. The replica on duty writes at least
+once a second; when it stops, another one takes over in a new term.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 DUTY_BEAT_MS: Final = 1000
-"""Whoever does the chores writes at least so often."""
+"""Heartbeat interval of the replica on duty."""
 BEAT_MS: Final = 60_000
-"""All others do, so that they are known to live."""
+"""Heartbeat interval of the other replicas."""
 SILENT_MS: Final = 2000
-"""When somebody else does the chores; the lags of the others come on top."""
+"""Silence of the replica on duty after which another takes over; each adds its own lag."""
 GONE_MS: Final = 600_000
-"""When a replica is forgotten."""
+"""Silence after which a replica is removed from the cluster."""
 PAUSE_MS: Final = 10_000
-"""Whoever has not looked for longer has not listened either."""
+"""A longer gap between two checks means that this replica was not listening: all timers restart."""
 
 
 class Attendance:
-    """The replicas that have been heard of.
+    """Records when each replica last wrote a batch.
 
     Args:
-        member: This one.
+        member: Id of this replica.
     """
 
     def __init__(self, member: int) -> None:
@@ -39,7 +39,7 @@ class Attendance:
         self._checked_ms = 0
 
     def observe(self, member: int, now_ms: int, *, is_leaving: bool) -> None:
-        """Take note that a replica has written something."""
+        """Record that a replica has written a batch."""
         self._heard_ms[member] = now_ms
         if is_leaving:
             self._left[member] = None
@@ -47,22 +47,22 @@ class Attendance:
             self._left.pop(member, None)
 
     def is_silent(self, duty_replica: int, now_ms: int, lag_ms: int) -> bool:
-        """Whether it is time to take the chores over from a replica, or from nobody."""
+        """Return whether to take over: the replica on duty is absent, has left, or is silent."""
         if duty_replica == 0 or duty_replica in self._left:
             return True
         return now_ms - self._heard_ms.setdefault(duty_replica, now_ms) > SILENT_MS + lag_ms
 
     def successor(self) -> int:
-        """Give the replica that was heard of last, beside this one; 0 if there is none."""
+        """Return the other replica that wrote most recently; 0 if there is none."""
         others = [
             each for each in self._heard_ms if each != self._member and each not in self._left
         ]
         return max(others, key=self._heard_ms.__getitem__, default=0)
 
     def change(self, configured: Collection[int], now_ms: int) -> ReplicasChange | None:
-        """Say how the replicas have changed that the cluster knows of; None if they have not.
+        """Return the command that adds new replicas and removes gone ones; None if unchanged.
 
-        To be called often.
+        Call it more often than `PAUSE_MS`.
         """
         heard_ms, left = self._heard_ms, self._left
         missed_ms = now_ms - self._checked_ms

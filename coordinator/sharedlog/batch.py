@@ -1,4 +1,4 @@
-"""What lies in a shared log. Fields are only ever appended: old batches stay readable."""
+"""The format of a shared log's batches. Fields are only appended, so old batches stay readable."""
 
 from __future__ import annotations
 
@@ -10,37 +10,38 @@ from msgspec import Struct
 from coordinator.sharedlog.ports import BATCH_BYTES_MAX, LogRefused
 
 COMMANDS_MAX: Final = 1024
-"""So many commands one batch may have."""
+"""Most commands in one batch."""
 COMMAND_BYTES_MAX: Final = BATCH_BYTES_MAX - (128 << 10)
-"""What they may take together, and so the largest one: the rest is for what goes with them."""
+"""Limit on a batch's commands together, and so on a single one; the rest is for other fields."""
 RENEWALS_MAX: Final = 4096
-"""So many leases one batch may renew."""
+"""Most leases that one batch renews."""
 MESSAGE_BYTES_MAX: Final = 64 << 10
-"""What the letters of one batch may take together."""
+"""Limit on a batch's messages together."""
 PLACE: Final = "log_place"
-"""The fact of a state database that tells how far the state has read a shared log."""
+"""The metadata key under which a state database stores its `LogPlace`."""
 
 
 class BatchContents(Struct, array_like=True):
-    """A batch of one replica: all of it has one place in the log.
+    """The contents of a batch: what one replica writes at one position of the log.
 
-    All replicas have to do the same with it, of whatever release they are. So a field that comes
-    later may only change what it does once the format of the cluster tells that all know it.
+    Replicas of all releases must interpret a batch alike. So a field added later may take effect
+    only once the cluster format shows that all replicas know it.
 
     Attributes:
         member: Id of the replica that wrote it.
-        wall_ms: Its wall clock.
-        commands: Commands that count in any case, as data of log entries.
-        renewals: Leases that get their full TTL again.
-        messages: What other replicas are told; it changes no state.
-        term: The term in which ``duties``, ``expiries`` and ``duty_replica`` count; void in any other.
-        duties: Commands of the one who does the chores.
-        duty_replica: Id of the replica that does them from here on, in a new term; 0 for no change.
-        applied_position: Up to which position the writer had applied the log when it found leases due.
-        expiries: Leases whose time is over, with the command that ends each: void for a lease that
-            was renewed behind ``applied_position``.
-        is_leaving: Whether the writer says goodbye. If it did the chores, a new term begins.
-        is_hello: Whether the writer has just begun: all others answer, so that it knows them.
+        wall_ms: The writer's wall clock.
+        commands: Encoded commands, which are valid in any term.
+        renewals: Leases whose TTL restarts.
+        messages: Messages to the other replicas; they change no state.
+        term: ``duties``, ``expiries`` and ``duty_replica`` are ignored in any other term.
+        duties: Encoded commands that only the replica on duty proposes.
+        duty_replica: Id of the replica that is on duty from here on, in a new term; 0 for no
+            change.
+        applied_position: How far the writer had applied the log when it found the leases expired.
+        expiries: Expired leases, each with the command that ends it. Ignored for a lease that was
+            renewed after ``applied_position``.
+        is_leaving: Whether the writer is stopping. If it was on duty, a new term begins.
+        is_hello: Whether the writer has just started; the others then write, so it learns of them.
     """
 
     member: int
@@ -58,14 +59,14 @@ class BatchContents(Struct, array_like=True):
 
 
 class LogPlace(Struct, array_like=True, frozen=True):
-    """How far a state has read a shared log.
+    """A cursor into the shared log: how far a state has read it.
 
     Attributes:
-        position: The last batch that is applied whole.
-        index: Of the last entry up to there.
-        name: That batch's name: the log must still have it there.
-        term: The current term: it changes with who does the chores.
-        duty_replica: Who does them; 0 for nobody.
+        position: The last batch that is fully applied.
+        index: The index of the last entry up to that batch.
+        name: That batch's name. If the log has another one there, it was rewound.
+        term: The current term; it rises whenever the duties change hands.
+        duty_replica: The replica on duty; 0 for none.
     """
 
     position: int = 0
@@ -80,7 +81,7 @@ _decode_batch: Final = msgspec.msgpack.Decoder(BatchContents).decode
 
 
 def decode_batch(data: bytes) -> BatchContents:
-    """Read a batch.
+    """Decode a batch.
 
     Raises:
         LogRefused: Something else writes to this log.
@@ -92,10 +93,10 @@ def decode_batch(data: bytes) -> BatchContents:
 
 
 def facts_of(place: LogPlace) -> dict[str, object]:
-    """Give the facts to keep with a state in its database: add them to `Machine.meta`."""
+    """Return a place as metadata for the state database, to be added to `Machine.meta`."""
     return {PLACE: msgspec.msgpack.encode(place)}
 
 
 def place_of(facts: dict[str, Any]) -> LogPlace:
-    """Find the place among the facts of a state database or snapshot; the beginning if none is."""
+    """Return the place in a database's or snapshot's metadata; the log's start if it has none."""
     return msgspec.msgpack.decode(facts[PLACE], type=LogPlace) if PLACE in facts else LogPlace()

@@ -14,29 +14,29 @@ if TYPE_CHECKING:
     from coordinator.replica.machine import Machine
 
 LOST_MS: Final = 3000
-"""After so long without a word from the log nobody may have been able to renew: every lease and
-timer gets its full time again."""
+"""Silence of the log after which every lease and timer restarts in full, because renewals may have
+been impossible."""
 QUIET_MS: Final = 1500
-"""A living log is not silent for longer. What goes beyond does not count as time that has passed,
-as renewals may not have got through."""
+"""The longest silence of a healthy log. Any excess is not counted against leases and timers,
+because renewals may not have got through."""
 CLOCK_VALID_MS: Final = 600_000
-"""For so long the wall clock of a replica counts that has said nothing more."""
+"""How long a silent replica's last wall clock reading counts for the median."""
 
 
 class SharedClock(LeaderClock):
-    """Deadlines that every replica measures: renewals lie in the log, so all know of them.
+    """Deadlines of leases and timers. Every replica tracks them, since renewals are in the log.
 
-    A lease is over when the log has been heard of since its time has passed: then a renewal would
-    have come through.
+    A lease expires only once a batch has arrived after its deadline, which proves that a renewal
+    could have got through.
 
     Args:
         machine: The state machine.
-        on_time: Called whenever the time was told.
-        on_expired: Given the command that ends a lease whose time is over, and who is to be told.
+        on_time: Called after each `set_time`.
+        on_expired: Called with the command that ends an expired lease, and its outcome callback.
 
     Attributes:
-        lag_ms: So much later than others this replica ends leases and timers.
-        is_on_duty: Whether this replica also does what one alone has to do.
+        lag_ms: Extra delay before this replica expires leases and fires timers.
+        is_on_duty: Whether this replica also proposes the upkeep commands.
     """
 
     def __init__(
@@ -50,26 +50,26 @@ class SharedClock(LeaderClock):
         self._on_expired = on_expired
         self._heard_ms = 0
         self._awaited_ms = 0
-        """When it took a word from the log to be sure that something is over."""
+        """When a due deadline last had to wait for a batch to confirm it."""
         self.lag_ms = 0
         self.is_on_duty = False
 
     def anew(self, machine: Machine) -> SharedClock:
-        """Give such a clock for another machine."""
+        """Return a new clock with the same callbacks for another machine."""
         return SharedClock(machine, self._on_time, self._on_expired)
 
     def set_time(self, now_ms: int) -> None:
-        """Tell the time, often; what starts from now on is measured from it."""
+        """Set the current time, from which new deadlines are measured; call it often."""
         super().set_time(now_ms)
         self._on_time()
 
     def take_office(self, now_ms: int) -> None:
-        """Give every lease and timer its full time from now on."""
+        """Restart every lease and timer with its full duration."""
         super().take_office(now_ms)
         self._heard_ms = now_ms
 
     def observe(self, now_ms: int) -> None:
-        """Take note that something has come from the log."""
+        """Record that a batch has arrived, and make up for a long silence before it."""
         silent_ms = now_ms - self._heard_ms
         self._heard_ms = now_ms
         if not self.is_running:
@@ -82,14 +82,14 @@ class SharedClock(LeaderClock):
 
     @property
     def is_busy(self) -> bool:
-        """Whether something has just ended, or is about to, so that it is of use to look again."""
+        """Whether deadlines have just passed or are about to, so that they need polling."""
         is_awaited = (
             self._heard_ms < self._awaited_ms and self._told_ms < self._awaited_ms + BUSY_MS
         )
         return super().is_busy or is_awaited
 
     def needs_confirmation(self, now_ms: int) -> bool:
-        """Whether something seems to be over, and it takes a word from the log to be sure."""
+        """Return whether a deadline has passed, and a new batch is needed to confirm it."""
         if not self.is_running or self._is_under_way or now_ms <= self._heard_ms:
             return False
         at_ms = now_ms - self.lag_ms - self._missed_ms
@@ -99,7 +99,7 @@ class SharedClock(LeaderClock):
         return True
 
     def collect(self, now_ms: int, term: int, propose: ProposeOwn) -> None:
-        """Propose what is over; see `LeaderClock.collect`."""
+        """Propose the expiries and timers that are due; see `LeaderClock.collect`."""
 
         def propose_or_end(
             body: Any, cause: str, done: Callable[[Any], None] | None = None
@@ -112,14 +112,14 @@ class SharedClock(LeaderClock):
         super().collect(min(now_ms, self._heard_ms) - self.lag_ms, term, propose_or_end)
 
     def _upkeep(self) -> list[tuple[Any, str]]:
-        """Give what one replica alone proposes."""
+        """Return the upkeep commands, which only the replica on duty proposes."""
         return super()._upkeep() if self.is_on_duty else []
 
     def renewed(self, lease: int) -> int:
-        """Start a lease anew, as its renewal is applied.
+        """Restart a lease whose renewal is being applied.
 
         Returns:
-            The TTL in milliseconds; 0 if it has ended before.
+            The TTL in milliseconds; 0 if the lease has already ended.
         """
         record = self.machine.keyspace.leases.get(lease)
         if record is None:
@@ -130,32 +130,32 @@ class SharedClock(LeaderClock):
         return record.ttl_ms
 
     def is_expiring(self, lease: int) -> bool:
-        """Whether a lease was found to be over, and nothing has come in between."""
+        """Return whether a lease was found expired and has not been renewed since."""
         return lease in self._expiring
 
     def recheck(self, lease: int) -> None:
-        """Look at a lease again whose end did not count, or got lost."""
+        """Make a lease due again after its expiry was ignored or lost."""
         if lease in self._expiring:
             del self._expiring[lease]
             self._leases.set(lease, self._now_ms)
 
 
 class WallClocks:
-    """What time the replicas take it for: the middle of what their clocks say.
+    """The agreed time of day: the median of the replicas' wall clocks.
 
-    So one of three that is a day ahead, or behind, changes nothing; of two the one behind counts.
+    One wrong clock among three changes nothing; of two clocks, the earlier one is used.
     """
 
     def __init__(self) -> None:
         self._ahead: dict[int, tuple[int, int]] = {}
-        """By replica: how far its clock is ahead of this process's monotonic one, as of when."""
+        """By replica: its wall clock's offset from the local monotonic clock, and when measured."""
 
     def observe(self, member: int, wall_ms: int, now_ms: int) -> None:
-        """Take note of a replica's wall clock."""
+        """Record a reading of a replica's wall clock."""
         self._ahead[member] = (wall_ms - now_ms, now_ms)
 
     def time_ms(self, own: int, wall_ms: int, now_ms: int) -> int:
-        """Give the time, given this replica's own wall clock."""
+        """Return the median time, given this replica's own wall clock."""
         if len(self._ahead) < 2 and (not self._ahead or own in self._ahead):
             return wall_ms
         ahead = [wall_ms - now_ms]

@@ -1,7 +1,7 @@
-"""Notices that another process writes under the id of this replica.
+"""Detects another process that writes under this replica's id.
 
-That happens when somebody starts a replica with a copy of the data directory of another one. Each
-would take what the other says for its own words, and both would do the chores.
+That happens when a replica is started from a copy of another one's data directory. Each would
+mistake the other's batches for its own, and both would go on duty.
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ from __future__ import annotations
 from typing import Final
 
 BATCHES_TO_CONFIRM: Final = 2
-"""So many batches tell that a process lives: one can arrive late, when its process has ended."""
+"""Batches that prove a process alive; a single one may arrive late, after its process has ended."""
 
 
 class DuplicateIdDetector:
-    """The processes that write under one id; the one that came last has to take another.
+    """Tracks the processes that write under one id. The one that started last must give it up.
 
     Args:
-        writer: What the names of this process's batches begin with.
+        writer: The name prefix of this process's batches.
     """
 
     def __init__(self, writer: str) -> None:
@@ -24,21 +24,21 @@ class DuplicateIdDetector:
         self._has_written = False
         self._younger: set[str] = set()
         self._older: dict[str, set[str]] = {}
-        """By process that was there before this one: the last names of its batches."""
+        """The batch names seen from each process that started before this one."""
 
     def is_own(self, name: str) -> bool:
-        """Whether this process has written a batch."""
+        """Return whether this process wrote the named batch."""
         return name.startswith(self._writer)
 
     def observe(self, name: str, *, is_hello: bool) -> bool:
-        """Take note of a batch under this replica's id.
+        """Record a batch written under this replica's id.
 
         Args:
-            name: That of the batch.
-            is_hello: Whether its writer has just begun.
+            name: The batch's name.
+            is_hello: Whether its writer has just started.
 
         Returns:
-            Whether another process lives that was there before this one.
+            Whether an older process with the same id is alive.
         """
         if self.is_own(name):
             self._has_written = True

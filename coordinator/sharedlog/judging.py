@@ -1,12 +1,12 @@
-"""Says what counts of the batches in a shared log: by the log alone, so all replicas say the same.
+"""Decides which parts of each batch are valid, from the log alone, so that all replicas agree.
 
-Anybody may append at any time. What is void lies in the log all the same; its readers pass over it:
+Any replica may append at any time. Invalid parts stay in the log, and every reader skips them:
 
-- a batch whose writer had not read the log to within `WINDOW` positions: it comes too late;
-- a batch that is there already: its writer has tried again. Whoever looks back for `WINDOW`
-  positions finds it, as a try that comes later than that is too late;
-- the end of a lease that was renewed when its writer could not know of it;
-- chores of a replica that does them no more.
+- a stale batch, whose writer had not read the log to within `WINDOW` positions;
+- a duplicate batch, from a retry. Looking back `WINDOW` positions finds the original, because any
+  later retry is stale;
+- the expiry of a lease that was renewed at a position that its writer had not applied yet;
+- duties from an earlier term, whose writer is no longer on duty.
 
 So a replica that was paused for long can do no harm when it wakes up.
 """
@@ -30,15 +30,15 @@ Name = TypeVar("Name", int, str)
 
 
 class BatchVerdict(Struct, frozen=True):
-    """What counts of a batch.
+    """Which parts of a batch are valid.
 
     Attributes:
-        place: How far the log has been read with it.
-        commands: Whether its commands and letters count.
-        renewals: Whether its renewals count.
-        duties: Whether its chores count.
-        expiries: Which of its endings count, one for each.
-        begins_term: Whether somebody else does the chores from here on.
+        place: The place in the log after this batch.
+        commands: Whether its commands and messages are valid.
+        renewals: Whether its renewals are valid.
+        duties: Whether its duties are valid.
+        expiries: For each of its expiries, whether it is valid.
+        begins_term: Whether the duties change hands, which begins a new term.
     """
 
     place: LogPlace
@@ -49,10 +49,10 @@ class BatchVerdict(Struct, frozen=True):
     begins_term: bool = False
 
     def data(self, batch: BatchContents) -> list[bytes]:
-        """Give the data of the entries that the batch becomes.
+        """Return the payloads of the log entries that the batch becomes.
 
-        A new term begins with an empty one, so that whoever waits for the state of that term need
-        not wait for a change.
+        A new term begins with an empty entry, so that waiting for the state of that term does not
+        depend on a write.
         """
         entries = [b""] if self.begins_term else []
         if self.commands:
@@ -64,14 +64,13 @@ class BatchVerdict(Struct, frozen=True):
 
 
 class Judge:
-    """Judges the batches of a log, one after the other.
+    """Validates the batches of a log in order.
 
     Args:
-        place: How far the log has been read; what lies up to `WINDOW` positions before has to be
-            remembered first.
+        place: Where to start. The `WINDOW` batches up to there must first be passed to `remember`.
 
     Attributes:
-        place: How far the log has been judged.
+        place: How far the log has been validated.
     """
 
     def __init__(self, place: LogPlace) -> None:
@@ -80,23 +79,23 @@ class Judge:
         self._remembered = max(0, place.position - WINDOW)
         self._names: dict[str, int] = {}
         self._renewed: dict[int, int] = {}
-        """By lease, the position of its last renewal; in the order of positions."""
+        """The position of each lease's last renewal, in order of position."""
 
     @property
     def next_position(self) -> int:
-        """The position of the next batch that is missing here."""
+        """The position of the batch that is needed next."""
         return (self.place.position if self.is_ready else self._remembered) + 1
 
     @property
     def is_ready(self) -> bool:
-        """Whether all is remembered that judging needs."""
+        """Whether the window before the start has been reread, so that validation can begin."""
         return self._remembered >= self._start
 
     def remember(self, logged: LoggedBatch, batch: BatchContents) -> None:
-        """Take note of a batch that is part of the state already.
+        """Add a batch that the state already includes to the window.
 
         Raises:
-            LogRewound: The state has read another batch there.
+            LogRewound: The state was built from another batch at that position.
         """
         position = self._remembered + 1
         assert logged.position == position, (logged.position, position)
@@ -106,10 +105,10 @@ class Judge:
             self._note(logged.name, batch, position)
 
     def check(self, logged: LoggedBatch) -> None:
-        """Compare a batch that comes again with what was read, if it is the last one.
+        """Check that a reread batch at the current position is the one read before.
 
         Raises:
-            LogRewound: Another one was there.
+            LogRewound: It is another one.
         """
         place = self.place
         if logged.position == place.position and logged.name != place.name:
@@ -120,7 +119,7 @@ class Judge:
             )
 
     def judge(self, logged: LoggedBatch, batch: BatchContents) -> BatchVerdict:
-        """Say what counts of the next batch."""
+        """Validate the next batch, and advance past it."""
         former, position = self.place, logged.position
         assert position == former.position + 1, (position, former.position)
         assert self.is_ready
@@ -154,7 +153,7 @@ class Judge:
         return BatchVerdict(self.place, not is_repeated, True, is_current, expiries, begins_term)
 
     def _is_over(self, lease: int, batch: BatchContents) -> bool:
-        """Tell whether a lease has not been renewed since its time was found to be over."""
+        """Return whether a lease is known to have no renewal after the writer found it expired."""
         is_remembered = batch.applied_position >= self.place.position + 1 - WINDOW
         return is_remembered and self._renewed.get(lease, 0) <= batch.applied_position
 
@@ -167,7 +166,7 @@ class Judge:
 
 
 def _drop_until(positions: dict[Name, int], until: int) -> None:
-    """Drop what has a position up to one; positions rise."""
+    """Remove the items up to a position from a dict that is in order of position."""
     old = list(takewhile(lambda name: positions[name] <= until, positions))
     for name in old:
         del positions[name]

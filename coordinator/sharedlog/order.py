@@ -1,16 +1,16 @@
-"""The order of a log that another system keeps: every replica appends to it, and all read it.
+"""Orders commands by a log that another system keeps; every replica appends to it and reads it.
 
-There is no leader. What lies in the log is judged by its readers, all alike
-(`coordinator.sharedlog.judging`), and every replica measures leases
-(`coordinator.sharedlog.clocks`). One of them does the chores that need one alone
+There is no leader. All replicas validate the batches alike (`coordinator.sharedlog.judging`), and
+all time the leases (`coordinator.sharedlog.clocks`). One of them is *on duty*: it proposes what
+only one replica should, such as compactions and scheduled runs, called its *duties*
 (`coordinator.sharedlog.attendance`).
 
-The caller does what needs the network, and tells the order what has come of it:
+This module is pure. The caller does the I/O and reports the results:
 
-1. It starts one reader: ``log.follow(order.follow_after)``, whose batches go to `SharedOrder.take`;
-   when that breaks, it begins again there.
-2. After each turn it asks the log for what `SharedOrder.requests` gives, each on its own, and gives
-   the result, or the `LogError`, to `SharedOrder.answer`. Then there may be work for another turn.
+1. It follows the log with ``log.follow(order.follow_after)`` and passes the batches to
+   `SharedOrder.take`. When the stream breaks, it starts again the same way.
+2. After each turn it runs the `SharedOrder.requests` concurrently, and passes each result or
+   `LogError` to `SharedOrder.answer`. That may create work for another turn.
 """
 
 from __future__ import annotations
@@ -55,18 +55,19 @@ if TYPE_CHECKING:
     from coordinator.wire.command import LeaseExpire
 
 PING_MS: Final = 1500
-"""A log that has been silent for so long is asked whether it is there."""
+"""Silence after which the log is pinged with a query for its end."""
 REPLICAS_CHECK_MS: Final = 2000
-"""How often whoever does the chores looks whether replicas have come or gone."""
+"""How often the replica on duty checks whether replicas have joined or left."""
 FIRST_FORMAT: Final = 5
-"""Clusters on a shared log begin with this format: all releases that know such logs read it."""
+"""The format that a cluster on a shared log starts with; every release with shared logs reads
+it."""
 _CHANGES: Final = frozenset((*membership.CHANGES, MemberUpdate))
 
 LogRequest = AppendBatch | GetEnd
 
 
 class _UnappliedBatch(Struct):
-    """A batch that has been read and is not applied whole."""
+    """A batch that has been read but is not fully applied yet."""
 
     place: LogPlace
     renewals: list[int]
@@ -76,26 +77,25 @@ class _UnappliedBatch(Struct):
 class SharedOrder:
     """Orders the commands of a replica by a shared log; a `coordinator.replica.order.Order`.
 
-    ``Replica.is_leader`` tells whether this replica does the chores at the moment, as the duties of
-    the domains ask. ``standing.is_leader`` is always true: every replica proposes.
-    ``standing.lead`` is this replica, or 0 while the log can't be reached.
+    ``Replica.is_leader`` says whether this replica is on duty, which is what the domains' duties
+    check. ``standing.is_leader`` is always true, because every replica proposes. ``standing.lead``
+    is this replica, or 0 while the log can't be reached.
 
     Args:
-        place: How far the state that the replica begins with has read the log:
-            `coordinator.sharedlog.batch.place_of` finds it among the facts of a state database;
-            ``LogPlace()`` is the beginning, for a machine that went through `begin`.
+        place: How far the initial state has read the log: `coordinator.sharedlog.batch.place_of`
+            the state database's metadata, or ``LogPlace()`` for a new machine after `begin`.
         member: Id of this replica.
-        writer: A number of 62 bits that no other run of any replica has had.
-        lag_ms: So much later than the one who does the chores this replica ends leases: drawn from
-            100 to 400, so that they don't all write the same.
+        writer: A 62-bit number that is unique to this process among all runs of all replicas.
+        lag_ms: Extra delay before this replica expires leases while not on duty. Drawn from 100 to
+            400, so that the replicas don't all write the same expiries.
 
     Attributes:
-        place: How far the applied state has read the log. Goes into the state database with it, as
-            `coordinator.sharedlog.batch.facts_of` gives it, and into snapshots.
-        on_message: Called with the id of the writer and each letter that came from another replica
-            while this one ran.
-        on_duplicate_id: Called when another process goes by the id of this replica, and was there
-            before: then this one must stop, and come back under another id.
+        place: How far the applied state has read the log. Stored with the state and in snapshots,
+            by `coordinator.sharedlog.batch.facts_of`.
+        on_message: Called with the writer's id for each message that another replica writes while
+            this one is caught up.
+        on_duplicate_id: Called when an older process runs with this replica's id. This one must
+            then stop, and restart with a new id.
     """
 
     def __init__(self, place: LogPlace, *, member: int, writer: int, lag_ms: int) -> None:
@@ -113,27 +113,27 @@ class SharedOrder:
         self._liveness = Attendance(member)
         self._duplicates = DuplicateIdDetector(prefix_of(writer))
         self._wall_clocks = WallClocks()
-        # The own wall clock, and what the replicas agree on: now, and the time before.
+        # The local wall clock, and the agreed time as of this turn and the previous one.
         self._own_wall_ms = self._wall_ms = self._former_wall_ms = 0
         self._undated: list[BatchContents] = []
-        """Batches that were read since the time was told last, to be dated when it is next."""
+        """Batches read since the last `set_time`; the next one gives them their arrival time."""
         self._contact_ms = 0
         self._unapplied: deque[_UnappliedBatch] = deque()
         self._in_flight: dict[int, Proposal] = {}
         self._end_query = EndQuestion()
         self._is_caught_up = False
         self._duty_term = 0
-        """The last term that began with this process as the one who does the chores: what its clock
-        says means nothing in a term of an earlier process."""
-        # Reasons to write something that nobody has asked for.
+        """The last term that began with this very process on duty. A term of an earlier process
+        with the same id does not count: this process's clock means nothing there."""
+        # Reasons to write a batch even without commands.
         self._wrote_ms = -BEAT_MS
         self._is_beat_due = self._is_goodbye_due = self._is_leaving = self._has_sent_hello = False
         self._claimed_term = 0
-        """The term in which to take over the chores; 0 for none."""
+        """The term whose duties this replica wants to take over; 0 for none."""
         self._replicas_checked_ms = 0
 
     def attach(self, replica: Replica) -> None:
-        """Begin to serve a replica."""
+        """Start serving a replica."""
         self._replica = replica
         replica.machine.has_shared_log = True
         self._outgoing = BatchMaker(replica, self._writer)
@@ -146,18 +146,18 @@ class SharedOrder:
         assert isinstance(clock, SharedClock)
         return clock
 
-    # ------------------------------------------------------------ what the log is asked
+    # ------------------------------------------------------------ requests to the log
 
     @property
     def follow_after(self) -> int:
-        """Behind which position to follow the log: some batches are read again, to judge others."""
+        """The position after which to follow the log; validation needs some batches reread."""
         if self._validator.is_ready:
             return max(0, self._validator.place.position - 1)
         return max(0, self.place.position - WINDOW)
 
     @property
     def has_requests(self) -> bool:
-        """Whether `requests` would give any."""
+        """Whether `requests` would return any."""
         return self._end_query.is_due or self._appending.is_due or self._is_write_due
 
     @property
@@ -169,7 +169,7 @@ class SharedOrder:
         return bool(is_in_flight) or self._outgoing.is_batch_due(self._replica.now_ms)
 
     def requests(self) -> list[LogRequest]:
-        """Give what the log is to be asked now. There is one batch and one question at a time."""
+        """Return the requests to run now. At most one append and one end query are in flight."""
         requests: list[LogRequest] = []
         if self._end_query.is_due:
             requests.append(self._end_query.request(self._validator.place.position))
@@ -193,9 +193,9 @@ class SharedOrder:
         return self._outgoing.make(batch, self._validator.place)
 
     def answer(self, request: LogRequest, answer: Appended | int | LogError) -> None:
-        """Tell what came of a request: once for each, in any order.
+        """Report the result of a request: once for each, in any order.
 
-        After `LogRefused` the caller stops; all other errors are dealt with here.
+        After `LogRefused` the caller must stop; all other errors are handled here.
 
         Raises:
             LogRewound: The log is shorter than what has been read of it. The replica must stop.
@@ -209,11 +209,11 @@ class SharedOrder:
         assert not isinstance(answer, int)
         logged = self._appending.answer(request, answer)
         if logged is not None and logged.position == self._validator.next_position:
-            self.take([logged])  # Nobody has written in between: no need to read the own words.
+            self.take([logged])  # It is the next batch, so skip reading it back.
         self._appending.has_read(self._validator.place.position)
 
     def _check_caught_up(self) -> None:
-        """See whether the log has been read up to where it ended when somebody asked."""
+        """Release waiting reads once the log has been read up to the end that was queried."""
         if self._validator.is_ready and self._end_query.is_reached(self._validator.place.position):
             if not self._is_caught_up:
                 self._is_caught_up = True
@@ -221,13 +221,13 @@ class SharedOrder:
                 self._update_duty()
             self._replica.readable(self._validator.place.index)
 
-    # ------------------------------------------------------------ what the log says
+    # ------------------------------------------------------------ batches from the log
 
     def take(self, batches: list[LoggedBatch]) -> None:
-        """Take what the log gives to those who follow it; in order, as it came.
+        """Process batches from ``log.follow``, in the order in which they arrived.
 
         Raises:
-            LogUnreachable: Something is missing in between: the log has to be followed anew.
+            LogUnreachable: A batch is missing; the caller must follow the log again.
             LogRewound: The log is not the one that this state has read. The replica must stop.
         """
         entries: list[Entry] = []
@@ -273,7 +273,7 @@ class SharedOrder:
             self._observe(logged.name, batch, verdict)
 
     def _observe(self, name: str, batch: BatchContents, verdict: BatchVerdict) -> None:
-        """Take note of what a batch tells of its writer, which has just written it."""
+        """Handle the side effects of a fresh batch: hellos, duties, messages, duplicate ids."""
         is_own = self._duplicates.is_own(name)
         if is_own:
             self._has_sent_hello = True
@@ -290,7 +290,7 @@ class SharedOrder:
             self.on_duplicate_id()
 
     def _await_entries(self, own: OwnBatch, verdict: BatchVerdict, index: int) -> None:
-        """Note which proposals become which entries, from an index on."""
+        """Map an own batch's valid proposals to entries from an index on; answer the others."""
         awaiting = list(own.commands)
         if verdict.duties:
             awaiting += own.duties
@@ -307,10 +307,10 @@ class SharedOrder:
                 self._in_flight[at] = proposal
 
     def _settle(self) -> None:
-        """Do what follows from batches that have been applied whole: renewals, and their answers.
+        """Apply the renewals of fully applied batches, and answer their callers.
 
-        Only in a turn: then the time is known, and no lease begins anew earlier than it was
-        renewed.
+        This runs only within a turn, when the time is current, so that no lease restarts from a
+        time before its renewal.
         """
         unapplied, index, clock = self._unapplied, self._replica.machine.index, self._clock
         while unapplied and unapplied[0].place.index <= index:
@@ -322,33 +322,33 @@ class SharedOrder:
             for renewal in batch.own.renewals:
                 self._replica.answer(renewal.done, [ttls_ms[lease] for lease in renewal.leases])
             for expiry in batch.own.expiries:
-                clock.recheck(expiry.lease)  # If it lives on.
+                clock.recheck(expiry.lease)  # In case its expiry was ignored.
 
-    # ------------------------------------------------------------ time, and who is there
+    # ------------------------------------------------------------ time and liveness
 
     @property
     def read_place(self) -> LogPlace:
-        """How far the log has been read; not all of that is applied."""
+        """How far the log has been read, which may be ahead of what is applied."""
         return self._validator.place
 
     @property
     def silent_ms(self) -> int:
-        """For how long nothing has come from the log; a living one says something every second."""
+        """Time since the log last answered; a healthy log delivers a batch every second."""
         return self._replica.now_ms - self._contact_ms
 
     @property
     def is_connected(self) -> bool:
-        """Whether the log has been read up to its end, and has been heard of lately."""
+        """Whether this replica has caught up with the log, and the log has answered recently."""
         return self._is_caught_up and self.silent_ms < LOST_MS
 
     @property
     def is_full(self) -> bool:
-        """Whether the log's system has no space left: changes are refused, reads go on."""
+        """Whether the log's system is out of space: writes are refused, reads still work."""
         return self._appending.is_full
 
     @property
     def is_on_duty(self) -> bool:
-        """Whether this replica does what one alone has to do."""
+        """Whether this process holds the duties in the current term."""
         return self._is_caught_up and self._validator.place.term == self._duty_term
 
     def _update_duty(self) -> None:
@@ -357,7 +357,7 @@ class SharedOrder:
         self._clock.lag_ms = 0 if is_on_duty else self._lag_ms
 
     def _on_time(self) -> None:
-        """Take note of what was read since the time was told last, and correct the wall clock."""
+        """Timestamp the batches read since the last call, and set the agreed wall clock."""
         replica = self._replica
         now_ms, self._own_wall_ms = replica.now_ms, replica.wall_ms
         if self._undated:
@@ -376,7 +376,7 @@ class SharedOrder:
         self._outgoing.expiries.append(PendingExpiry(proposal, self.place.position))
 
     def tick(self) -> None:
-        """See whether there is a reason to write, or to ask."""
+        """Schedule the pings, heartbeats and takeovers that are due."""
         now_ms = self._replica.now_ms
         if not self._is_caught_up or self.silent_ms > PING_MS:
             self._end_query.ask(now_ms)
@@ -389,52 +389,52 @@ class SharedOrder:
         if self.is_on_duty:
             self._update_replicas(now_ms)
         elif self.silent_ms <= PING_MS and not self._end_query.is_open:
-            # It is not this replica that has heard nothing.
+            # The log answers this replica, so any silence is that of the replica on duty.
             place = self._validator.place
-            is_own = place.duty_replica == self._member  # Of an earlier process.
+            is_own = place.duty_replica == self._member  # Held by an earlier process with this id.
             if is_own or self._liveness.is_silent(place.duty_replica, now_ms, self._lag_ms):
                 self._claimed_term = place.term
 
     def _update_replicas(self, now_ms: int) -> None:
-        """Tell the cluster who has come and who has gone."""
+        """Periodically propose the replicas that have joined or left."""
         if now_ms >= self._replicas_checked_ms + REPLICAS_CHECK_MS:
             self._replicas_checked_ms = now_ms
             change = self._liveness.change(self._replica.machine.conf_state.voters, now_ms)
             if change is not None:
                 self._replica.propose_internal(change, "replicas")
 
-    # ------------------------------------------------------------ what members do
+    # ------------------------------------------------------------ called by the node
 
     def renew(self, leases: list[int], done: OnRenewed) -> None:
-        """Give leases their full TTL again; answered once that lies in the log."""
+        """Restart leases with their full TTL; ``done`` is called once that is in the log."""
         self._outgoing.renew(leases, done)
 
     def remaining(self, leases: list[int]) -> list[int]:
-        """Tell how many milliseconds leases live on, -1 for none; to be asked after a read."""
+        """Return each lease's remaining milliseconds, -1 if unknown; call it after a read."""
         now_ms = self._replica.now_ms
         return [self._clock.remaining_ms(lease, now_ms) for lease in leases]
 
     def broadcast(self, message: bytes) -> None:
-        """Have all other replicas told something that changes no state, with the next batch."""
+        """Send all other replicas a message, which changes no state, with the next batch."""
         self._outgoing.broadcast(message)
 
     def leave(self) -> None:
-        """Leave the chores to another replica; done when `pending` is 0, or soon after."""
+        """Say goodbye and pass on the duties; complete when `pending` is 0, or soon after."""
         self._is_leaving = self._is_goodbye_due = True
         self._update_duty()
 
     def restart(self, place: LogPlace) -> None:
-        """Go on behind a snapshot, as the log was trimmed above this replica's state.
+        """Continue after a snapshot, because batches that this replica needs were trimmed.
 
-        To be called after `coordinator.replica.install.stop_applying` and right before
-        ``take_over``; the log is to be followed from the new ``follow_after``. Own changes that are
-        on their way are in doubt from then on.
+        Call it after `coordinator.replica.install.stop_applying` and right before ``take_over``,
+        then follow the log from the new ``follow_after``. This replica's writes in flight become in
+        doubt.
         """
         self._appending.give_up_all()
         unapplied, self._unapplied = self._unapplied, deque()
         for batch in unapplied:
             if batch.own is not None:
-                batch.own.commands, batch.own.duties = [], []  # They are known by their entries.
+                batch.own.commands, batch.own.duties = [], []  # Tracked in _in_flight.
                 self._outgoing.give_up(batch.own)
         self._undated.clear()
         self._end_query.reset()
@@ -442,10 +442,10 @@ class SharedOrder:
         self.place = place
         self._validator = Judge(place)
 
-    # ------------------------------------------------------------ what the replica asks
+    # ------------------------------------------------------------ called by the replica
 
     def propose(self, proposals: list[Proposal]) -> list[Proposal]:
-        """Take commands for the next batches."""
+        """Queue commands for the next batches, or refuse them."""
         for proposal in proposals:
             if type(proposal.body) in _CHANGES:
                 self._refuse_change(proposal)
@@ -458,14 +458,14 @@ class SharedOrder:
         return []
 
     def _add_duty(self, proposal: Proposal) -> None:
-        """Take what one replica alone proposes, unless it is later than it is by now."""
+        """Queue a duty, unless the agreed time just went back: it may be based on the future."""
         if self._replica.wall_ms < self._former_wall_ms:
             self._replica.refuse(proposal, superseded())
         else:
             self._outgoing.add_duty(proposal)
 
     def _refuse_change(self, proposal: Proposal) -> None:
-        """Refuse a change of the members: first of all to those who may not make any."""
+        """Refuse a membership change; a permission error takes precedence."""
         machine = self._replica.machine
         if machine.auth.enabled and proposal.done is not None:
             refused = machine.refused(machine.codec.decode(self._replica.encode(proposal)))
@@ -476,11 +476,11 @@ class SharedOrder:
         self._replica.refuse(proposal, InvalidRequest(text))
 
     def ask_read_index(self) -> bool:
-        """Ask for the end of the log, unless a question is on its way."""
+        """Query the end of the log; False if a query is in flight or has just failed."""
         return self._end_query.ask(self._replica.now_ms)
 
     def turn(self) -> Effects:
-        """Do what follows from what was applied; there is nothing to store or to send."""
+        """Finish the applied batches; there is nothing to store or to send."""
         self._settle()
         return Effects([], [])
 
@@ -502,29 +502,29 @@ class SharedOrder:
         )
 
     def expect(self, proposal: Proposal, index: int, term: int) -> bool:
-        """Give False, as nobody proposes for another replica here."""
+        """Return False, because no replica proposes for another."""
         return False
 
     def claim(self, entry: Entry) -> Proposal | None:
-        """Give this replica's proposal that an applied entry is, if it is one and awaits it."""
+        """Remove and return the own proposal that awaits an applied entry, if there is one."""
         return self._in_flight.pop(entry.index, None)
 
     def claim_run(self, entries: list[Entry]) -> list[Proposal | None]:
-        """Do what `claim` does, for entries that follow each other; empty if nobody awaits any."""
+        """Like `claim`, for consecutive entries; empty if no proposal is in flight."""
         if not self._in_flight:
             return []
         indexes = range(entries[0].index, entries[-1].index + 1)
         return list(map(self._in_flight.pop, indexes, repeat(None)))
 
     def claim_until(self, index: int) -> list[Proposal]:
-        """Give the proposals that await an entry up to an index."""
+        """Remove and return the proposals that await an entry up to an index."""
         in_flight = self._in_flight
         return [in_flight.pop(each) for each in list(in_flight) if each <= index]
 
     def give_up(self, oldest_ms: int) -> None:
-        """Answer those who have waited since before a moment.
+        """Time out the callers that have waited since before ``oldest_ms``.
 
-        What has a request id and lies in the log gets its outcome however late.
+        A command that has a request id and is in the log gets its outcome however late.
         """
         for index, proposal in list(self._in_flight.items()):
             if proposal.since_ms >= oldest_ms:
@@ -540,24 +540,25 @@ class SharedOrder:
         raise AssertionError(f"entry {entry.index} of a shared log changes the members")
 
     def applied(self, receipt: Any) -> None:
-        """Do what follows from what has been applied."""
+        """Finish the batches whose entries are now all applied."""
         self._settle()
 
     def continue_from(self, machine: Machine) -> None:
-        """Go on behind a state that has taken the place of the applied one; see `restart`."""
+        """Continue with the machine of an installed snapshot; see `restart`."""
         machine.has_shared_log = True
 
 
 def begin(machine: Machine) -> None:
-    """Give a new state machine the first state of a cluster on a shared log."""
+    """Initialize a new state machine as the first state of a cluster on a shared log."""
     machine.begin(1, 1, ConfState())
     machine.format = FIRST_FORMAT
 
 
 def trim_until(former: int) -> int:
-    """Give up to where the log may be trimmed once a new snapshot counts.
+    """Return the position up to which to trim the log after publishing a snapshot.
 
     Args:
-        former: The position of the snapshot *before* that one: who is still loading it goes on.
+        former: The position of the *previous* snapshot, so that a replica that has just loaded that
+            one can still continue.
     """
     return max(0, former - WINDOW)

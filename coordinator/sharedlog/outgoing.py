@@ -1,7 +1,7 @@
-"""What a replica has to write into a shared log, and the batches that it makes of that.
+"""Queues what a replica has to write to the shared log, and packs it into batches.
 
-There is one batch on its way at a time; what comes meanwhile goes into the next one, so batches
-grow with the load. The ends of leases have batches of their own: those are never sent again, as a
+One batch is in flight at a time, and everything queued meanwhile goes into the next, so batches
+grow with the load. Lease expiries get batches of their own, which are never retried, because a
 renewal may have come in between.
 """
 
@@ -40,17 +40,17 @@ if TYPE_CHECKING:
     from coordinator.wire.command import LeaseExpire
 
 RENEW_EVERY_MS: Final = 50
-"""Renewals alone are reason for a batch at most so often."""
+"""Minimum interval between batches that are written only for renewals."""
 ENCODED_AT_ONCE: Final = 64
 MESSAGES_MAX: Final = 1000
-"""So many letters may wait; the oldest give way."""
+"""Limit on queued messages; the oldest are dropped."""
 
 OnRenewed = Callable[["list[int] | CoordinatorError"], None]
-"""Given the TTL of each lease in milliseconds, 0 for one that has ended; or why none is renewed."""
+"""Called with the TTL of each lease in milliseconds, 0 for one that has ended; or with an error."""
 
 
 class LeaseRenewal(Struct, gc=False):
-    """Leases that somebody renews."""
+    """A caller's request to renew leases."""
 
     leases: list[int]
     done: OnRenewed
@@ -58,25 +58,25 @@ class LeaseRenewal(Struct, gc=False):
 
 
 class PendingExpiry(Struct, gc=False):
-    """The end of a lease whose time is over, and up to where the log was applied by then."""
+    """A lease's expiry command, and how far the log was applied when the lease expired."""
 
     proposal: Proposal
     applied_position: int
 
     @property
     def lease(self) -> int:
-        """The lease."""
+        """The id of the lease."""
         body: LeaseExpire = self.proposal.body
         return body.lease
 
 
 class OwnBatch(Struct):
-    """A batch of this replica, from when it was made until it lies in the log.
+    """A batch of this replica, from its creation until it is read from the log.
 
     Attributes:
         retry_at_ms: When it may be sent again.
         tries: How often it has been sent.
-        is_in_flight: Whether the last try has not been answered.
+        is_in_flight: Whether the last attempt is still unanswered.
     """
 
     name: str
@@ -93,12 +93,12 @@ class OwnBatch(Struct):
 
     @property
     def is_awaited(self) -> bool:
-        """Whether somebody waits for what it holds, so that it has to be sent again."""
+        """Whether a caller waits for its contents, so that it must be retried."""
         return bool(self.commands or self.duties or self.renewals)
 
 
 class _SplitRenewal:
-    """Joins the answers to the parts of one renewal; the first error is that of the whole."""
+    """Joins the answers to the parts of a split renewal; the first error fails the whole."""
 
     def __init__(self, count: int, done: OnRenewed) -> None:
         self._missing = count
@@ -106,7 +106,7 @@ class _SplitRenewal:
         self._done = done
 
     def take(self, number: int, answer: list[int] | CoordinatorError) -> None:
-        """Take the answer to one part."""
+        """Record the answer to one part."""
         if self._missing == 0:
             return
         if isinstance(answer, CoordinatorError):
@@ -120,16 +120,16 @@ class _SplitRenewal:
 
 
 def prefix_of(writer: int) -> str:
-    """Give what the names of all batches of a process begin with."""
+    """Return the name prefix of a process's batches."""
     return f"{writer:016x}."
 
 
 class BatchMaker:
-    """What waits for the next batch.
+    """Queues commands, duties, expiries, renewals and messages, and makes batches of them.
 
     Args:
         replica: This replica.
-        writer: Makes the names of its batches differ from all others.
+        writer: Makes the names of this process's batches unique.
     """
 
     def __init__(self, replica: Replica, writer: int) -> None:
@@ -139,7 +139,7 @@ class BatchMaker:
         self._renewed_ms = -RENEW_EVERY_MS
         self.commands: list[Proposal] = []
         self.duties: list[tuple[Proposal, bytes]] = []
-        """With their data, stamped when they were proposed: some tell what time it is."""
+        """Duties, encoded and timestamped when proposed, because some depend on the time."""
         self.expiries: list[PendingExpiry] = []
         self.renewals: list[LeaseRenewal] = []
         self.messages: list[bytes] = []
@@ -154,7 +154,7 @@ class BatchMaker:
         return len(self.commands) + len(self.duties) + len(self.expiries) + len(self.renewals)
 
     def is_batch_due(self, now_ms: int) -> bool:
-        """Whether there is enough for a batch."""
+        """Return whether anything queued calls for a batch now."""
         return bool(
             self.commands
             or self.expiries
@@ -164,14 +164,14 @@ class BatchMaker:
         )
 
     def add(self, proposal: Proposal) -> None:
-        """Take a command, unless too many wait."""
+        """Queue a command, or refuse it if the queue is full."""
         if len(self.commands) >= QUEUE_MAX:
             self._replica.refuse(proposal, Exhausted("too many requests", limit="proposals"))
         else:
             self.commands.append(proposal)
 
     def add_duty(self, proposal: Proposal) -> None:
-        """Take what one replica alone proposes, stamped with the time of now."""
+        """Queue a duty, stamped with the current time."""
         payload = self._replica.encode(proposal)
         if len(payload) > COMMAND_BYTES_MAX:
             self._replica.refuse(proposal, _too_large(len(payload)))
@@ -179,7 +179,7 @@ class BatchMaker:
             self.duties.append((proposal, payload))
 
     def renew(self, leases: list[int], done: OnRenewed) -> None:
-        """Take a renewal; one of very many leases goes in several batches, if need be."""
+        """Queue a renewal, split into several if it has too many leases for one batch."""
         starts = range(0, len(leases), RENEWALS_MAX)
         if len(starts) > 1:
             parts = _SplitRenewal(len(starts), done)
@@ -191,7 +191,7 @@ class BatchMaker:
             self.renewals.append(LeaseRenewal(leases, done, self._replica.now_ms))
 
     def broadcast(self, message: bytes) -> None:
-        """Take a letter to all other replicas."""
+        """Queue a message to all other replicas."""
         assert len(message) <= MESSAGE_BYTES_MAX, len(message)
         self.messages.append(message)
         del self.messages[:-MESSAGES_MAX]
@@ -199,10 +199,10 @@ class BatchMaker:
     # ------------------------------------------------------------ batches
 
     def make(self, batch: BatchContents, seen: LogPlace) -> OwnBatch:
-        """Make a batch of what waits.
+        """Fill a batch from the queues, and encode it.
 
         Args:
-            batch: What it says beside that.
+            batch: The batch, with the fields about its writer already set.
             seen: How far this replica has read the log.
         """
         now_ms = self._replica.now_ms
@@ -222,7 +222,7 @@ class BatchMaker:
         replica, clock = self._replica, self._clock
         expiries, self.expiries = self.expiries, []
         for expiry in expiries:
-            # What has been renewed since is not over any more.
+            # Skip leases that have been renewed since they were found expired.
             if clock.is_expiring(expiry.lease):
                 own.expiries.append(expiry)
             elif expiry.proposal.done is not None:
@@ -248,7 +248,7 @@ class BatchMaker:
         own.commands, batch.commands = self._encode(room)
 
     def _encode(self, room: int) -> tuple[list[Proposal], list[bytes]]:
-        """Take as many commands as there is room for, with their data."""
+        """Dequeue and encode as many commands as fit into ``room`` bytes."""
         replica, waiting = self._replica, self.commands
         if waiting:
             refuse_late(waiting, replica.now_ms, replica.refuse)
@@ -293,20 +293,20 @@ class BatchMaker:
             count += 1
         batch.messages, self.messages = self.messages[:count], self.messages[count:]
 
-    # ------------------------------------------------------------ what comes to nothing
+    # ------------------------------------------------------------ failed batches
 
     def take_back(self, own: OwnBatch) -> None:
-        """Let wait again what is certainly not in the log, and never will be."""
+        """Requeue the commands and renewals of a batch that will never be in the log."""
         self.commands[:0] = own.commands
         self.renewals[:0] = own.renewals
-        for proposal in own.duties:  # They come due again.
+        for proposal in own.duties:  # They will become due again.
             self._replica.refuse(proposal, _unreachable())
         self._drop_expiries(own)
 
     def give_up(self, own: OwnBatch) -> None:
-        """Answer those who wait for a batch of which nobody knows whether it is in the log.
+        """Fail the callers of a batch that may or may not be in the log.
 
-        It is not sent again, so what is in doubt does not happen any later than it was asked for.
+        The batch is not retried, so that a write in doubt can't take effect much later.
         """
         for proposal in own.commands + own.duties:
             proposal.in_doubt = True
@@ -316,7 +316,7 @@ class BatchMaker:
         self._drop_expiries(own)
 
     def refuse(self, own: OwnBatch, error: CoordinatorError) -> None:
-        """Refuse what is certainly not in the log, because it can't be written."""
+        """Fail the callers of a batch that certainly was not written, and can't be."""
         for proposal in own.commands + own.duties:
             self._replica.refuse(proposal, error)
         for renewal in own.renewals:
@@ -330,7 +330,7 @@ class BatchMaker:
                 self._replica.answer(expiry.proposal.done, None)
 
     def refuse_overdue(self, oldest_ms: int) -> None:
-        """Refuse what has waited for its batch since before a moment."""
+        """Refuse the commands and renewals that have been queued since before ``oldest_ms``."""
         late = list(takewhile(lambda proposal: proposal.since_ms < oldest_ms, self.commands))
         del self.commands[: len(late)]
         for proposal in late:
@@ -341,9 +341,9 @@ class BatchMaker:
             self._replica.answer(renewal.done, _unreachable())
 
     def doubt_since(self, own: OwnBatch, oldest_ms: int) -> None:
-        """Answer those who have waited for a batch that is on its way since before a moment.
+        """Time out the callers of a batch in flight that have waited since before ``oldest_ms``.
 
-        Whatever has a request id gets its outcome however late.
+        A command with a request id gets its outcome however late.
         """
         for number, proposal in enumerate(own.commands):
             if proposal.done is not None and not proposal.client and proposal.since_ms < oldest_ms:

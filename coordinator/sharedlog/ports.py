@@ -1,8 +1,8 @@
 """The interface between a replica and a log that another system keeps: etcd, or PostgreSQL.
 
-A shared log takes *batches* of commands from any number of writers, and puts them into one order.
-Its *positions* count them: 1, 2, 3, without a gap. All that it has to promise is in `SharedLog`;
-what a batch means, and which ones do not count, is decided by those who read it.
+A shared log takes *batches* of commands from any number of writers and puts them into one order.
+Their *positions* are 1, 2, 3, without gaps. `SharedLog` lists all that a log must guarantee; the
+readers decide what a batch means and whether it is valid.
 """
 
 from __future__ import annotations
@@ -15,50 +15,50 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 WINDOW: Final = 1024
-"""How many positions a writer may be behind: then nothing of it is taken any more.
+"""How many positions a writer may lag behind before its batches are rejected as stale.
 
-Part of what all replicas of a cluster agree on: it never changes.
+All replicas of a cluster must agree on it, so it never changes.
 """
 BATCH_BYTES_MAX: Final = 1 << 20
-"""How large a batch may be."""
+"""Largest size of a batch."""
 PIECE_BYTES_MAX: Final = 1 << 20
-"""How large a piece of a snapshot may be."""
+"""Largest size of a piece of a snapshot."""
 RETRY_MS: Final = 100
 """Delay before a call that the log did not answer is retried."""
 
 
 class LogError(Exception):
-    """A shared log did not do what it was asked; the message is for operators."""
+    """A call to a shared log failed; the message is for operators."""
 
 
 class LogUnreachable(LogError):
-    """It does not answer, or not in time: what was asked may have been done all the same."""
+    """The log did not answer in time; the call may still have taken effect."""
 
 
 class LogFull(LogError):
-    """It takes nothing more, because its system has no space left; nothing was written."""
+    """The log's system is out of space; nothing was written."""
 
 
 class LogRefused(LogError):
-    """It will not do it, however often it is asked: wrong credentials, too large, a bad release."""
+    """A permanent refusal, such as for wrong credentials, an oversized batch or a bad release."""
 
 
 class LogTrimmed(LogError):
-    """What was asked for has been removed: a snapshot holds it."""
+    """The requested batches have been trimmed; a snapshot covers them."""
 
 
 class LogRewound(LogError):
-    """It lacks a batch that it had: its system was put back to an earlier state."""
+    """The log lacks a batch that it once had: its system was restored to an earlier state."""
 
 
 class LoggedBatch(Struct, frozen=True):
-    """A batch as it lies in the log.
+    """A batch as stored in the log.
 
     Attributes:
         position: Its number; the first batch has 1.
-        name: What its writer called it.
-        seen: Up to which position its writer had read the log.
-        data: The batch; empty where only names were asked for.
+        name: The unique name that its writer gave it.
+        seen: How far its writer had read the log.
+        data: The encoded contents.
     """
 
     position: int
@@ -68,12 +68,12 @@ class LoggedBatch(Struct, frozen=True):
 
 
 class Appended(Struct, frozen=True):
-    """What became of a try to append a batch.
+    """The result of an attempt to append a batch.
 
     Attributes:
-        position: Where the log ends now: at this batch if it was appended.
-        is_new: Whether this very try has appended it. If not, either an earlier try has, or its
-            writer is too far behind: the log up to ``position`` tells.
+        position: The end of the log; that is this batch's position if it was appended.
+        is_new: Whether this attempt appended it. If not, either an earlier attempt did, or the
+            batch is stale; reading the log up to ``position`` shows which.
     """
 
     position: int
@@ -81,15 +81,15 @@ class Appended(Struct, frozen=True):
 
 
 class SnapshotPlace(Struct, frozen=True):
-    """Which snapshot counts, and what it holds.
+    """Describes a snapshot that is stored in the log's system.
 
     Attributes:
-        name: Its name; no other snapshot of the cluster ever has it.
-        position: The last batch that it holds.
+        name: Unique among all snapshots of the cluster.
+        position: The last batch that it includes.
         pieces: How many pieces it has.
-        nbytes: Their size.
-        sha256: Digest of all pieces, one after the other.
-        facts: What those who wrote it want to know when they read it.
+        nbytes: Their total size.
+        sha256: Digest of the concatenated pieces.
+        facts: Opaque metadata from its writer, for its readers.
     """
 
     name: str
@@ -103,68 +103,68 @@ class SnapshotPlace(Struct, frozen=True):
 class SharedLog(Protocol):
     """A log that another system keeps for the replicas of one cluster.
 
-    Any call may raise `LogUnreachable`, and is then tried again by the caller; after `LogRefused`
-    the replica stops and says why. Calls may overlap.
+    Any call may raise `LogUnreachable`, which the caller retries. After `LogRefused` the replica
+    stops and reports the reason. Calls may overlap.
     """
 
     async def open(self) -> int:
-        """Connect, and begin the log unless somebody has.
+        """Connect, and create the log if it does not exist.
 
         Returns:
-            Id of the cluster: a random number of 62 bits that whoever began the log has drawn.
+            The cluster id: a random 62-bit number, drawn when the log was created.
 
         Raises:
-            LogRefused: These are the wrong credentials, or a release with known faults.
+            LogRefused: The credentials are wrong, or the system's release has known faults.
         """
 
     async def close(self) -> None:
-        """End all connections; what waits raises `LogUnreachable`."""
+        """Close all connections; calls in progress raise `LogUnreachable`."""
 
     async def append(self, name: str, seen: int, data: bytes) -> Appended:
-        """Append a batch durably, unless one of that name is there, or ``seen`` is too long ago.
+        """Append a batch durably, unless its name is in the log or ``seen`` is too old.
 
-        That is when ``WINDOW`` batches or more have come since. Both are looked at, and the batch
-        is written, at one moment. So it can be tried again however often, and however late a try
-        arrives, the batch is there once.
+        ``seen`` is too old once ``WINDOW`` or more batches follow it. Both checks and the write are
+        atomic. So the batch is stored at most once, however often it is retried and however late an
+        attempt arrives.
 
         Raises:
             LogFull: There is no space.
         """
 
     async def end(self) -> int:
-        """Give the last position, no older than this call: nothing acknowledged is behind it."""
+        """Return the last position, including all appends acknowledged before this call."""
 
     def follow(self, after: int) -> AsyncIterator[list[LoggedBatch]]:
-        """Give the batches behind a position as they come, without a gap, until something breaks.
+        """Yield the batches after a position as they arrive, without gaps, until an error.
 
         Each list has at least one batch, and at most a few megabytes.
 
         Raises:
-            LogTrimmed: The next one has been removed.
+            LogTrimmed: The next batch has been trimmed.
         """
 
     async def trim(self, until: int) -> None:
         """Remove the batches up to a position."""
 
     async def save_piece(self, snapshot: str, number: int, data: bytes) -> None:
-        """Write a piece of a snapshot that does not count yet.
+        """Write a piece of an unpublished snapshot.
 
         Raises:
             LogFull: There is no space.
         """
 
     async def load_piece(self, snapshot: str, number: int) -> bytes | None:
-        """Read a piece of a snapshot; None if that was removed, as another one counts now."""
+        """Read a piece of a snapshot; None if a newer snapshot has replaced it."""
 
     async def snapshot(self) -> SnapshotPlace | None:
-        """Tell which snapshot counts; None if there is none yet."""
+        """Return the current snapshot; None if there is none yet."""
 
     async def publish_snapshot(self, new: SnapshotPlace, former: SnapshotPlace | None) -> bool:
-        """Make a snapshot the one that counts, and remove the former one, at one moment.
+        """Atomically make a snapshot the current one, and remove the former one.
 
         Returns:
-            False if another one than ``former`` counts by now: then nothing has changed.
+            False, with nothing changed, if ``former`` is no longer the current snapshot.
         """
 
     async def discard_snapshots(self) -> None:
-        """Remove pieces of snapshots that never counted, of writers that have ended."""
+        """Remove the pieces of abandoned snapshots, which were never published."""

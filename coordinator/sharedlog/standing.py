@@ -1,4 +1,4 @@
-"""What a replica knows of a shared log: where it ends, and whether it is there."""
+"""A replica's progress in the shared log: how far it has read, and where the log ends."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 
 
 class GetEnd(Struct, frozen=True):
-    """A question for the end of the log: `SharedLog.end`.
+    """A request to call `SharedLog.end`.
 
     Attributes:
-        number: Of the question.
-        read: How far the log had been read when it was asked.
+        number: Sequence number of the query.
+        read: How far the log had been read when the query was sent.
     """
 
     number: int
@@ -26,9 +26,9 @@ class GetEnd(Struct, frozen=True):
 
 
 class EndQuestion:
-    """Asks for the end of the log: one question at a time, for all who wait.
+    """Queries the end of the log, with one query in flight for all waiting reads.
 
-    It is answered once the log has been read up to there.
+    A query is complete once the log has been read up to the end that it returned.
     """
 
     def __init__(self) -> None:
@@ -41,25 +41,25 @@ class EndQuestion:
 
     @property
     def is_open(self) -> bool:
-        """Whether a question has been sent and is not answered."""
+        """Whether a query has been sent and is not complete."""
         return self._in_flight is not None
 
     def ask(self, now_ms: int) -> bool:
-        """Ask, unless a question is on its way, or has just failed."""
+        """Schedule a query; False if one is open or has just failed."""
         if self._in_flight is not None or now_ms < self._after_ms:
             return False
         self.is_due = True
         return True
 
     def request(self, read: int) -> GetEnd:
-        """Give the question to send now."""
+        """Return the query to send now."""
         self.is_due = False
         self._count += 1
         self._in_flight = GetEnd(self._count, read)
         return self._in_flight
 
     def answer(self, query: GetEnd, answer: int | LogError, now_ms: int) -> bool:
-        """Take in an answer; False if there is none.
+        """Record the result of a query; False if it failed or is outdated.
 
         Raises:
             LogRewound: The log is shorter than what was read of it.
@@ -79,23 +79,23 @@ class EndQuestion:
         return True
 
     def is_reached(self, read: int) -> bool:
-        """Whether the log has been read up to where it ended; then the next question may come."""
+        """Return whether the queried end has been read; if so, complete the query."""
         if self._end is None or read < self._end:
             return False
         self.reset()
         return True
 
     def reset(self) -> None:
-        """Forget what was asked."""
+        """Forget the open query."""
         self._end = self._in_flight = None
 
 
 class SharedStanding:
-    """Where a replica stands in a shared log; a `coordinator.replica.order.Standing`.
+    """A replica's role, term and indexes; a `coordinator.replica.order.Standing`.
 
     Args:
-        order: Its order.
-        member: Its id.
+        order: The replica's order.
+        member: The replica's id.
     """
 
     is_leader = True
@@ -107,7 +107,7 @@ class SharedStanding:
 
     @property
     def term(self) -> int:
-        """The current term: it changes with who does the chores."""
+        """The current term; it rises whenever the duties change hands."""
         return self._order.read_place.term
 
     @property

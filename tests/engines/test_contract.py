@@ -31,7 +31,7 @@ def run(repository: Path, cache: Path, *arguments: str) -> None:
     """Run tests in another process, which has another engine.
 
     What fails has one more chance, alone: beside others a replica may hear of the log so late that
-    it takes it for lost, and the one that does the chores writes whenever it likes.
+    it takes it for lost, and the one on duty writes whenever it likes.
     """
     command = [sys.executable, "-m", "pytest", "-q", "-o", f"cache_dir={cache}", *arguments]
     again = "--last-failed", "--last-failed-no-failures=none"

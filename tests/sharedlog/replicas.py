@@ -160,7 +160,7 @@ class Cluster:
 
     @property
     def duty_replica(self) -> HandReplica:
-        """Who does the chores."""
+        """The replica on duty."""
         return next(each for each in self.replicas if each.replica.is_leader)
 
     @property

@@ -14,7 +14,7 @@ BATCHES = 80
 
 
 def drawn_log(rng: random.Random) -> list[tuple[LoggedBatch, BatchContents]]:
-    """Draw a log in which batches are late or repeated, leases renewed, and chores change hands."""
+    """Draw a log in which batches are late or repeated, leases renewed, and duties change hands."""
     log: list[tuple[LoggedBatch, BatchContents]] = []
     for position in range(1, BATCHES + 1):
         seen = max(0, position - rng.randrange(1, WINDOW + 3))

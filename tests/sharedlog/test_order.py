@@ -181,7 +181,7 @@ def test_a_command_too_large_for_a_batch_is_refused():
 
 
 def test_no_batch_is_larger_than_a_log_takes():
-    """The largest command, the most renewals and letters that may come at once still fit."""
+    """The largest command, the most renewals and messages that may come at once still fit."""
     cluster = Cluster()
     replica = cluster.replicas[0]
     replica.execute(LeaseGrant(5000, 9))
@@ -283,7 +283,7 @@ def test_an_outage_gives_every_lease_its_full_time():
     assert replica.machine.keyspace.leases.get(9) is None
 
 
-def test_leases_end_without_whoever_does_the_chores():
+def test_leases_end_without_the_replica_on_duty():
     """When that replica is gone, the others end what is over, with no time to take over."""
     cluster = Cluster(3)
     other = next(each for each in cluster.replicas if each is not cluster.duty_replica)
@@ -293,10 +293,10 @@ def test_leases_end_without_whoever_does_the_chores():
     assert other.machine.keyspace.leases.get(9) is None
 
 
-# ---------------------------------------------------------------- chores
+# ---------------------------------------------------------------- duties
 
 
-def test_one_replica_does_the_chores():
+def test_one_replica_is_on_duty():
     """One at a time; another one takes over once that is silent, in a new term."""
     cluster = Cluster(3)
     assert [each.replica.is_leader for each in cluster.replicas].count(True) == 1
@@ -319,7 +319,7 @@ def test_one_replica_does_the_chores():
     assert len(cluster.chains) == 1
 
 
-def test_who_leaves_hands_the_chores_over():
+def test_who_leaves_hands_the_duties_over():
     """A replica that stops in good order leaves nobody waiting."""
     cluster = Cluster(3)
     former = cluster.duty_replica
@@ -369,13 +369,13 @@ def test_the_format_is_that_of_the_oldest_replica():
     assert (one.machine.format, two.machine.format) == (first + 1, first + 1)
 
 
-def test_letters_reach_the_others():
+def test_messages_reach_the_others():
     """What one replica says all others hear, once, and no state changes."""
     cluster = Cluster(3)
     heard: list[tuple[int, int, bytes]] = []
 
-    def hear(own: int, member: int, letter: bytes) -> None:
-        heard.append((own, member, letter))
+    def hear(own: int, member: int, message: bytes) -> None:
+        heard.append((own, member, message))
 
     for each in cluster.replicas:
         each.order.on_message = partial(hear, each.member)

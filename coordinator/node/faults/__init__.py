@@ -1,1 +1,1 @@
-"""What a member does when something has failed: its leader, its disk, or its own state."""
+"""Detects and handles failures of the leader, of the disk, and of a member's own state."""

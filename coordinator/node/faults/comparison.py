@@ -1,13 +1,13 @@
 """Detects members whose state differs, by comparing the hash chains of their states.
 
-One of them names an entry, its newest one; everybody who has applied that much tells the others
-the chain of its state after it. That happens every second while entries are applied, now and then
-while none are, and costs the log nothing. Where chains differ, further entries are named until it
-is known which one parted them.
+One member picks its last applied entry, and every member that has applied that far sends the others
+its hash chain at that entry. This happens every second while entries are applied, less often when
+idle, and writes nothing to the log. If chains differ, a bisection finds the first entry at which
+they do.
 
-Each member judges by itself what it has heard. One whose state is not that of the majority leaves
-the rest to `rebuild`. Where no state has a majority nobody can know which one is right: writes stop
-until somebody decides. Members of older releases say nothing, and are not counted on.
+Each member evaluates the chains on its own. One whose state differs from the majority's is handled
+by `rebuild`. If no state has a majority (a *tie*), the right one is unknown, and writes stop until
+an operator decides. Members of older releases send no chains and are not counted on.
 """
 
 from __future__ import annotations
@@ -35,37 +35,37 @@ _log = logging.getLogger("coordinator.node.comparison")
 BUSY_MS: Final = 1000
 """Pause between two comparisons while entries are applied."""
 BUSY_ENTRIES: Final = 2000
-"""So many entries after the last one, the next comparison does not wait: few chains are kept."""
+"""Applied entries that trigger a comparison without the pause, because few chains are kept."""
 IDLE_MS: Final = 10_000
-"""Pause while none are."""
+"""Pause between two comparisons while no entries are applied."""
 REPLY_TIMEOUT_MS: Final = 5000
-"""How long members that can be reached may take to tell their chain, until states are tied."""
+"""How long to wait for the chains of reachable members before declaring a tie."""
 COMPARES_SINCE: Final = 2
 """Format of the first release whose members compare."""
 CORRUPT: Final = "CORRUPT"
 _ALLOWED_IN_TIE: Final[frozenset[type[Any]]] = frozenset(
     (*membership.CHANGES, AlarmSet, ClientRegister, MemberPublish, MemberUpdate)
 )
-"""What is taken even while states are tied: it ends that, or lets people look."""
+"""Commands accepted during a tie, because they resolve it or let operators connect and inspect."""
 
 
 class Comparison:
     """Compares the hash chain of this member's state with those of the others.
 
     Args:
-        replica: Whose state is compared.
-        outbox: Takes what leaves for the peers.
+        replica: This member's replica.
+        outbox: Queues frames for the peers.
         is_linked: Whether another member can be reached at the moment.
-        schedule: Asks for a turn, with which it leaves.
+        schedule: Requests a turn, which sends the outbox.
 
     Attributes:
-        wrong: Other members whose state is not that of the majority, and where they part from it.
-        tie: Where this member parts from others while no state has a majority; None if one has.
-        sound: Members that had the state of the majority the last time that one was seen.
-        index: The newest entry after which this member had the state of the majority.
-        times_wrong: How often this member has left service because it had not.
-        on_diverged: Called once this member's state is known not to be that of the majority: from
-            then on nobody may be answered.
+        wrong: Other members whose state differs from the majority's, and where each diverged.
+        tie: Where this member diverges from others while no state has a majority; else None.
+        sound: The members of the last majority seen.
+        index: The last entry at which this member was confirmed to agree with the majority.
+        times_wrong: How often this member has left service because it diverged.
+        on_diverged: Called once this member's state is known to differ from the majority's; it must
+            then stop serving.
     """
 
     def __init__(
@@ -85,15 +85,15 @@ class Comparison:
         self._compared_index = 0
         self._due_ms = 0
         self._split: tuple[int, int] | None = None
-        """Where states differ and no majority is known yet: the entry, and since when."""
+        """The entry at which states differ with no majority known yet, and since when."""
         self._alarms_due_ms = 0
         self._alarmed: dict[int, int] = {}
-        """Members with an alarm, and the applied index when this member first saw it."""
+        """Members with a CORRUPT alarm, and the applied index when this member first saw it."""
         self._majority_index = 0
-        """The newest entry after which the state of the majority was known."""
+        """The last entry for which the majority's state is known."""
         self._reported_members: tuple[int, ...] = ()
         self._out_of_service: dict[int, None] = {}
-        """Members that know themselves that their state is wrong."""
+        """Members that have reported their own state as wrong."""
         self.wrong: dict[int, Difference] = {}
         self.tie: Difference | None = None
         self.sound: tuple[int, ...] = ()
@@ -110,26 +110,26 @@ class Comparison:
 
     @property
     def differing(self) -> int:
-        """How many members have another state than the majority; all, if none has one."""
+        """How many members differ from the majority; all voters during a tie."""
         if self.tie is not None:
             return len(self._voters)
         return len(self.wrong) + bool(self._machine.differs_from)
 
     def first_of(self, member: int) -> int:
-        """Give the first entry after which a member differs from the others; 0 if it does not."""
+        """Return the first entry at which a member diverged; 0 if it has not."""
         if member == self._own:
             return self._machine.differs_from or (self.tie.first if self.tie is not None else 0)
         return self.wrong[member].first if member in self.wrong else 0
 
     def restart(self) -> None:
-        """Begin anew, because another state has taken the place of this member's."""
+        """Reset the comparison, because a snapshot has replaced this member's state."""
         self._table.clear()
         self._split = self.tie = None
         self.wrong.clear()
         self._compared_index = self._due_ms = self._majority_index = self.index = 0
 
     def refusal(self, body: Any) -> CoordinatorError | None:
-        """Say why a command must not be proposed while states are tied; None if it may."""
+        """Return the error that refuses a command during a tie; None if it may be proposed."""
         if self.tie is None or type(body) in _ALLOWED_IN_TIE:
             return None
         return Unavailable(
@@ -137,10 +137,10 @@ class Comparison:
             "has to say which one is right before anything is written"
         )
 
-    # ------------------------------------------------------------ telling and hearing
+    # ------------------------------------------------------------ exchanging chains
 
     def tick(self) -> None:
-        """Compare if it is time to, and follow up the differences that are known."""
+        """Start a comparison if one is due, and follow up on known differences."""
         now_ms, applied = self._replica.now_ms, self._machine.index
         for index in self._table.awaited(applied):
             self._send_chain(index)
@@ -151,7 +151,7 @@ class Comparison:
             self._compared_index = applied
             self._send_chain(applied, asks=True)
         if self._split is not None:
-            self._evaluate(self._split[0])  # Others may have been removed, or gone.
+            self._evaluate(self._split[0])  # Members may have left or become unreachable.
         if self._machine.differs_from:
             self._locate()
         self._update_wrong()
@@ -160,14 +160,14 @@ class Comparison:
             self._set_alarms()
 
     def take(self, member: int, report: ChainAt) -> None:
-        """Take in the hash chain of another member."""
+        """Handle the hash chain that another member sent."""
         self._table.tell(member, report.index, report.chain)
         if report.is_wrong:
             self._out_of_service[member] = None
         else:
             self._out_of_service.pop(member, None)
         if report.index >= self._compared_index:
-            # Somebody else has named an entry: that will do for everybody.
+            # Another member has started a comparison, so this one can postpone its own.
             self._compared_index = report.index
             self._due_ms = self._replica.now_ms + BUSY_MS
         if not self._table.knows(self._own, report.index):
@@ -177,7 +177,7 @@ class Comparison:
         self._evaluate(report.index)
 
     def _send_chain(self, index: int, to: Iterable[int] = (), *, asks: bool = False) -> None:
-        """Tell some, or everybody, the chain after an entry, if it is applied and not long ago."""
+        """Send the chain at an entry to some members, or to all, if this member has it."""
         chain = self._machine.chain_at(index)
         if chain is None:
             return
@@ -188,7 +188,7 @@ class Comparison:
                 self._outbox.tell_chain(member, ChainAt(index, chain, asks, is_wrong))
         self._schedule()
 
-    # ------------------------------------------------------------ judging
+    # ------------------------------------------------------------ evaluating chains
 
     def _evaluate(self, index: int) -> None:
         if not (self._table.knows(self._own, index) or self._machine.differs_from):
@@ -216,7 +216,7 @@ class Comparison:
         self._locate()
 
     def _locate(self) -> None:
-        """Find out from which entry on this member's state is wrong."""
+        """Find the first entry at which this member's state is wrong."""
         difference = self._bisect(self.sound)
         if difference is not None:
             first = self._machine.differs_from
@@ -225,10 +225,10 @@ class Comparison:
                 self.on_diverged()
 
     def _check_tie(self, index: int) -> None:
-        """Check whether some state can still get a majority, or all are tied.
+        """Declare a tie if no state can still get a majority.
 
-        There is nothing to be found out where a later majority is known, or where all members that
-        differ from this one are known to be wrong.
+        Nothing needs deciding if a later majority is known, or if all members that differ from this
+        one are known to be wrong.
         """
         voters, now_ms = self._voters, self._replica.now_ms
         excluded = {self._own: None, **self.wrong, **self._out_of_service}
@@ -264,10 +264,9 @@ class Comparison:
             )
 
     def _bisect(self, others: Collection[int]) -> Difference | None:
-        """Say where this member parts from others, and look for the very entry.
+        """Return where this member diverges from others, and request the next bisection step.
 
-        What is asked about lies between the last entry that was the same and the first that was
-        not.
+        The requested entry is midway between the last equal one and the first different one.
         """
         difference = self._table.difference(others)
         if difference is None or difference.is_exact:
@@ -279,7 +278,7 @@ class Comparison:
         return difference
 
     def _update_wrong(self) -> None:
-        """Learn more of members that differ: where exactly they part, or that they do no more."""
+        """Update and log where wrong members diverged; forget those that agree again."""
         for member, reported in tuple(self.wrong.items()):
             difference = self._table.difference((member,))
             if difference is None or member not in membership.configured(self._machine.conf_state):
@@ -293,10 +292,10 @@ class Comparison:
         self._reported_members = tuple(self.wrong)
 
     def _set_alarms(self) -> None:
-        """Let the alarms of the cluster tell who differs; the leader's part."""
+        """On the leader, raise and clear CORRUPT alarms to match the members that differ."""
         machine, propose = self._machine, self._replica.propose_internal
         if machine.format < COMPARES_SINCE or machine.differs_from:
-            return  # An older member would not be ready because of another one's alarm.
+            return  # An older release would report not ready on another member's alarm.
         raised = [member for member, alarm in machine.alarms if alarm == CORRUPT]
         for member, difference in self.wrong.items():
             if member not in raised:

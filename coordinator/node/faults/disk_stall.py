@@ -1,7 +1,7 @@
-"""Hands leadership over when the leader's disk has stopped answering, or is full.
+"""Transfers leadership when the leader's disk has stalled or is full.
 
-Its heartbeats would go on, and nobody would stand for election, while all that it is asked for
-waits behind the disk.
+Otherwise its heartbeats would continue and prevent an election, while every request waits for the
+disk.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ _log = logging.getLogger("coordinator.node.stall")
 
 
 class DiskStall:
-    """Hands leadership over when a write to the log takes too long, or the disk is full.
+    """Transfers leadership when a write to the log takes too long, or the disk is full.
 
     Args:
         limit_ms: How long a write may take.
         is_leader: Whether this member leads.
-        transfer_leadership: Asks for another leader.
+        transfer_leadership: Starts a transfer to another member.
     """
 
     def __init__(
@@ -42,15 +42,15 @@ class DiskStall:
         self._full_handed_over_ms = -limit_ms
 
     def tick(self, now_ms: int, oldest: object | None, *, is_full: bool = False) -> None:
-        """Hand leadership over if the same write has been the oldest for too long, or none fits.
+        """Transfer leadership if one write has been pending for too long, or the disk is full.
 
         Args:
             now_ms: Monotonic time.
-            oldest: The oldest write under way, None if there is none.
+            oldest: The oldest pending write; None if there is none.
             is_full: Whether the disk has no space left.
         """
         if now_ms - self._now_ms > LOOK_MS + self._limit_ms // 2:
-            # This process stood still, and not the disk: what that has done is yet to be heard.
+            # The process was paused, not the disk: completed writes have not been reported yet.
             self._oldest_since_ms = now_ms
         self._now_ms = now_ms
         if is_full and self._is_leader() and now_ms - self._full_handed_over_ms > self._limit_ms:
@@ -61,6 +61,6 @@ class DiskStall:
             self._oldest_write = oldest
             self._oldest_since_ms = now_ms
         elif now_ms - self._oldest_since_ms > self._limit_ms and self._is_leader():
-            self._oldest_since_ms = now_ms  # Tried again after as long a while, should it fail.
+            self._oldest_since_ms = now_ms  # If the transfer fails, retry after the same time.
             _log.warning("a write to the log takes too long: another member should lead")
             self._transfer_leadership()

@@ -1,10 +1,9 @@
 """Elects a new leader quickly when there is evidence that the old one's process has ended.
 
-With evidence a follower forgets the leader, so that it may vote for another, and stands for
-election itself after a short while that is random lest two of them meet. Without evidence it does
-the same after a whole election timeout of silence; the core alone would wait for up to two, to
-keep candidates apart. Pre-vote and quorum still decide: a hint that was wrong costs nothing but a
-round of messages.
+With such evidence a follower forgets the leader, so that it may vote for another, and campaigns
+after a short random delay that keeps candidates from colliding. Without evidence it does the same
+after one election timeout of silence; the Raft core alone would wait for up to two, to keep
+candidates apart. Pre-vote and quorum still decide, so a false alarm costs only a round of messages.
 """
 
 from __future__ import annotations
@@ -21,23 +20,23 @@ if TYPE_CHECKING:
 
 _CANDIDATES: Final = (StateType.CANDIDATE, StateType.PRE_CANDIDATE)
 FIRST_DELAY_MS: Final = (0, 50)
-"""Shortest and longest delay before this member stands for election."""
+"""Shortest and longest delay before the first campaign."""
 RETRY_DELAY_MS: Final = (50, 150)
-"""The same before it stands again."""
+"""Shortest and longest delay before each further campaign."""
 TRIES_MAX: Final = 10
-"""How often it stands when a leader has died; after that, the election timeout has come anyway."""
+"""Campaigns after a leader's death; by then the regular election timeout takes over."""
 SPLIT_VOTE_TRIES_MAX: Final = 3
-"""How often it stands again when nobody was elected: most likely two stood at the same time."""
+"""Campaigns after an election without a winner, which most likely was a split vote."""
 
 
 class Failover:
-    """Stands for election when the leader has died.
+    """Campaigns when the leader has died.
 
     Args:
-        raw: The consensus core.
-        draw: Where delays come from.
-        call_later: Calls something after some seconds.
-        schedule: Asks for a turn of the node.
+        raw: The Raft core.
+        draw: Source of the random delays.
+        call_later: The event loop's ``call_later``.
+        schedule: Requests a turn of the node's loop.
     """
 
     def __init__(
@@ -57,7 +56,7 @@ class Failover:
         self.is_stopped = False
 
     def process_died(self, member: int) -> None:
-        """Stand for election soon if that member led: its process has ended."""
+        """Campaign soon if the member whose process has ended was the leader."""
         raw = self._raw
         if raw.lead != member or raw.is_leader:
             return
@@ -69,9 +68,9 @@ class Failover:
             self._campaign_after(FIRST_DELAY_MS)
 
     def tick(self, now_ms: int, election_timeout_ms: int) -> None:
-        """Replace a silent leader; let a candidate that nobody elected try again soon.
+        """Replace a silent leader, and retry a failed campaign early.
 
-        The latter a few times in each timeout.
+        Early retries are limited to a few per election timeout.
         """
         raw = self._raw
         if raw.lead and raw.raft.election_elapsed >= raw.raft.election_timeout:

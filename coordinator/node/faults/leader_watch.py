@@ -1,4 +1,4 @@
-"""Notices when a member has had no leader for so long that its clients do better elsewhere."""
+"""Detects that a member has had no leader for so long that its clients should try another."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ _log = logging.getLogger("coordinator.node")
 
 
 class LeaderWatch(LeaderState):
-    """Checks with every tick whether this member still has a leader, or leads a majority.
+    """Checks on every tick whether this member still has a leader, or leads a majority.
 
-    A follower counts from the last sign of its leader, not from when it gave it up, and has the
-    patience of two election timeouts: one for the others to notice, one for the vote. A leader
-    that hears of no majority for one timeout is the one that the others are about to replace. It
-    sends its clients there even before it gives up its office, which takes a check of the quorum,
-    one in each timeout, that finds nobody.
+    A follower counts from its last contact with the leader, not from when it dropped the leader,
+    and allows two election timeouts: one for the others to notice, one for the vote. A leader that
+    has not heard from a majority for one timeout is about to be replaced. It sends its clients away
+    even before it steps down, which takes a failed quorum check, and those run only once per
+    timeout.
 
     Args:
-        raw: The consensus core.
-        last_contact_ms: When each member was heard of last, in milliseconds of the replica's clock.
+        raw: The Raft core.
+        last_contact_ms: When each member was last heard from, on the replica's clock.
         timeout_ms: The election timeout.
-        sleepless_ns: A clock that goes on while the machine sleeps.
+        sleepless_ns: A monotonic clock that includes suspended time.
     """
 
     def __init__(
@@ -48,13 +48,13 @@ class LeaderWatch(LeaderState):
         self._limit_ms = 2 * timeout_ms
         self._leaderless_ms = 0
         self._leader_seen_ms = -1
-        """When the leader was last heard of; if this member leads, a majority."""
+        """Last contact with the leader or, if this member leads, with a majority."""
         self._sleepless_ns = sleepless_ns
         self._leader_seen_ns = sleepless_ns()
-        """The same moment on the clock that goes on while the machine sleeps."""
+        """The same moment on the clock that includes suspended time."""
         self._now_ms = 0
         self._last_leader = (0, 0)
-        """Who led at the last tick, and in which term."""
+        """The leader and the term at the last tick."""
         self._is_lost = False
         self._was_silent = False
 
@@ -64,21 +64,21 @@ class LeaderWatch(LeaderState):
         if not self._is_lost:
             return False
         raw = self._raw
-        # Whoever has been elected since the last tick has just heard of a majority.
+        # A leader elected since the last tick has just heard from a majority.
         is_old_leader = raw.is_leader and self._last_leader == (raw.lead, raw.term)
         return not raw.lead or is_old_leader
 
     @property
     def leaderless_ms(self) -> int:
-        """For how long there has been no leader, as of the last tick; 0 while there may be one.
+        """Time without a leader as of the last tick; 0 unless `is_leaderless`.
 
-        The state of this member may be as old as that.
+        This member's state may be that stale.
         """
         return self._leaderless_ms if self._leaderless_ms and self.is_leaderless else 0
 
     @property
     def error(self) -> NoLeader:
-        """The error for requests meanwhile: for how long, and which voters are silent."""
+        """The error for requests without a leader; it gives the duration and the silent voters."""
         incoming, outgoing = self._raw.voters
         voters = sorted({*incoming, *outgoing})
         silent = [
@@ -112,7 +112,7 @@ class LeaderWatch(LeaderState):
             self._limit_ms = 2 * self._timeout_ms
         is_silent = now_ms - self._leader_seen_ms > self._limit_ms
         if raw.is_leader:
-            # After a pause of this process, what has come meanwhile is read after the first tick.
+            # After a process pause, queued frames are read only after the first tick: allow two.
             self._is_lost = is_silent and self._was_silent
         else:
             self._is_lost = not raw.lead and (self._is_lost or is_silent)
@@ -128,7 +128,7 @@ class LeaderWatch(LeaderState):
             self._notify(is_lost=self._is_lost)
 
     def _majority_heard_ms(self, now_ms: int) -> int:
-        """Give since when a majority, with this member, has not been silent at once."""
+        """Return the latest time since which a majority, counting this member, was heard from."""
         moments = {**self._last_contact_ms, self._raw.id: now_ms}
         return min(now_ms, joint_committed(*self._raw.voters, moments))
 

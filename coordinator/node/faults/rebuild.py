@@ -1,10 +1,10 @@
-"""Replaces the state of a member that differs from the majority by that of another member.
+"""Replaces a state that differs from the majority's with the state of another member.
 
-Its log is sound: the others count on what it holds. So it goes on to store entries and to vote,
-and the cluster keeps its quorum. But it answers nobody, gives its state to nobody, hands leadership
-over if it leads, and applies nothing more. A member with the state of the majority streams its own,
-as it does to one that has fallen behind; that takes the place of the wrong one, and the log goes on
-from there. All the while its state database says that it is not to be trusted: a start knows.
+The member's log is still sound, and the others rely on it. So the member keeps storing entries and
+voting, and the cluster keeps its quorum. But it serves no client, sends no snapshot, transfers
+leadership if it leads, and applies nothing more. A member of the majority streams a snapshot, as it
+would to a lagging follower; that replaces the wrong state, and applying resumes from there.
+Meanwhile the state database is marked as untrusted, so a restart knows about it.
 """
 
 from __future__ import annotations
@@ -32,25 +32,25 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node.rebuild")
 
 LOCATE_MS: Final = 500
-"""How long the entry that parted the members is looked for, before the state is replaced."""
+"""Time allowed for finding the first diverging entry before the state is replaced."""
 PAUSE_MS: Final = (5_000, 300_000)
-"""Pause after having asked for a state; doubled each time, up to a limit."""
+"""First and longest pause between requests for a state; it doubles each time."""
 
 
 class Rebuild:
-    """Fetches another member's state if this one's is wrong, and sends its own to those in need.
+    """Fetches another member's state if this one's is wrong, and serves such requests of others.
 
     Args:
-        replica: Whose state it is.
-        raw: Its consensus core.
-        comparison: Knows who has the right one.
+        replica: This member's replica.
+        raw: Its Raft core.
+        comparison: Knows which members have the majority's state.
         sender: Streams this member's state to others.
-        outbox: Takes what leaves for the peers.
+        outbox: Queues frames for the peers.
         is_linked: Whether another member can be reached at the moment.
-        is_receiving: Whether a state is coming in.
-        transfer_leadership: Asks for another leader.
-        on_diverged: Told why nobody may be answered any more, and None once everybody may again.
-        election_timeout_ms: How long handing over may take.
+        is_receiving: Whether a snapshot is being received.
+        transfer_leadership: Starts a transfer to another member.
+        on_diverged: Called with the error for all requests, and with None once rebuilt.
+        election_timeout_ms: How long a leadership transfer may take.
     """
 
     def __init__(
@@ -88,7 +88,7 @@ class Rebuild:
         return self._replica.machine
 
     def tick(self) -> None:
-        """Check whether this member's state is wrong, and go on with replacing it."""
+        """Check whether this member's state is wrong, and advance its replacement."""
         if not self._machine.differs_from:
             if self._is_out_of_service:
                 self._resume_service()
@@ -115,7 +115,7 @@ class Rebuild:
             self._transfer_leadership()
 
     def _announce(self) -> NotApplied:
-        """Say since which entry the state is wrong, as soon as more is known of it."""
+        """Log the first wrong entry and refuse requests; repeated as bisection narrows it down."""
         self._reported_index = self._machine.differs_from
         text = (
             "the state of this member differs from the majority's since entry "
@@ -127,14 +127,14 @@ class Rebuild:
         return refusal
 
     def _resume_service(self) -> None:
-        """Take part again, with another state."""
+        """Serve and campaign again, now that the state has been replaced."""
         self._is_out_of_service, self._reported_index = False, 0
         self._raw.bar(barred=False)
         self._on_diverged(None)
         _log.warning("rebuilt: the state of this member is that of the majority again")
 
     def _request_state(self, now_ms: int) -> None:
-        """Ask one of those that have the state of the majority, another one each time."""
+        """Request the state from a member of the majority, rotating through them."""
         sound = [member for member in self._comparison.sound if self._is_linked(member)]
         if not sound:
             return
@@ -145,10 +145,10 @@ class Rebuild:
         self._outbox.want_state(member, StateWanted(self._machine.index))
 
     def take(self, member: int, wanted: StateWanted) -> None:
-        """Send this member's state to one that asks for it, unless it is of no use."""
+        """Send this member's state to one that requests it, unless it is wrong or too old."""
         machine = self._machine
         if machine.differs_from or machine.index < wanted.index:
-            return  # It asks another one.
+            return  # The requester will try another member.
         if member in self._sender.sending_to:
             return
         metadata = SnapshotMetadata(machine.conf_state, machine.index, machine.term)

@@ -1,1 +1,1 @@
-"""Who belongs to the cluster: how a member joins it, and how members are added and removed."""
+"""Cluster membership: bootstrapping, joining, and adding and removing members."""

@@ -1,7 +1,6 @@
-"""Finds out at the first start which member this is, and of which cluster.
+"""Determines a member's id and cluster at its first start.
 
-What was decided at the first start lies in the data directory; later starts do not look at the
-flags any more.
+The result is stored in the data directory, and later starts ignore the cluster flags.
 """
 
 from __future__ import annotations
@@ -36,17 +35,17 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node")
 
 Inquire = Callable[[str], Awaitable[bytes]]
-"""Ask the member at a peer URL for its `PeerDescription`; raises if nobody answers there."""
+"""Asks the member at a peer URL for its `PeerDescription`; raises if it does not answer."""
 
 TRIES_MAX: Final = 60
-"""Rounds of inquiries until a joining member gives up finding anybody."""
+"""Rounds of inquiries before a joining member gives up."""
 WRONG_ANSWERS_MAX: Final = 5
-"""Rounds whose answers do not fit: a member may lag behind what has just been changed."""
+"""Rounds with mismatching answers before it gives up; a peer may lag behind a recent change."""
 PAUSE_SECONDS: Final = 0.5
 
 
 class CannotJoin(Exception):
-    """The cluster can't be joined as the flags ask for; the message says why."""
+    """The cluster can't be joined with the given flags; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,9 +55,9 @@ class Origin:
     Attributes:
         member_id: Its id.
         cluster_id: Id of its cluster.
-        members: The first members of a new cluster; empty for one that is alone or joins.
-        peers: The other members of a cluster that is joined: their peer URLs by id.
-        is_joining: Whether the cluster exists without it.
+        members: The initial members of a new cluster; empty if this member is alone or joins.
+        peers: When joining, the peer URLs of the other members by id.
+        is_joining: Whether the cluster already exists.
     """
 
     member_id: int
@@ -69,14 +68,14 @@ class Origin:
 
 
 def own_peer_urls(config: Config) -> tuple[str, ...]:
-    """Give the peer URLs of this member, as the others are to use them."""
+    """Return this member's advertised peer URLs in canonical form."""
     return tuple(map(peer_url, advertised_peer_urls(config)))
 
 
 def may_run_without_peers(config: Config, peers: Mapping[int, object]) -> bool:
-    """Tell whether a member may run although its peer URLs are taken.
+    """Return whether a member may run although its peer URLs are in use.
 
-    Only one that has no peers, and whose peer URLs nobody chose.
+    That requires that it has no peers, and that the URLs are the defaults.
     """
     return not peers and config.origins.get("listen_peer_urls", "default") == "default"
 
@@ -94,13 +93,13 @@ def parse_initial_cluster(config: Config) -> InitialCluster:
 
 
 def initial_cluster(config: Config) -> InitialCluster | None:
-    """Read ``--initial-cluster`` and check it against the flags that name this member.
+    """Parse ``--initial-cluster`` and check it against this member's name and peer URLs.
 
     Returns:
         The cluster; None for a member that is alone.
 
     Raises:
-        ConfigError: The flags do not fit together.
+        ConfigError: The flags are inconsistent.
     """
     text = config.initial_cluster
     if not text:
@@ -137,16 +136,16 @@ def initial_cluster(config: Config) -> InitialCluster | None:
 async def find_origin(
     config: Config, draw: Callable[[int], int], inquire: Inquire | None
 ) -> Origin:
-    """Find out who this member is, at its first start.
+    """Determine this member's identity at its first start.
 
     Args:
         config: Its settings.
-        draw: Gives that many random bits.
-        inquire: How to ask the members of a cluster that is joined.
+        draw: Returns the given number of random bits.
+        inquire: Queries the members of the cluster to join.
 
     Raises:
-        ConfigError: The settings do not fit together.
-        CannotJoin: The cluster can't be joined as the settings ask for.
+        ConfigError: The settings are inconsistent.
+        CannotJoin: The cluster can't be joined with these settings.
     """
     cluster = await discover(config) or initial_cluster(config)
     if cluster is None:
@@ -158,7 +157,7 @@ async def find_origin(
 
 
 def founder(config: Config, cluster: InitialCluster) -> Origin:
-    """Give the origin of one of the first members of a cluster."""
+    """Return the origin of one of the initial members of a cluster."""
     members = tuple(
         Member(cluster.member_id(name), name if cluster.has_names else "", [], 0, 0, sorted(urls))
         for urls, name in sorted((urls, name) for name, urls in cluster.names_to_urls.items())
@@ -167,7 +166,7 @@ def founder(config: Config, cluster: InitialCluster) -> Origin:
 
 
 def warn_of_changed_flags(config: Config, member: Member | None) -> None:
-    """Say so if the flags ask for what only the first start looks at."""
+    """Warn if the peer URLs in the flags, which only the first start uses, have changed."""
     urls = sorted(own_peer_urls(config))
     if member is not None and member.peer_urls and member.peer_urls != urls:
         _log.warning(
@@ -197,18 +196,18 @@ async def join(
     pause_s: float = PAUSE_SECONDS,
     tries_max: int = TRIES_MAX,
 ) -> Origin:
-    """Find out from the members of a cluster who we are in it.
+    """Ask the members of an existing cluster for this member's identity.
 
     Args:
-        cluster: What ``--initial-cluster`` says: all members, this one included.
-        name: This one among them.
-        inquire: How to ask.
+        cluster: From ``--initial-cluster``: all members, including this one.
+        name: This member's name.
+        inquire: Queries one member.
         pause_s: Time between two rounds, in seconds.
-        tries_max: Rounds until it gives up.
+        tries_max: Rounds before giving up.
 
     Raises:
-        CannotJoin: Nobody answers, this member has not been added, or the flags say otherwise
-            than the members who its peers are.
+        CannotJoin: No member answers, this member has not been added, or the flags list other peers
+            than the cluster has.
     """
     own = cluster.names_to_urls[name]
     other_urls = cluster.other_urls(name)
@@ -243,24 +242,24 @@ async def rejoin(
     pause_s: float = PAUSE_SECONDS,
     tries_max: int = TRIES_MAX,
 ) -> dict[int, tuple[str, ...]]:
-    """Find the others again, for a member that was stopped before it had anything of the state.
+    """Find the peers of a member that was stopped before it received any state.
 
-    Who it is was decided the first time; the members may have changed since, so what the flags
-    say of them does not count.
+    Its identity was fixed at the first start. Membership may have changed since, so the flags only
+    say which URLs to ask and are not checked against the answers.
 
     Args:
-        cluster: What ``--initial-cluster`` says: whom to ask.
-        name: This member among them.
-        identity: Who it is.
-        inquire: How to ask.
+        cluster: From ``--initial-cluster``: the members to ask.
+        name: This member's name.
+        identity: Its stored identity.
+        inquire: Queries one member.
         pause_s: Time between two rounds, in seconds.
-        tries_max: Rounds until it gives up.
+        tries_max: Rounds before giving up.
 
     Returns:
         The peer URLs of the other members by id.
 
     Raises:
-        CannotJoin: Nobody answers, or nobody of its cluster knows it.
+        CannotJoin: No member answers, or none that answers knows this member.
     """
     other_urls = cluster.other_urls(name)
     problem, wrong_answers = "", 0
@@ -285,7 +284,7 @@ async def rejoin(
 
 
 async def _ask(urls: Sequence[str], inquire: Inquire) -> tuple[list[PeerDescription], str]:
-    """Ask everybody; gives the answers, and what to say if there is none."""
+    """Query all URLs at once; return the answers, and an error text in case there are none."""
     answers: list[PeerDescription] = []
     reasons: list[str] = []
     for url, answer in zip(
@@ -311,7 +310,7 @@ async def _ask(urls: Sequence[str], inquire: Inquire) -> tuple[list[PeerDescript
 
 
 def _mismatch(cluster: InitialCluster, own: Iterable[str], answer: PeerDescription) -> str:
-    """Say how the flags and an answer contradict each other; empty if they do not."""
+    """Describe how an answer contradicts the flags; empty if it does not."""
     given = {frozenset(urls) for urls in cluster.names_to_urls.values()}
     existing = {frozenset(member.peer_urls) for member in answer.members}
     if frozenset(own) not in existing:

@@ -1,8 +1,8 @@
 """Membership changes on the leader: checks before a change, promotions, leadership transfer.
 
-All members judge a committed change alike, by the replicated state. What only the leader knows
-comes before: who can be reached, and how far each one's log reaches. That is asked here, before
-the change is proposed.
+All members validate a committed change alike, against the replicated state. Checks that need the
+leader's knowledge, such as which members are reachable and how far their logs reach, run here
+before the change is proposed.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ if TYPE_CHECKING:
     from coordinator.storage.identity import MemberIdentity
 
 READY_SHARE: Final = 0.9
-"""The part of the leader's log that a learner must have to be promoted."""
+"""The fraction of the leader's log that a learner must have to be promoted."""
 CAUGHT_UP_ENTRIES: Final = 1000
-"""How far a learner that is promoted by itself may lag behind."""
+"""How many entries a learner may lag behind to be promoted automatically."""
 
 Transferred = Callable[["int | CoordinatorError"], None]
-"""Told who leads now, or why the former leader still does."""
+"""Called with the new leader, or with the reason why the transfer failed."""
 
 
 class _Transfer(Struct):
@@ -60,16 +60,16 @@ class _Transfer(Struct):
 
 
 class Membership:
-    """The leader's part in changes of the members, and the transfer of leadership.
+    """Checks membership changes on the leader, promotes learners, and transfers leadership.
 
     Args:
-        replica: Whose members.
-        raw: Its consensus core.
+        replica: This member's replica.
+        raw: Its Raft core.
         is_linked: Whether another member can be reached at the moment.
-        schedule: Asks for a turn of the loop.
-        election_timeout_ms: How long the core tries to hand leadership over.
+        schedule: Requests a turn of the node's loop.
+        election_timeout_ms: How long the core attempts a leadership transfer.
         strict: Whether changes that would cost the quorum are refused.
-        learners_max: Learners there may be at a time.
+        learners_max: Limit on the number of learners.
     """
 
     def __init__(
@@ -93,30 +93,30 @@ class Membership:
         self._promoted_ms: dict[int, int] = {}
         self._transfers: list[_Transfer] = []
 
-    # ------------------------------------------------------------ before a change
+    # ------------------------------------------------------------ admission
 
     @staticmethod
     def concerns(body: Any) -> bool:
-        """Whether a command has to be given to `admit` on the leader."""
+        """Return whether a command must pass `admit` on the leader."""
         return type(body) in membership.CHANGES
 
     def admit(self, proposal: Proposal, proceed: Callable[[Proposal], None]) -> None:
-        """Look at a change of the members on the leader, before it is proposed.
+        """Check a membership change on the leader before it is proposed.
 
-        A leader that is to be removed hands leadership over first; the new one removes it. A retry
-        waits until its first try can no longer be among the entries that are not applied yet.
+        A leader that is to be removed transfers leadership first, and the new leader removes it. A
+        retry waits until its first attempt can no longer be among the unapplied entries.
 
         Args:
-            proposal: The change. Refused, its ``done`` is told.
-            proceed: Takes what may be proposed: by this member if it still leads, else by the
-                one that leads then.
+            proposal: The change. If it is refused, its ``done`` gets the error.
+            proceed: Called with an admitted change, to propose it here or, if leadership has moved,
+                at the new leader.
         """
         if proposal.in_doubt:
             if self._raw.raft.pending_conf_index > self._raw.applied:
                 self._replica.refuse(proposal, dropped(), is_final=False)
                 return
             if self._was_applied(proposal) or self._common_refusal(proposal) is not None:
-                proceed(proposal)  # The log tells the outcome, and for certain.
+                proceed(proposal)  # Applying the entry gives the definite outcome.
                 return
         error = self.refusal(proposal)
         if error is not None:
@@ -134,13 +134,13 @@ class Membership:
             proceed(proposal)
 
     def refusal(self, proposal: Proposal) -> CoordinatorError | None:
-        """Say why a change must not be proposed now; None if it may."""
+        """Return the error that refuses a change now; None if it may be proposed."""
         if self._was_applied(proposal):
-            return None  # The log gives the outcome of the first try.
+            return None  # Applying the entry gives the outcome of the first attempt.
         return self._common_refusal(proposal) or self._leader_refusal(proposal.body)
 
     def _common_refusal(self, proposal: Proposal) -> CoordinatorError | None:
-        """Say why all members would refuse a change."""
+        """Return the error with which every member would refuse a change."""
         machine = self._replica.machine
         try:
             if machine.auth.enabled:
@@ -151,7 +151,7 @@ class Membership:
         return None
 
     def _leader_refusal(self, body: Any) -> CoordinatorError | None:
-        """Say why the leader refuses a change that the others would make."""
+        """Return the error from the checks that only the leader can make."""
         machine = self._replica.machine
         try:
             if type(body) is MemberAdd:
@@ -181,7 +181,7 @@ class Membership:
         if not self._strict:
             return
         started = self._started(machine, voters)
-        # One that is alone may get a second: there is no other way to grow.
+        # A single voter may always add a second: there is no other way to grow.
         if not body.is_learner and started <= (len(voters) + 1) // 2 and len(voters) > 1:
             raise Conflict(NOT_ENOUGH_STARTED)
         if not all(map(self._is_active, voters)):
@@ -195,7 +195,7 @@ class Membership:
         if self._started(machine, left) <= len(left) // 2:
             raise Conflict(NOT_ENOUGH_STARTED, member=f"{member:016x}")
         if not self._is_active(member):
-            return  # It is no part of the quorum that works.
+            return  # An unreachable member is not part of the working quorum.
         if sum(map(self._is_active, left)) <= len(left) // 2:
             raise self._unhealthy(left)
 
@@ -214,7 +214,7 @@ class Membership:
             raise Conflict(NOT_ENOUGH_STARTED, member=f"{member:016x}")
 
     def _started(self, machine: Machine, members: Sequence[int]) -> int:
-        """Count who has taken part; this member does, whatever the table says."""
+        """Count the members that have ever started; this one always counts."""
         own, table = self._raw.id, machine.members
         return sum(
             member == own or (member in table and table[member].is_started) for member in members
@@ -230,12 +230,11 @@ class Membership:
     # ------------------------------------------------------------ transfer
 
     def transfer(self, to: int, done: Transferred) -> None:
-        """Hand leadership over. Works on any member: a follower asks its leader.
+        """Transfer leadership. Works on any member: a follower asks its leader.
 
         Args:
-            to: A voter; 0 for the one that is the most up to date, or for this member if it
-                does not lead.
-            done: Called once: with the new leader, or with the error for which there is none.
+            to: A voter; 0 for the most up-to-date one, or for this member if it does not lead.
+            done: Called once, with the new leader or an error.
         """
         raw = self._raw
         former = raw.lead
@@ -257,18 +256,18 @@ class Membership:
         self._schedule()
 
     async def transfer_leadership(self, to: int = 0) -> int:
-        """Hand leadership over and wait until another member leads.
+        """Transfer leadership and wait until another member leads.
 
         Args:
             to: As for `transfer`.
 
         Returns:
-            Who leads now.
+            The new leader.
 
         Raises:
-            NoLeader: Nobody leads.
-            Conflict: ``to`` is no voter.
-            Unavailable: It took too long, or there is nobody to take over.
+            NoLeader: There is no leader.
+            Conflict: ``to`` is not a voter.
+            Unavailable: The transfer timed out, or no voter can take over.
         """
         answer: asyncio.Future[int | CoordinatorError] = asyncio.get_running_loop().create_future()
 
@@ -283,7 +282,7 @@ class Membership:
         return outcome
 
     def _successor(self) -> int:
-        """Choose who is to lead: the reachable voter with the longest log.
+        """Choose the next leader: this voter, or else the reachable one with the longest log.
 
         Raises:
             Unavailable: There is none.
@@ -303,7 +302,7 @@ class Membership:
         return -max(candidates)[1]
 
     def observe(self) -> None:
-        """See whether a transfer has come to its end; to be called after every turn."""
+        """Complete the transfers that have succeeded, failed or timed out."""
         if not self._transfers:
             return
         raw, now_ms = self._raw, self._replica.now_ms
@@ -318,10 +317,10 @@ class Membership:
             else:
                 self._transfers.append(transfer)
 
-    # ------------------------------------------------------------ on its own
+    # ------------------------------------------------------------ automatic promotion
 
     def tick(self) -> None:
-        """Promote the learners that asked for it and have caught up; to be called every tick."""
+        """Check transfers, and promote the learners that asked for it and have caught up."""
         self.observe()
         replica = self._replica
         if not replica.is_leader:
@@ -349,7 +348,7 @@ class Membership:
 
 
 def publication(config: Config, identity: MemberIdentity, machine: Machine) -> MemberPublish | None:
-    """Give what a member has to make known of itself; None if all know it already."""
+    """Return the command that publishes this member's attributes; None if they are current."""
     record = machine.members.get(identity.member_id)
     urls = list(config.advertise_client_urls or config.listen_client_urls)
     has_peers = config.engine == "raft"
@@ -361,7 +360,8 @@ def publication(config: Config, identity: MemberIdentity, machine: Machine) -> M
         FORMAT,
         sorted(own_peer_urls(config)) if has_peers else [],
     )
-    # The first command puts a restored cluster above its former lives: no client comes before it.
+    # A restored cluster's first command raises its revision above its former lives, so it must come
+    # before any client's.
     if record is not None and (record.peer_urls or not has_peers) and not machine.is_reborn:
         facts = (record.name, record.client_urls, record.data_directory, record.format)
         if facts == (command.name, command.client_urls, command.data_directory, command.format):

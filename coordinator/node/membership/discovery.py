@@ -1,4 +1,4 @@
-"""Finds the first members of a new cluster, by a discovery token or in DNS."""
+"""Finds the initial members of a new cluster, by a discovery token or in DNS."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.discovery")
 
 POLL_SECONDS: Final = 0.5
-"""Pause between two looks at who has come."""
+"""Pause between two polls for the registered members."""
 RETRY_SECONDS: Final = 2.0
-"""Pause after nobody could be asked."""
+"""Pause after no endpoint has answered."""
 REQUEST_SECONDS: Final = 5.0
 ANSWER_BYTES_MAX: Final = 1 << 20
 
@@ -39,22 +39,22 @@ class DiscoveryRefused(ConfigError):
 
 
 class _Unanswered(Exception):
-    """Nobody who could be asked has answered; trying again may help."""
+    """No endpoint has answered; a retry may help."""
 
 
 async def discover(config: Config) -> InitialCluster | None:
-    """Find the members that a new cluster begins with, if the settings say where to look.
+    """Discover the initial members of a new cluster, if the settings configure discovery.
 
-    Waits as long as it takes: until name servers answer, until a coordinator that keeps the
-    token can be reached, until all members have come.
+    Waits without a timeout for name servers to answer, for a coordinator that keeps the token to be
+    reachable, and for all members to register.
 
     Returns:
-        The members; None if the settings name no discovery. All members get the same URLs and
-        ids in the same order. After DNS, names of others are only their addresses.
+        The members; None if no discovery is configured. All members get the same URLs and ids in
+        the same order. With DNS, the other members' addresses serve as their names.
 
     Raises:
-        ConfigError: It can never succeed: no such token, it has expired, its cluster is
-            complete without this member, the name is taken, DNS has no such records.
+        ConfigError: Discovery can never succeed: the token is unknown or expired, its cluster is
+            complete without this member, the name is taken, or DNS has no such records.
     """
     if config.discovery_srv:
         return await discover_srv(config)
@@ -64,7 +64,7 @@ async def discover(config: Config) -> InitialCluster | None:
     return await meet(discovery, config.name, advertised_peer_urls(config), _tls(config, discovery))
 
 
-# ---------------------------------------------------------------- where to meet
+# ---------------------------------------------------------------- settings
 
 
 @dataclass(frozen=True)
@@ -74,7 +74,7 @@ class DiscoveryToken:
     Attributes:
         endpoints: URLs of the coordinators to ask, ``http://HOST:PORT``.
         token: The token.
-        namespace: Where it lives.
+        namespace: The token's namespace.
     """
 
     endpoints: tuple[str, ...]
@@ -83,10 +83,10 @@ class DiscoveryToken:
 
 
 def discovery_of(config: Config) -> DiscoveryToken | None:
-    """Tell where the settings want this member to meet the others.
+    """Return the configured discovery token; None if there is none.
 
     Raises:
-        ConfigError: The URL is none.
+        ConfigError: The URL is invalid.
     """
     if config.discovery:
         return parse_discovery_url(config.discovery)
@@ -97,10 +97,10 @@ def discovery_of(config: Config) -> DiscoveryToken | None:
 
 
 def parse_discovery_url(url: str) -> DiscoveryToken:
-    """Take the URL of a token apart.
+    """Parse the URL of a discovery token.
 
     Raises:
-        ConfigError: It is no such URL.
+        ConfigError: The URL is invalid.
     """
     parts = urlsplit(url)
     token = parts.path.removeprefix(PATH)
@@ -116,7 +116,7 @@ def parse_discovery_url(url: str) -> DiscoveryToken:
     return DiscoveryToken((f"{parts.scheme}://{parts.netloc}",), token, namespace)
 
 
-# ---------------------------------------------------------------- meeting
+# ---------------------------------------------------------------- registration
 
 
 async def meet(
@@ -128,21 +128,21 @@ async def meet(
     poll_s: float = POLL_SECONDS,
     retry_s: float = RETRY_SECONDS,
 ) -> InitialCluster:
-    """Register at a token and wait until all have come.
+    """Register under a token and wait until all members have registered.
 
-    A member's id follows from its URLs and the token, so one that is started again before all
-    have come registers as the member that it was.
+    A member's id derives from its URLs and the token, so one that restarts during discovery
+    registers under the same id.
 
     Args:
-        discovery: Where.
+        discovery: The token and its endpoints.
         name: Name of this member.
         peer_urls: Where the others reach it.
         tls: For ``https`` endpoints.
-        poll_s: Pause between two looks at who has come, in seconds.
-        retry_s: Pause after nobody could be asked, in seconds.
+        poll_s: Pause between two polls, in seconds.
+        retry_s: Pause after no endpoint has answered, in seconds.
 
     Raises:
-        DiscoveryRefused: It can never succeed.
+        DiscoveryRefused: Discovery can never succeed.
     """
     urls = [peer_url(url) for url in peer_urls]
     member = f"{member_id(urls, discovery.token):016x}"
@@ -178,7 +178,7 @@ async def meet(
 async def _ask(
     discovery: DiscoveryToken, method: str, path: str, body: bytes, tls: ssl.SSLContext | None
 ) -> dict[str, Any]:
-    """Ask one coordinator after the other; give the state of the token."""
+    """Try the endpoints in order; return the state of the token."""
     target = f"{PATH}{quote(discovery.token, safe='')}{path}"
     if discovery.namespace != "default":
         target += f"?namespace={quote(discovery.namespace, safe='')}"
@@ -203,7 +203,7 @@ async def _ask(
 
 
 def _reason(answer: Any) -> str:
-    """Give the message of an error's body; empty if it is none."""
+    """Return the message of an error response; empty for any other body."""
     error = answer.get("error") if isinstance(answer, dict) else None
     return str(error.get("message", "")) if isinstance(error, dict) else ""
 
@@ -211,7 +211,7 @@ def _reason(answer: Any) -> str:
 async def _request(
     endpoint: str, method: str, target: str, body: bytes, tls: ssl.SSLContext | None
 ) -> tuple[int, Any]:
-    """Make one HTTP request on a connection of its own; give status and JSON body."""
+    """Make one HTTP request on a new connection; return the status and the JSON body."""
     parts = urlsplit(endpoint)
     is_secure = parts.scheme == "https"
     assert parts.hostname is not None
@@ -233,7 +233,7 @@ async def _request(
                 raise ValueError("the answer is too long")
     finally:
         writer.close()
-    # It parses what a socket gave; here that is all there.
+    # HTTPResponse reads from a socket, so the complete response is wrapped to look like one.
     response = http.client.HTTPResponse(cast("Any", _Received(data)), method=method)
     response.begin()
     text = response.read()
@@ -244,7 +244,7 @@ async def _request(
 
 
 class _Received:
-    """Bytes that a socket gave, as `http.client` reads them."""
+    """Received bytes, posing as a socket for `http.client`."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -254,7 +254,7 @@ class _Received:
 
 
 def _tls(config: Config, discovery: DiscoveryToken) -> ssl.SSLContext | None:
-    """Trust whom this machine trusts, and who signs this cluster's certificates."""
+    """Return a context that trusts the system's CAs and the cluster's; None without https."""
     if not any(url.startswith("https:") for url in discovery.endpoints):
         return None
     context = dialling_context()

@@ -1,7 +1,7 @@
 """A DNS client for SRV records: the part of RFC 1035 and RFC 2782 that they need.
 
-The system's own resolver gives addresses of names, but no SRV records. A question goes to the
-name servers of ``/etc/resolv.conf`` over UDP, and over TCP if the answer is too long for that.
+The system resolver returns addresses but no SRV records. A query goes to the name servers of
+``/etc/resolv.conf`` over UDP, and again over TCP if the answer was truncated.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ ATTEMPTS: Final = 3
 ATTEMPT_SECONDS: Final = 2.0
 """How long one name server may take to answer."""
 ANSWERS_MAX: Final = 256
-"""Records that are looked at in one answer."""
+"""Most records that are read from one answer."""
 
 _CLASS_IN, _TYPE_SRV = 1, 33
 _RECURSION_WANTED, _TRUNCATED, _IS_ANSWER = 0x0100, 0x0200, 0x8000
@@ -38,7 +38,7 @@ class DnsFailed(Exception):
 
 
 class MalformedAnswer(Exception):
-    """A name or a message is not what DNS has."""
+    """A domain name or a DNS message is malformed."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -58,7 +58,7 @@ def encode_name(name: str) -> bytes:
     """Encode a domain name.
 
     Raises:
-        MalformedAnswer: It is none.
+        MalformedAnswer: The name is invalid.
     """
     labels = name.removesuffix(".").split(".")
     try:
@@ -80,15 +80,15 @@ def decode_name(message: bytes, at: int) -> tuple[str, int]:
     """Decode the name at a position.
 
     Returns:
-        The name without its last dot, and the position behind it.
+        The name without its trailing dot, and the position after it.
 
     Raises:
-        MalformedAnswer: It is none.
+        MalformedAnswer: The name is invalid.
     """
     labels: list[str] = []
     end = 0
     limit = at
-    """Names are abbreviated by what stands earlier; so nothing can go round in circles."""
+    """Compression pointers must point before this position, which rules out loops."""
     while True:
         size = _byte(message, at)
         if size >= 0xC0:
@@ -117,7 +117,7 @@ def _byte(message: bytes, at: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class DnsAnswer:
-    """What a name server said: the records, whether they are not all, the reason if none."""
+    """A name server's answer: the records, whether it was truncated, or why it failed."""
 
     records: tuple[Srv, ...] = ()
     is_truncated: bool = False
@@ -128,7 +128,7 @@ def decode_answer(message: bytes, id: int, name: str) -> DnsAnswer:
     """Decode the answer to the question for the SRV records of a name.
 
     Raises:
-        MalformedAnswer: It is no answer to that question.
+        MalformedAnswer: The message is not a valid answer to that question.
     """
     try:
         answer_id, flags, questions, answers, _, _ = _HEADER.unpack_from(message)
@@ -151,7 +151,7 @@ def decode_answer(message: bytes, id: int, name: str) -> DnsAnswer:
             if (kind, kind_class) == (_TYPE_SRV, _CLASS_IN):
                 priority, weight, port = struct.unpack_from("!3H", message, at)
                 target, _ = decode_name(message, at + 6)
-                if target:  # the root as a target says that there is no such service
+                if target:  # The root as a target means that there is no such service.
                     records.append(Srv(target, port, priority, weight))
             at += size
         return DnsAnswer(tuple(sorted(records)))
@@ -159,11 +159,11 @@ def decode_answer(message: bytes, id: int, name: str) -> DnsAnswer:
         raise MalformedAnswer("the message ends early") from None
 
 
-# ---------------------------------------------------------------- asking
+# ---------------------------------------------------------------- querying
 
 
 def system_servers(path: Path = RESOLV_CONF) -> list[Server]:
-    """Give the name servers that this machine uses."""
+    """Return the name servers that this machine uses."""
     try:
         lines = path.read_text(errors="replace").splitlines()
     except OSError:
@@ -174,11 +174,11 @@ def system_servers(path: Path = RESOLV_CONF) -> list[Server]:
 
 
 class Resolver:
-    """Asks name servers, one after the other.
+    """Queries name servers in order until one answers.
 
     Args:
-        servers: Addresses of name servers; those of the system unless given.
-        attempt_s: How long one of them may take, in seconds.
+        servers: Addresses of name servers; the system's by default.
+        attempt_s: Timeout for one server, in seconds.
     """
 
     def __init__(
@@ -188,11 +188,11 @@ class Resolver:
         self._attempt_s = attempt_s
 
     async def srv(self, name: str) -> tuple[Srv, ...]:
-        """Give the SRV records of a name, sorted; none if there is no such name.
+        """Return the SRV records of a name, sorted; none if there is no such name.
 
         Raises:
-            DnsFailed: Nobody could answer.
-            MalformedAnswer: It is no domain name.
+            DnsFailed: No name server could answer.
+            MalformedAnswer: The name is invalid.
         """
         servers = self._servers if self._servers is not None else system_servers()
         reason = "no name server"
@@ -238,7 +238,7 @@ async def _over_udp(server: Server, question: bytes, id: int, name: str) -> DnsA
             try:
                 return decode_answer(message, id, name)
             except MalformedAnswer:
-                continue  # Anybody can send a datagram: the answer may still come.
+                continue  # A stray datagram; the real answer may still come.
     finally:
         transport.close()
 

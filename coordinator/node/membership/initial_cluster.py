@@ -1,8 +1,7 @@
-"""The members that a new cluster begins with, whichever way they were told. Pure.
+"""The initial members of a new cluster, whether from flags or from discovery. Pure.
 
-Every one of them has to come to the same ids without asking the others: as in etcd, a member's
-id follows from its peer URLs and the token of the cluster, and the cluster's id from those of
-its members.
+All members must compute the same ids without talking to each other. As in etcd, a member's id
+derives from its peer URLs and the cluster token, and the cluster's id from the member ids.
 """
 
 from __future__ import annotations
@@ -20,12 +19,11 @@ POSITIVE: Final = (1 << 63) - 1
 
 @dataclass(frozen=True)
 class InitialCluster:
-    """The first members of a cluster.
+    """The initial members of a cluster.
 
     Attributes:
-        names_to_urls: The peer URLs of each member by its name, in the order in which the
-            members were told.
-        token: Tells clusters apart that use the same addresses.
+        names_to_urls: The peer URLs of each member by name, in the order given.
+        token: Distinguishes clusters that use the same addresses.
         has_names: Whether all members know each other by these names. If not, only URLs and
             ids are the same on all of them, and names must not get into replicated state.
     """
@@ -36,9 +34,9 @@ class InitialCluster:
 
     @classmethod
     def parse(cls, text: str, token: str) -> Self:
-        """Read what ``--initial-cluster`` says: ``a=http://10.0.0.1:2380,b=...``.
+        """Parse the value of ``--initial-cluster``: ``a=http://10.0.0.1:2380,b=...``.
 
-        A name that stands there more than once has more than one URL.
+        A repeated name gives that member several URLs.
 
         Raises:
             ValueError: It is malformed, or two members have the same URL.
@@ -55,7 +53,7 @@ class InitialCluster:
 
     @classmethod
     def of(cls, names_to_urls: Mapping[str, Sequence[str]], token: str) -> Self:
-        """Make one of names and URLs.
+        """Create one from names and URLs.
 
         Raises:
             ValueError: There is no member, one has no URL, or two have the same.
@@ -73,7 +71,7 @@ class InitialCluster:
         return cls({name: tuple(urls) for name, urls in names_to_urls.items()}, token)
 
     def __str__(self) -> str:
-        """Write it as ``--initial-cluster`` takes it."""
+        """Format it as a value of ``--initial-cluster``."""
         return ",".join(
             f"{name}={url}" for name, urls in self.names_to_urls.items() for url in urls
         )
@@ -83,7 +81,7 @@ class InitialCluster:
         return [url for other, urls in self.names_to_urls.items() if other != name for url in urls]
 
     def member_id(self, name: str) -> int:
-        """Give the id of the member of this name."""
+        """Return the id of the named member."""
         return member_id(self.names_to_urls[name], self.token)
 
     @property
@@ -98,10 +96,10 @@ class InitialCluster:
 
 
 def peer_url(text: str) -> str:
-    """Give a peer URL in the one form in which it is compared and hashed.
+    """Return the canonical form of a peer URL, which is compared and hashed.
 
     Raises:
-        ValueError: It is none.
+        ValueError: The URL is invalid.
     """
     try:
         return str(parse_url(text))
@@ -110,16 +108,16 @@ def peer_url(text: str) -> str:
 
 
 def member_id(peer_urls: Iterable[str], token: str) -> int:
-    """Give the id of a member: it follows from its peer URLs and the cluster's token."""
+    """Derive a member's id from its peer URLs and the cluster token."""
     return _digest("".join(sorted(peer_urls)).encode() + token.encode())
 
 
 def cluster_id(members: Iterable[int]) -> int:
-    """Give the id of a cluster: it follows from the ids of its first members."""
+    """Derive a cluster's id from the ids of its initial members."""
     return _digest(b"".join(member.to_bytes(8, "big") for member in sorted(members)))
 
 
 def _digest(data: bytes) -> int:
-    # No secret rests on it: the same hash as in etcd, so that ids can be foretold as there.
+    # Not for security. It is etcd's hash, so that ids can be predicted the same way.
     digest = hashlib.sha1(data, usedforsecurity=False).digest()
     return (int.from_bytes(digest[:8], "big") & POSITIVE) or 1

@@ -1,4 +1,4 @@
-"""Finds the first members of a cluster by SRV records in DNS, as etcd does."""
+"""Finds the initial members of a cluster by SRV records in DNS, as etcd does."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.discovery")
 
 SERVICES: Final = ("coordinator-server", "etcd-server")
-"""In this order; the second one is asked for only if the first does not exist."""
+"""Service names in order of preference; the second is queried only if the first has no records."""
 RETRY_SECONDS: Final = 2.0
 STRICT_ATTEMPTS: Final = 3
-"""So often all names have to be answered: a short fault would show members different clusters."""
+"""Attempts in which every lookup must succeed, or a brief DNS fault could split the cluster."""
 
 
 async def discover_srv(
     config: Config, resolver: Resolver | None = None, retry_s: float = RETRY_SECONDS
 ) -> InitialCluster:
-    """Ask DNS for the first members, again and again until it answers.
+    """Look up the initial members in DNS, retrying until it answers.
 
-    Only URLs and ids are the same on all members. This one has its own name, every other one
-    its address for a name: DNS knows no others.
+    Only URLs and ids are the same on all members. DNS has no member names, so this member uses its
+    own name for itself and their addresses for the others.
 
     Args:
         config: ``--discovery-srv``, ``--discovery-srv-name``, the name and the advertised URLs.
-        resolver: Whom to ask; the name servers of this machine unless given.
+        resolver: The resolver; this machine's name servers by default.
         retry_s: Pause between two attempts, in seconds.
 
     Raises:
@@ -63,12 +63,12 @@ async def discover_srv(
 
 
 async def _member_urls(config: Config, resolver: Resolver, *, accepts_partial: bool) -> list[str]:
-    """Give the peer URLs of all members, sorted.
+    """Return the peer URLs of all members, sorted.
 
     Args:
-        config: Names domain and service.
-        resolver: Whom to ask.
-        accepts_partial: Whether to go on with what is found although a name could not be looked up.
+        config: Has the domain and the service name.
+        resolver: The resolver.
+        accepts_partial: Whether to use the records found although another lookup failed.
     """
     suffix = f"-{config.discovery_srv_name}" if config.discovery_srv_name else ""
     queried: list[str] = []
@@ -98,14 +98,14 @@ async def _member_urls(config: Config, resolver: Resolver, *, accepts_partial: b
 async def srv_urls(
     resolver: Resolver, names: Mapping[str, str]
 ) -> tuple[list[str], list[DnsFailed]]:
-    """Look names up, each for itself.
+    """Look up several names; a failure of one does not affect the others.
 
     Args:
-        resolver: Whom to ask.
+        resolver: The resolver.
         names: The names, each with the scheme of its URLs.
 
     Returns:
-        The URLs of all their records, and what went wrong with single names.
+        The URLs of all records found, and the errors of the failed lookups.
     """
     urls: list[str] = []
     failures: list[DnsFailed] = []
@@ -120,7 +120,7 @@ async def srv_urls(
 
 
 async def _own_urls(advertised: Sequence[str], urls: Sequence[str]) -> list[str]:
-    """Give those of the URLs that lead to this member: the same scheme, address and port."""
+    """Return the URLs that resolve to this member's scheme, address and port."""
     own = [address for url in advertised for address in await _addresses(url)]
     return [url for url in urls if any(address in own for address in await _addresses(url))]
 

@@ -1,1 +1,1 @@
-"""What members say to each other: commands and renewals for the leader, signals, their status."""
+"""Traffic between members: forwarded commands and renewals, signals, and status."""

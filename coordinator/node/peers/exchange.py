@@ -1,4 +1,4 @@
-"""Exchanges frames with the other members: one for each at the end of a turn, and theirs."""
+"""Sends each peer its frames at the end of a turn, receives theirs, and admits peers."""
 
 from __future__ import annotations
 
@@ -37,39 +37,39 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("coordinator.node.peers")
 
-# How the reasons begin for which a member is refused; other releases look for these words, too.
+# Prefixes of the reasons for refusing a peer. Other releases match on these words, too.
 OTHER_CLUSTER: Final = "other cluster"
-"""It belongs to another cluster."""
+"""The peer belongs to another cluster."""
 _OTHER_CLUSTER_REMEDY: Final = (
     "; if one of the two was to join the cluster of the other, it has begun one of its own: stop "
     "it, empty its data directory, and start it with --initial-cluster-state existing"
 )
 REMOVED: Final = "removed"
-"""It was removed from the cluster."""
+"""The peer was removed from the cluster."""
 OLD_RELEASE: Final = "old release"
-"""Its release can't read the format that the cluster uses by now."""
+"""The peer's release can't read the cluster's current format."""
 OTHER_DIRECTORY: Final = "other data directory"
-"""Its data directory is not the one that its votes were given with."""
+"""The peer's data directory is not the one that it has voted with."""
 TWO_PROCESSES: Final = "two processes"
-"""It runs elsewhere by now, from a copy of its data directory."""
+"""A newer process runs as the same member, from a copy of its data directory."""
 RUNS_KEPT: Final = 16
-"""So many processes of each member are remembered."""
+"""Incarnations remembered for each member."""
 MSG_SNAP: Final = MessageType.MSG_SNAP
 COMMIT_SECONDS: Final = 0.005
-"""How long a follower waits for entries that tell of a commit, until it is told without any."""
+"""How long a commit notice waits to ride along with new entries before it is sent on its own."""
 UNKNOWN_MAX: Final = 16
-"""Members that this one has not heard of yet, and to which it makes links all the same."""
+"""Limit on links to peers that are not in this member's state yet."""
 UNKNOWN_URLS_MAX: Final = 8
 
 
 @dataclass(slots=True)
 class _Incarnations:
-    """The processes that have greeted as one member.
+    """The processes that have sent a hello as one member.
 
     Attributes:
-        runs: Their incarnations, in the order in which they first came.
-        returned: Those that have greeted again after another one.
-        latest: The one that greeted last.
+        runs: Their incarnations, in order of first appearance.
+        returned: Incarnations that sent a hello again after another one had.
+        latest: The incarnation of the last hello.
     """
 
     runs: list[int]
@@ -123,7 +123,7 @@ class Peers:
     def _machine(self) -> Machine:
         return self.replica.machine
 
-    # ------------------------------------------------------------ out
+    # ------------------------------------------------------------ sending
 
     def set_peers(self, peers: Mapping[int, tuple[str, ...]]) -> None:
         """Set the other members and their addresses."""
@@ -132,7 +132,7 @@ class Peers:
             self.network.set_peers(peers)
 
     def follow_members(self) -> None:
-        """Connect to the members that the replicated state names; to be called now and then."""
+        """Link to the members listed in the replicated state; call it periodically."""
         if self._machine.index:
             by_member = membership.peer_urls(self._machine, self.identity.member_id)
             self._unknown = {
@@ -143,7 +143,7 @@ class Peers:
             self.set_peers({**self._unknown, **by_member})
 
     def _link_unknown(self, hello: PeerHello) -> None:
-        """Be able to answer one that was added in what this member still lacks: it may lead."""
+        """Link back to a peer that was added by entries this member lacks: it may be the leader."""
         member = hello.member
         if member in self._machine.members or not hello.urls or not self._machine.index:
             return
@@ -152,7 +152,7 @@ class Peers:
             asyncio.get_running_loop().call_soon(self.follow_members)
 
     def send(self, messages: list[Message]) -> None:
-        """Send what a turn has brought."""
+        """Send a turn's Raft messages, and flush the outbox."""
         for message in messages:
             if message.type == MSG_SNAP:
                 self._send_snapshot(message)
@@ -169,7 +169,7 @@ class Peers:
             self._commits_timer = loop.call_later(COMMIT_SECONDS, self._send_commits)
 
     def _send_commits(self) -> None:
-        """Tell of commits that no later entries have told of."""
+        """Send the commit notices that no later entries have carried."""
         self._commits_timer = None
         if self.outbox.commits:
             self.outbox.send_commits()
@@ -177,7 +177,7 @@ class Peers:
 
     def _send_snapshot(self, message: Message) -> None:
         if self._machine.differs_from:
-            return  # Another one is about to lead, and its state is right.
+            return  # Never spread a wrong state; a sound member is about to take over.
         member = message.to
 
         def done(delivered: bool) -> None:
@@ -186,10 +186,10 @@ class Peers:
 
         self.sender.send(message, done)
 
-    # ------------------------------------------------------------ who is who
+    # ------------------------------------------------------------ handshake
 
     def hello(self) -> PeerHello:
-        """Say who we are."""
+        """Return this member's handshake."""
         identity = self.identity
         own = self._machine.members.get(identity.member_id)
         return PeerHello(
@@ -205,9 +205,9 @@ class Peers:
         )
 
     def admit(self, hello: PeerHello) -> str:
-        """Say why a peer is refused; empty if it is not.
+        """Return the reason for refusing a peer; empty to admit it.
 
-        One that is not known is let in: this member may be the one that lags behind.
+        An unknown peer is admitted, because this member may be the one that lags behind.
         """
         member, machine = hello.member, self._machine
         if hello.cluster != self.identity.cluster_id:
@@ -242,10 +242,10 @@ class Peers:
         return ""
 
     def _was_replaced(self, hello: PeerHello) -> bool:
-        """Whether a greeting comes from an old process of a member that was started again.
+        """Return whether a hello comes from a process that a newer one has superseded.
 
-        A greeting may arrive late, when its process has long ended. So a later process counts only
-        once it has come back after another one, which shows that both are there.
+        A hello may arrive late, long after its process ended. So a newer process counts only once
+        it has sent a hello again after another one did, which shows that both are running.
         """
         run = hello.incarnation
         history = self._runs.setdefault(hello.member, _Incarnations([], set()))
@@ -261,7 +261,7 @@ class Peers:
         return not history.returned.isdisjoint(later)
 
     def refused(self, member: int, reason: str) -> None:
-        """Stop if this member is refused for good; otherwise log why there is no link."""
+        """Stop if this member is refused permanently; otherwise log why there is no link."""
         if f"member {self.identity.member_id:016x}" in reason and reason.startswith(
             (REMOVED, OTHER_DIRECTORY, OLD_RELEASE, TWO_PROCESSES)
         ):
@@ -272,13 +272,13 @@ class Peers:
             _log.warning("no link to member %016x: %s%s", member, reason, remedy)
 
     def describe(self) -> bytes:
-        """Tell one that wants to join who the members are."""
+        """Return the member list for a peer that wants to join."""
         return describe(self.identity, self._machine)
 
-    # ------------------------------------------------------------ in
+    # ------------------------------------------------------------ receiving
 
     def received(self, member: int, frame: bytes) -> None:
-        """Take a frame; any exception is a broken invariant: stop, never limp."""
+        """Handle a frame. Any exception is a broken invariant and stops the member."""
         try:
             parts = decode_frame(frame)
         except ValueError as error:
@@ -292,7 +292,7 @@ class Peers:
         self.schedule()
 
     def take(self, member: int, parts: PeerFrame) -> None:
-        """Take what a frame holds; placed entries before anything that might apply them."""
+        """Route the parts of a frame; placements go before the messages that may commit them."""
         for clock_ms in parts.clocks:
             self.forwarding.note_clock(member, clock_ms)
         for placed in parts.placed:
@@ -317,8 +317,8 @@ class Peers:
             self.relay.take(member, relayed)
 
     def _step(self, member: int, message: Message) -> None:
-        # A snapshot comes on a connection of its own, a command in a frame of its own, and
-        # everybody speaks for himself.
+        # Snapshots have their own connection and commands their own part of the frame. A member may
+        # send only in its own name, except for the types in _FORWARDED.
         if message.type in _SENT_SEPARATELY or message.to != self.identity.member_id:
             return
         if message.from_ != member and message.type not in _FORWARDED:
@@ -329,14 +329,14 @@ class Peers:
             return
 
     def linked(self, member: int) -> None:
-        """Send what has waited for the link to this member, which is up now."""
+        """Send what has been waiting for the link to a member, which is now up."""
         self.relay.linked(member)
         self.schedule()
 
     def unreachable(self, member: int) -> None:
-        """Tell the consensus core that something sent to a member was lost."""
+        """Report to the Raft core that something sent to a member was lost."""
         self.raw.report_unreachable(member)
-        # What a full link dropped is known already; the rest is still on its way.
+        # If the link is only full, its drops were reported already and the rest will arrive.
         if not self.network.is_linked(member):
             self.forwarding.lost(member)
             self.keepalive.lost(member)
@@ -344,14 +344,14 @@ class Peers:
         self.schedule()
 
     def process_died(self, member: int) -> None:
-        """Replace the leader at once if it was that member: its process has ended."""
+        """Start an election at once if the member whose process has ended was the leader."""
         self.failover.process_died(member)
 
     def open_snapshot(self, member: int, head: bytes) -> SnapshotSink:
-        """Begin to receive a snapshot."""
+        """Start receiving a snapshot."""
         return self.receiver.open(member, head)
 
 
 _FORWARDED: Final[frozenset[Any]] = frozenset((MessageType.MSG_TRANSFER_LEADER,))
-"""Messages that a follower passes on in the name of another."""
+"""Messages that a follower forwards on behalf of another member."""
 _SENT_SEPARATELY: Final[frozenset[Any]] = frozenset((MSG_SNAP, MessageType.MSG_PROP))

@@ -1,12 +1,12 @@
 """Forwards commands from a follower to the leader, and brings back their outcomes.
 
-The leader proposes them and says at which index and in which term; this member applies the same
-log, so it finds the outcome by itself. A command that may have been sent is sent again only if it
-carries a request id: then the state machine sees to it that it is applied once.
+The leader proposes a command and replies with its index and term. This member applies the same log,
+so it finds the outcome there. A command that may have arrived is resent only if it has a request
+id, by which the state machine applies it once.
 
-Nothing is on its way for longer than `VALID_MS`, wherever it waits meanwhile: in this member, which
-may have stood still, in a link, or at a leader that stood still. So each command says until when it
-may be proposed, on the clock of the leader, as far as that one has told it.
+No command stays in transit for longer than `VALID_MS`, wherever it waits: in this member or the
+leader, either of which may be paused, or in a link. So each command carries a deadline, converted
+to the leader's clock once the leader has sent a reading of it.
 """
 
 from __future__ import annotations
@@ -34,18 +34,18 @@ if TYPE_CHECKING:
     from coordinator.replica.requests import Outcome
 
 SEEN_CALLS_MAX: Final = 4096
-"""Commands of others without a request id that are known again should they arrive twice."""
+"""Forwarded commands without a request id that are remembered, to detect duplicates."""
 
 
 class Forwarding:
     """Forwards this member's commands to the leader, and proposes those of its followers.
 
     Args:
-        replica: This member's.
-        outbox: Takes what leaves for the peers.
-        propose: Proposes a command here, after whatever a leader has to look at before.
-        first_call: Where the numbers of calls begin. It must not be near that of an earlier run of
-            this member: the leader may still answer the calls of that one.
+        replica: This member's replica.
+        outbox: Queues frames for the peers.
+        propose: Proposes a command locally, after the leader's checks.
+        first_call: The first call number. It must be far from those of this member's earlier runs,
+            which the leader may still answer.
         timeout_ms: How long a command waits for a leader.
     """
 
@@ -64,19 +64,19 @@ class Forwarding:
         self._timeout_ms = timeout_ms
         self._waiting: list[Proposal] = []
         self._sent: dict[int, tuple[int, Proposal, int]] = {}
-        """Commands without an answer, by call: the leader, the command, and when it was sent."""
+        """Unanswered commands by call number: the leader, the command, and when it was sent."""
         self._next_call = first_call
         self._lead = 0
         self._is_paused = False
-        """Whether what waits is left alone until the next tick, or until another member leads."""
+        """Whether dispatching is paused until the next tick or leader change."""
         self._seen_calls: dict[tuple[int, int], None] = {}
         self._clocks: dict[int, tuple[int, int]] = {}
-        """A time on each member's clock, and that on this one's when it was heard of."""
+        """By member: a reading of its clock, and the local time at which it arrived."""
         self._received_clocks: dict[int, int] = {}
         replica.ask_again = self._retry
 
     def submit(self, proposal: Proposal) -> None:
-        """Pass a command on to the leader, now or when there is one."""
+        """Queue a command for the leader; it is sent as soon as there is one."""
         replica = self._replica
         if len(self._waiting) + len(self._sent) >= QUEUE_MAX:
             replica.refuse(proposal, Exhausted("too many requests", limit="proposals"))
@@ -86,14 +86,14 @@ class Forwarding:
         self._waiting.append(proposal)
 
     def note_clock(self, member: int, clock_ms: int) -> None:
-        """Note the time on a member's clock when it sent a frame."""
+        """Record the reading of a member's clock that came with a frame."""
         self._received_clocks[member] = clock_ms
 
     def _clock_of(self, member: int) -> tuple[int, int] | None:
-        """Give what a member's clock said at least, and when, on this member's clock."""
+        """Return a lower bound of a member's clock, and the local time at which it held."""
         sent_ms = self._received_clocks.pop(member, None)
         if sent_ms is not None:
-            # The time of this turn: that of the last one is too early if this member stood still.
+            # Stamped in this turn: the previous turn's time is too early after a process pause.
             self._clocks[member] = (sent_ms, self._replica.now_ms)
         return self._clocks.get(member)
 
@@ -104,7 +104,7 @@ class Forwarding:
         self._is_paused = True
 
     def dispatch(self) -> None:
-        """Send what waits, if there is a leader to send it to."""
+        """Send the queued commands, if there is a leader."""
         replica, lead = self._replica, self._replica.standing.lead
         if self._waiting:
             refuse_late(self._waiting, replica.now_ms, replica.refuse)
@@ -144,13 +144,13 @@ class Forwarding:
         self._waiting = []
 
     def unsent(self, calls: Iterable[int]) -> None:
-        """Queue commands again that could not be sent because the link was full."""
+        """Requeue commands that could not be sent because the link was full."""
         kept = [self._sent.pop(call)[1] for call in calls if call in self._sent]
         self._waiting[:0] = kept
         self._is_paused = True
 
     def placed(self, placed: Placed) -> None:
-        """Take the leader's answer about a forwarded command."""
+        """Handle the leader's reply to a forwarded command."""
         sent = self._sent.pop(placed.call, None)
         if sent is None:
             return
@@ -160,7 +160,7 @@ class Forwarding:
             assert isinstance(error, CoordinatorError)
             self._replica.refuse(proposal, error)
         elif not placed.index:
-            # Not proposed: whoever leads next may have it, or this one, but not at once.
+            # Not proposed. Retry with the next leader, or with this one after a pause.
             self._waiting.append(proposal)
             self._is_paused = True
         elif not self._replica.order.expect(proposal, placed.index, placed.term):
@@ -171,7 +171,7 @@ class Forwarding:
                 proposal.done(outcome)
 
     def _earlier_outcome(self, proposal: Proposal, index: int) -> Outcome | None:
-        """Give the outcome of a command whose entry was applied before it was known whose it is."""
+        """Return the outcome of a command whose entry was applied before the leader's reply."""
         replica = self._replica
         if not proposal.client or index > replica.machine.index:
             return None
@@ -193,9 +193,9 @@ class Forwarding:
             self._replica.refuse(proposal, OutcomeUnknown(CONNECTION_LOST))
 
     def tick(self) -> None:
-        """Give up what has waited too long, and what the leader has not answered.
+        """Time out commands that wait for a leader or for its reply.
 
-        A command in doubt waits longer: it can't be said that it was not applied.
+        A command in doubt waits longer, because it can't be reported as not applied.
         """
         self._is_paused = False
         oldest_ms = self._replica.waiting_since(self._timeout_ms)
@@ -204,7 +204,7 @@ class Forwarding:
             self._waiting = [p for p in self._waiting if p.since_ms >= oldest_ms or p.in_doubt]
             for proposal in late:
                 self._replica.refuse(proposal, no_leader())
-        # The answer got lost, if it was not the question: only the former can be asked for again.
+        # The request or its reply was lost. Only a command with a request id can be resent.
         resend_before_ms = self._replica.now_ms - self._timeout_ms // 2
         for call, (_, proposal, sent_ms) in list(self._sent.items()):
             if sent_ms < (resend_before_ms if proposal.client else oldest_ms):
@@ -249,7 +249,7 @@ class Forwarding:
         )
 
     def _is_duplicate(self, member: int, call: int) -> bool:
-        """Tell whether a command has come before. A link repeats nothing, but it is not asked."""
+        """Return whether a call has arrived before. Links never duplicate; this is a safeguard."""
         seen_calls = self._seen_calls
         if (member, call) in seen_calls:
             return True

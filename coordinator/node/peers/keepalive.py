@@ -1,4 +1,4 @@
-"""Renews leases and tells their remaining time, by asking the leader, which alone times them."""
+"""Renews leases and reads their remaining time through the leader, which alone times them."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from coordinator.replica.replica import Replica
 
 OnLeaseTimes = Callable[["list[int] | CoordinatorError"], None]
-"""Given the milliseconds that each lease lives on, or the error that prevents it."""
+"""Called with the remaining milliseconds of each lease, or with an error."""
 
 WAITING_MAX: Final = 65_536
 RESEND_MS: Final = 500
-"""When a question, or its answer, counts as lost: it is asked again, which does no harm."""
+"""Time after which an unanswered request is resent, which is harmless."""
 
 
 class _Renewal(Struct, gc=False):
@@ -33,13 +33,13 @@ class _Renewal(Struct, gc=False):
 
 
 class Keepalive:
-    """Renews leases, and tells how long they live on.
+    """Renews leases and reads their remaining time, for this member and for its followers.
 
     Args:
-        replica: This member's.
-        outbox: Takes what leaves for the peers.
-        first_call: Where the numbers of calls begin. It must not be near that of an earlier run of
-            this member: the leader may still answer the calls of that one.
+        replica: This member's replica.
+        outbox: Queues frames for the peers.
+        first_call: The first call number. It must be far from those of this member's earlier runs,
+            which the leader may still answer.
         timeout_ms: How long to wait for a leader's answer.
     """
 
@@ -54,16 +54,17 @@ class Keepalive:
         self._next_call = first_call
         self._lead = 0
         self._is_paused = False
-        """Whether what waits is left alone until the next tick, or until another member leads."""
+        """Whether dispatching is paused until the next tick or leader change."""
 
     def ask(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool = False) -> None:
-        """Have leases renewed, or looked at.
+        """Renew leases, or read their remaining time.
 
         Args:
-            leases: Their ids.
-            done: Called once. A renewal gives the TTL of each in milliseconds, 0 for one that
-                does not exist or is about to end; a look gives what is left, -1 for none.
-            only_look: Whether they are merely looked at.
+            leases: The lease ids.
+            done: Called once, with milliseconds for each lease. A renewal gives the TTL, 0 if the
+                lease does not exist or is expiring; a read gives the remaining time, -1 if it does
+                not exist.
+            only_look: Read the remaining time without renewing.
         """
         if self._replica.standing.is_leader:
             self._answer_as_leader(leases, done, only_look=only_look)
@@ -73,10 +74,10 @@ class Keepalive:
             done(no_leader())
 
     def _answer_as_leader(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
-        """Answer as the leader, once a quorum has confirmed that this still is one.
+        """Answer as the leader, once a quorum has confirmed that this member still leads.
 
-        What was granted, or found expired, under an earlier leader may not be applied yet: before
-        it is, no lease is renewed, and none counts as unknown.
+        Grants and expiries of an earlier leader may not be applied yet. Until they are, no lease is
+        renewed or reported as unknown.
         """
         replica = self._replica
 
@@ -99,7 +100,7 @@ class Keepalive:
         replica.read(lambda error: answer(error, is_last=only_look), applied=only_look)
 
     def dispatch(self) -> None:
-        """Pass on what waits, if there is a leader."""
+        """Send the queued requests, if there is a leader."""
         lead = self._replica.standing.lead
         if lead != self._lead:
             self._lead = lead
@@ -121,7 +122,7 @@ class Keepalive:
                 self._waiting.append(renewal)
 
     def take(self, member: int, renew: Renew) -> None:
-        """Serve a follower."""
+        """Handle a follower's request."""
 
         def done(answer: list[int] | CoordinatorError) -> None:
             left = None if isinstance(answer, CoordinatorError) else answer
@@ -133,27 +134,27 @@ class Keepalive:
             done(no_leader())
 
     def take_answer(self, renewed: Renewed) -> None:
-        """Take the leader's answer."""
+        """Handle the leader's reply."""
         renewal = self._sent.pop(renewed.call, None)
         if renewal is None:
             return
         if renewed.remaining_ms is None:
             self._waiting.append(renewal)
-            self._is_paused = True  # Until somebody leads, or it has had the time to take office.
+            self._is_paused = True  # Until there is a leader, or it has had time to settle in.
         else:
             renewal.done(renewed.remaining_ms)
 
     def lost(self, member: int) -> None:
-        """Ask again what a member has not answered, because the link to it ended."""
+        """Requeue the requests that a member has not answered, because its link ended."""
         self._waiting += self._pop_sent(lambda renewal: renewal.member == member)
 
     def unsent(self, calls: Iterable[int]) -> None:
-        """Ask again with the next tick what could not be sent because the link was full."""
+        """Requeue for the next tick the requests that were not sent because the link was full."""
         self._waiting += [self._sent.pop(call) for call in calls if call in self._sent]
         self._is_paused = True
 
     def tick(self) -> None:
-        """Give up what has waited too long; ask again what was not answered."""
+        """Fail requests that have timed out, and requeue those that are overdue for a reply."""
         self._is_paused = False
         oldest_ms = self._replica.waiting_since(self._timeout_ms)
         late = self._pop_sent(lambda renewal: renewal.since_ms < oldest_ms)

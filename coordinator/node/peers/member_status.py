@@ -1,4 +1,4 @@
-"""Asks the other members for their status, for people who watch the cluster."""
+"""Exchanges status between members, for monitoring."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class ReceivedStatus:
         status: The status.
         at: When it arrived, in seconds of the event loop's clock.
         round_trip: How many seconds the member took to answer.
-        findings: What is wrong there.
+        findings: The problems that the member reports about itself.
     """
 
     status: ClusterStatusResult
@@ -36,14 +36,14 @@ class StatusExchange:
     """Asks the other members for their status, and answers when they ask.
 
     Args:
-        outbox: Takes the frames for the other members.
-        schedule: Asks for a turn of the node, at whose end the frames are sent.
-        clock: The event loop's.
+        outbox: Queues frames for the peers.
+        schedule: Requests a turn, which sends the outbox.
+        clock: The event loop's clock.
 
     Attributes:
         received: The latest status of each member, by its id.
-        status: Gives the status of this member; None until there is one.
-        findings: What is wrong at this member, and not in the whole cluster.
+        status: Returns the status of this member; None until it is set.
+        findings: Problems of this member alone, not of the whole cluster.
     """
 
     def __init__(
@@ -79,7 +79,7 @@ class StatusExchange:
             )
 
     def receive(self, member: int, reply: StatusReply) -> None:
-        """Keep the status of a member, unless it has been asked again since."""
+        """Store a member's reply, unless a newer request has been sent since."""
         call, sent_at = self._requested.get(member, (0, 0.0))
         if call == reply.call:
             now = self._clock()

@@ -1,4 +1,4 @@
-"""Passes on to the other members what skips the log: it is not stored, and not sent again."""
+"""Carries messages of the domains between members, best effort: never stored or resent."""
 
 from __future__ import annotations
 
@@ -15,30 +15,30 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node")
 
 WAITING_BYTES_MAX: Final = 4 << 20
-"""With so much on its way to a member, nothing is relayed to it: the log goes first."""
+"""Backlog of a link at which relayed messages are dropped, so that replication has priority."""
 
 
 class Receiver(Protocol):
-    """A domain, as other members talk to it."""
+    """The side of a domain that receives relayed messages."""
 
     def receive(self, member: int, data: bytes) -> None:
-        """Take what the domain has sent at another member."""
+        """Handle data that the same domain sent from another member."""
 
     def linked(self, member: int) -> None:
-        """Hear that there is a link to a member again."""
+        """Called when the link to a member comes up."""
 
     def lost(self, member: int) -> None:
-        """Hear that there is no link to a member any more."""
+        """Called when the link to a member goes down."""
 
 
 class Relay:
-    """Sends what a domain has for other members over the links that there are.
+    """Sends a domain's messages to other members over the existing links.
 
     Args:
         network: The links.
 
     Attributes:
-        receivers: Takes what comes, by the name of its domain.
+        receivers: The receiver of each domain, by the domain's name.
     """
 
     def __init__(self, network: Links) -> None:
@@ -50,7 +50,7 @@ class Relay:
         return self._network.is_linked(member)
 
     def send(self, members: Iterable[int], domain: str, data: bytes) -> int:
-        """Send data to members; gives how many of them it is not on its way to."""
+        """Send data to members; return for how many of them it was dropped."""
         frame = encode_frame(PeerFrame(relayed=[Relayed(domain, data)]))
         missed, network = 0, self._network
         for member in members:
@@ -60,21 +60,21 @@ class Relay:
         return missed
 
     def take(self, member: int, relayed: Relayed) -> None:
-        """Take what another member has sent; trouble with it is no trouble of this member."""
+        """Deliver another member's message; an exception is only logged."""
         receiver = self.receivers.get(relayed.domain)
         if receiver is None:
-            return  # This one is still starting, or knows no such domain.
+            return  # This member is still starting, or has no such domain.
         try:
             receiver.receive(member, relayed.data)
         except Exception as error:
             _log.error("what member %016x relayed broke: %r", member, error, exc_info=error)
 
     def linked(self, member: int) -> None:
-        """Take note of a new link to a member."""
+        """Notify the receivers that the link to a member is up."""
         for receiver in self.receivers.values():
             receiver.linked(member)
 
     def lost(self, member: int) -> None:
-        """Take note that the link to a member has ended."""
+        """Notify the receivers that the link to a member is down."""
         for receiver in self.receivers.values():
             receiver.lost(member)

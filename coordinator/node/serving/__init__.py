@@ -1,1 +1,1 @@
-"""What clients are served with: reads, watches, and refusals of what this member cannot take."""
+"""Support for serving clients: reads, watches, and early refusal of commands."""

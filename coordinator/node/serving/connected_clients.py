@@ -1,8 +1,9 @@
-"""Tells the cluster which clients are connected, so that it keeps their request history.
+"""Reports connected clients to the cluster, so that it keeps their request history.
 
-The request table forgets a client when many others have come since it was last known to live. So
-each member tells who is connected, long before that, and only if others came. Now and then it tells
-who has said goodbye. While nobody comes or goes, nothing is written.
+The request table evicts a client once many others have registered since it was last known to be
+alive. So each member reports its connected clients well before that, but only if others have
+registered. It also reports, in batches, the clients that have said goodbye. While no client comes
+or goes, nothing is written.
 """
 
 from __future__ import annotations
@@ -19,25 +20,25 @@ if TYPE_CHECKING:
     from coordinator.replica.requests import Outcome
 
 BATCH: Final = 10_000
-"""Clients that are named in one entry."""
+"""Most connected clients, and most departed ones, that one entry lists."""
 GOODBYE_MS: Final = 10_000
-"""How long goodbyes are gathered."""
+"""How long goodbyes are buffered."""
 GONE_MAX: Final = 100_000
-"""Goodbyes that may wait for a leader; one that is lost is like a connection that broke."""
+"""Limit on buffered goodbyes. Dropping one has the same effect as a broken connection."""
 
 
 class Propose(Protocol):
-    """A way to have a command proposed."""
+    """Proposes a command."""
 
     def __call__(self, body: Any, /, *, done: Callable[[Outcome], None]) -> None:
-        """Propose ``body``, and tell ``done`` what became of it."""
+        """Propose ``body``, and call ``done`` with its outcome."""
 
 
 class ConnectedClients:
     """The clients that are connected to this member.
 
     Args:
-        machine: Gives the state machine.
+        machine: Returns the current state machine.
         propose: Proposes a command.
     """
 
@@ -48,32 +49,32 @@ class ConnectedClients:
         self._gone: dict[int, int] = {}
         """Clients that have said goodbye, and the applied index when they did."""
         self._unreported: list[int] = []
-        """Connected clients that the cluster is to hear of."""
+        """Connected clients that are still to be reported."""
         self._reported_registered = 0
-        """How many clients had ever registered when it was last told who is connected."""
+        """The total of registered clients at the time of the last report."""
         self._due_ms = 0
         self._is_reporting = False
 
     def came(self, connection: object, client: int) -> None:
-        """A client has been greeted on a connection; one without an id is not known to anybody."""
+        """Track a client that has said hello on a connection, unless it has no id."""
         if not client:
             return
         self._connected[connection] = client
         self._gone.pop(client, None)
 
     def went(self, connection: object, *, is_goodbye: bool) -> None:
-        """A connection has ended, whether it had been greeted or not.
+        """Stop tracking a connection that has ended, with or without a hello.
 
         Args:
             connection: The connection.
-            is_goodbye: Whether its client will never ask for anything again.
+            is_goodbye: Whether its client will never send a request again.
         """
         client = self._connected.pop(connection, 0)
         if client and is_goodbye and len(self._gone) < GONE_MAX:
             self._gone[client] = self._machine().index
 
     def tick(self, now_ms: int) -> None:
-        """Tell what the cluster has to know by now; to be called several times a second."""
+        """Propose a report if one is due; call it several times a second."""
         machine = self._machine()
         if machine.format < 2:
             self._gone.clear()

@@ -1,4 +1,4 @@
-"""Serves reads that accept a bounded age from this member's own state."""
+"""Serves reads that accept bounded staleness from this member's own state."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ if TYPE_CHECKING:
 
 
 class Freshness:
-    """Bounds the age of this member's state.
+    """Tracks an upper bound on the staleness of this member's state.
 
-    A linearizable read proves that the state holds whatever was committed before it began. One
-    such read so serves all that come within the age they accept.
+    A linearizable read proves that the state includes everything committed before the read began.
+    So one such read serves all later ones that accept its age.
 
     Args:
-        replica: Reads linearizably.
-        environment: Where time comes from.
+        replica: Performs the linearizable reads.
+        environment: Provides the clock.
     """
 
     def __init__(self, replica: Replica, environment: Environment) -> None:
         self._replica = replica
         self._now_ns = environment.sleepless_ns
         self._fresh_as_of_ns: int | None = None
-        """The state has whatever was committed before this moment."""
+        """The state includes everything that was committed before this moment."""
 
     def is_within(self, max_staleness_ms: int) -> bool:
-        """Whether the state lacks nothing that is older than this; 0 accepts any age."""
+        """Return whether the state is known to be no staler than this; 0 accepts any age."""
         if not max_staleness_ms:
             return True
         if self._fresh_as_of_ns is None:
@@ -38,7 +38,7 @@ class Freshness:
         return self._now_ns() - self._fresh_as_of_ns <= max_staleness_ms * 1_000_000
 
     def read(self, done: Callable[[CoordinatorError | None], None]) -> None:
-        """Read linearizably, and remember when that was."""
+        """Read linearizably, and record when the read began."""
         began_ns = self._now_ns()
 
         def answered(error: CoordinatorError | None) -> None:

@@ -12,9 +12,10 @@ if TYPE_CHECKING:
 
 
 def refusal_of(node: Node, body: Any, client: int, sequence: int) -> NotApplied | None:
-    """Say why a command can't be proposed now; None if it can, or if another member leads.
+    """Return the error that refuses a command now; None if it may be proposed or forwarded.
 
-    A retry whose first try was applied stores nothing more, so a full disk does not hinder it.
+    A full disk refuses only on the leader, and never a retry that was already applied, which stores
+    nothing more.
     """
     if node.refusal is not None:
         return node.refusal

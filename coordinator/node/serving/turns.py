@@ -1,8 +1,8 @@
-"""Lets long reads go on in turns, between which the member serves everybody else.
+"""Interleaves long reads with all other requests.
 
-A long read does a bounded piece of work, awaits `Turns.next`, and does the next one. However many
-there are, one of them goes on between two turns of the event loop. Only a few gather their answers
-at the same time; the others wait in line, so that memory is bounded, too.
+A long read does a bounded piece of work, awaits `Turns.next`, and continues. However many there
+are, only one advances per iteration of the event loop. Only a few may build their responses at a
+time, to bound memory; the others queue.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 READERS_MAX: Final = 4
-"""Long reads that gather their answers at the same time."""
+"""Long reads that may build their responses at the same time."""
 
 
 class Turns:
-    """The turns of a member's long reads; a read takes place within ``async with``."""
+    """Round-robin scheduler for long reads; each read runs inside ``async with``."""
 
     def __init__(self) -> None:
         self._waiting: deque[Callable[[], object]] = deque()
@@ -40,7 +40,7 @@ class Turns:
         await turn
 
     def soon(self, work: Callable[[], object]) -> None:
-        """Do a bounded piece of work when it is its turn."""
+        """Queue a bounded piece of work for its turn."""
         self._waiting.append(work)
         if not self._is_scheduled:
             self._is_scheduled = True
@@ -55,5 +55,5 @@ class Turns:
 
 
 def _wake(turn: asyncio.Future[None]) -> None:
-    if not turn.done():  # Else its client is gone.
+    if not turn.done():  # It is cancelled if the client has gone.
         turn.set_result(None)

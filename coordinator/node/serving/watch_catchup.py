@@ -19,16 +19,16 @@ CATCH_UP_EVENTS = 5000
 ROWS_MAX = 2000
 """Rows of the history that are read from the database at a time."""
 ROWS_WITH_PREVIOUS_MAX = 64
-"""The same for watches that want previous values: each may be of any size."""
+"""The lower limit for watches that want previous values, which may be of any size."""
 
 
 class WatchCatchup:
-    """Sends past events to the watches of a hub that lag behind.
+    """Sends past events to the lagging watches of a hub.
 
     Args:
         hub: The watches.
         persistence: Reads the history that is no longer in memory.
-        keyspace: Gives the published state; a snapshot replaces it.
+        keyspace: Returns the published state, which a snapshot may replace.
         soon: Calls a function when other long work has had its turn.
         on_failure: Called with an error after which the member must stop.
     """
@@ -53,9 +53,9 @@ class WatchCatchup:
         """Parts of the history that the hub waits for."""
 
     def catch_up(self) -> None:
-        """Send lagging watches what is in memory, and begin to read the rest from the database.
+        """Send lagging watches the events in memory, and start reading the rest from disk.
 
-        If there is very much, it goes on by itself: calls that come meanwhile do nothing.
+        A large backlog continues in later turns by itself; calls in between do nothing.
         """
         if self._is_scheduled:
             return
@@ -74,23 +74,23 @@ class WatchCatchup:
         self._soon(self._continue)
 
     def _continue(self) -> None:
-        """Send some more, now that others have had their turn."""
+        """Send the next portion, now that other work has had its turn."""
         self._is_scheduled = False
         if not self._is_stopped:
             self._hub.begin_turn()
             self.catch_up()
 
     def stop(self) -> None:
-        """Send nothing more."""
+        """Stop sending events."""
         self._is_stopped = True
         if self._task is not None:
             self._task.cancel()
 
     async def _feed(self) -> None:
-        """Read history from the database, and give it to the watches that wait for it."""
+        """Read history from the database, and feed it to the watches that wait for it."""
         while self._fetches:
             fetch = self._fetches.popleft()
-            # Each row may bring along the value that it took the place of.
+            # With prev_kv, each row may also load the value that it replaced.
             rows_max = ROWS_WITH_PREVIOUS_MAX if fetch.prev_kv else ROWS_MAX
             rows, last = await self._persistence.old_revisions(fetch.first, fetch.last, rows_max)
             # Below the compact revision, revisions may have lost some of their rows by now.

@@ -1,1 +1,1 @@
-"""The node's side of a log that another system keeps for all replicas."""
+"""The node's side of a shared log: the I/O around the pure `coordinator.sharedlog`."""

@@ -1,7 +1,7 @@
-"""Builds a replica from what it has kept, or from what lies in the shared log.
+"""Builds a replica from its cached state, or from the snapshot in the shared log.
 
-The data directory is a cache. It is used if it has read the log further than the snapshot there;
-whatever is missing or damaged in it is taken from the log.
+The data directory is only a cache. It is used unless the log's snapshot is newer; a missing or
+damaged state is fetched from the log.
 """
 
 from __future__ import annotations
@@ -41,22 +41,23 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node.shared_log")
 
 LAGS_MS: Final = (100, 400)
-"""So much later than the one who does the chores a replica ends leases."""
+"""Range of the random delay with which a replica that is not on duty expires leases."""
 TIMEOUT_SECONDS: Final = 5.0
-"""How long a replica that has a state waits for the log before it serves that."""
+"""How long a replica with a cached state waits for the log before it serves that state."""
 
 
 @dataclass
 class BootedReplica(OpenedMember):
-    """A replica whose data directory is open and which has not begun to run.
+    """An opened replica of a shared log.
 
     Attributes:
-        cache: The data directory, to forget what it holds.
-        order: What the replica reads the log with.
+        cache: The data directory, as a cache that can be cleared.
+        order: Orders the replica's commands by the log.
         shared_log: The log.
-        is_connected: Whether the log has answered, and is the right one.
-        has_diverged: Whether the state is not to be used by the next start.
-        has_duplicate_id: Whether the id is that of another replica, so that the next start needs a new one.
+        is_connected: Whether the log has answered and belongs to the right cluster.
+        has_diverged: Whether the state is wrong, so that the next start must not use it.
+        has_duplicate_id: Whether another replica has the same id, so that the next start needs a
+            new one.
     """
 
     cache: ReplicaDirectory
@@ -67,11 +68,11 @@ class BootedReplica(OpenedMember):
     has_duplicate_id: bool = False
 
     def facts(self) -> dict[str, object]:
-        """Give how far the state has read the log."""
+        """Return the state's place in the log, as metadata."""
         return facts_of(self.order.place)
 
     def close(self) -> None:
-        """Give the directory free; blocks."""
+        """Drop a wrong state or duplicate id from the directory, and unlock it. Blocks."""
         if self.has_diverged:
             self.cache.forget_state()
         if self.has_duplicate_id:
@@ -81,10 +82,10 @@ class BootedReplica(OpenedMember):
 
 @dataclass(slots=True)
 class _CachedState:
-    """What a data directory holds.
+    """The state in a data directory.
 
     Attributes:
-        place: How far it has read the log.
+        place: How far it has applied the log.
     """
 
     store: StateStore
@@ -103,20 +104,20 @@ async def boot_replica(
     on_events: OnEvents,
     shared_log: SharedLog,
 ) -> BootedReplica:
-    """Open a data directory, or make one, and build a replica that goes on with the newest state.
+    """Open or create a data directory, and build a replica from the newest state available.
 
-    Without a state it waits for the log as long as that takes.
+    Without a cached state it waits for the log indefinitely.
 
     Args:
         config: The settings.
         domains: The domains to serve.
-        environment: The machine underneath.
-        on_events: Takes the changes of each revision.
+        environment: Disk, clocks and randomness.
+        on_events: Called with the changes of each revision.
         shared_log: The log, which is not open yet.
 
     Raises:
-        LogUnusable: The log can't be used, or is another one than the directory was made from.
-        ReleaseTooOld: The others use what this release does not know.
+        LogUnusable: The log can't be used, or belongs to another cluster than the directory.
+        ReleaseTooOld: The cluster's format is newer than this release.
         StorageError: The data directory can't be used.
     """
     draw = environment.random
@@ -178,7 +179,7 @@ async def boot_replica(
 async def _load(
     cache: ReplicaDirectory, directory: DiskDirectory, domains: Sequence[Domain]
 ) -> _CachedState:
-    """Load the state of a data directory; one that is damaged, or known to be wrong, is forgotten.
+    """Load the cached state; discard it if it is damaged or known to be wrong.
 
     Raises:
         ReleaseTooOld: A newer release made it.
@@ -206,10 +207,10 @@ async def _load(
 
 
 def require_release(machine: Machine) -> None:
-    """Refuse a state that uses what this release does not know.
+    """Check that this release can read the state's format.
 
     Raises:
-        ReleaseTooOld: It does.
+        ReleaseTooOld: It can't.
     """
     if machine.format > FORMAT:
         raise ReleaseTooOld(
@@ -225,17 +226,17 @@ async def fetch_snapshot(
     place: LogPlace,
     retry: LogRetry,
 ) -> SnapshotInstaller | None:
-    """Write the snapshot that counts beside the state database, if it is newer than a state.
+    """Download the log's current snapshot next to the state database, if it is newer.
 
     Args:
         log: The log.
         directory: Where the state database is.
-        machine: The state.
-        place: How far that has read the log.
-        retry: How long to try again.
+        machine: The local state.
+        place: How far the local state has applied the log.
+        retry: Retries the calls to the log.
 
     Returns:
-        The snapshot, complete and durable; None if the state is as new, or there is no snapshot.
+        The snapshot, complete and durable; None if there is none, or it is not newer.
     """
     while True:
         newest = await retry.call(log.snapshot)

@@ -1,7 +1,7 @@
-"""Carries between a shared log, which takes its time, and the order of a replica, which is pure.
+"""Performs the I/O with a shared log on behalf of the pure `SharedOrder`.
 
-One reader follows the log from where the order says, and begins again when that breaks. What the
-order wants to know or to append is asked as it comes: there is one of each under way at a time.
+One task follows the log from the position that the order asks for, and restarts when the stream
+breaks. The order's requests run as they come: at most one append and one end query at a time.
 """
 
 from __future__ import annotations
@@ -39,16 +39,16 @@ REWOUND: Final = (
 
 
 def unusable(error: LogError) -> LogUnusable:
-    """Say for operators why a replica can't go on with its log, and what to do."""
+    """Turn a fatal error of the log into one that tells operators what to do."""
     is_rewound = isinstance(error, LogRewound)
     return LogUnusable(REWOUND.format(error=error) if is_rewound else str(error))
 
 
 def require_cluster(cluster: int, expected: int) -> None:
-    """Refuse the log of another cluster than the one that a state belongs to.
+    """Check that the log belongs to the same cluster as the local state.
 
     Raises:
-        LogUnusable: It is that of another one.
+        LogUnusable: It belongs to another cluster.
     """
     if cluster != expected:
         raise LogUnusable(
@@ -59,17 +59,17 @@ def require_cluster(cluster: int, expected: int) -> None:
 
 
 class Courier:
-    """Feeds an order with its log, and asks the log for what the order wants.
+    """Feeds the log's batches to the order, and runs the order's requests against the log.
 
     Args:
         booted: The replica, with its log and order.
         host: The node.
-        on_batches: Told of the batches that have come.
-        on_appending: Told of each new batch that is on its way into the log.
-        catch_up: Takes the state from a snapshot, as the log was trimmed above this replica's.
+        on_batches: Called with the batches read from the log.
+        on_appending: Called when a new batch is first sent to the log.
+        catch_up: Installs the log's snapshot, when batches that this replica needs were trimmed.
 
     Attributes:
-        end: The last position of the log that this replica has heard of.
+        end: The last position of the log known to this replica.
     """
 
     def __init__(
@@ -95,18 +95,18 @@ class Courier:
         self.end = booted.order.place.position
 
     def start(self) -> None:
-        """Begin to follow the log."""
+        """Start following the log."""
         self._reader = asyncio.create_task(self._guarded(self._follow), name="shared log")
 
     async def stop(self) -> None:
-        """End everything; an append that is under way may still arrive."""
+        """Cancel all tasks; an append in flight may still reach the log."""
         tasks = [*self._requests, *([self._reader] if self._reader is not None else [])]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def send(self) -> None:
-        """Ask the log for what the order wants now."""
+        """Start the requests that the order has ready."""
         for request in self._order.requests():
             if isinstance(request, AppendBatch) and request.name != self._last_batch_name:
                 self._last_batch_name = request.name
@@ -115,10 +115,10 @@ class Courier:
             self._requests.add(task)
             task.add_done_callback(self._requests.discard)
 
-    # ------------------------------------------------------------ asking
+    # ------------------------------------------------------------ requests
 
     async def _run_request(self, request: LogRequest) -> None:
-        """Ask the log, and tell the order what came of it."""
+        """Run one request, and pass its result or error to the order."""
         try:
             if isinstance(request, AppendBatch):
                 appended = await self._log.append(request.name, request.seen, request.data)
@@ -138,7 +138,7 @@ class Courier:
     # ------------------------------------------------------------ reading
 
     async def _follow(self) -> None:
-        """Read the log, for ever."""
+        """Follow the log until cancelled, reconnecting with backoff."""
         retry = LogRetry(self._host.environment.random, on_failure=self._warnings.warn)
         if not self._booted.is_connected:
             require_cluster(await retry.call(self._log.open), self._booted.identity.cluster_id)
@@ -159,7 +159,7 @@ class Courier:
             await retry.wait()
 
     async def _guarded(self, work: Callable[..., Awaitable[None]], *args: LogRequest) -> None:
-        """Do some work; what it can't go on from stops the replica."""
+        """Run ``work``, and stop the replica if it raises."""
         try:
             await work(*args)
         except LogError as error:

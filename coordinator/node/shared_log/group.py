@@ -1,4 +1,4 @@
-"""Shares a log that another system keeps with the other replicas of a cluster."""
+"""The group of a replica whose log another system keeps: etcd or PostgreSQL."""
 
 from __future__ import annotations
 
@@ -38,24 +38,24 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node.shared_log")
 
 LEAVE_SECONDS: Final = 1.0
-"""How long a replica that goes waits until the others know."""
+"""How long a stopping replica waits for its goodbye to reach the log."""
 POLL_SECONDS: Final = 0.01
 PUBLISH_MS: Final = 5000
-"""How often a replica looks whether what is known of it is true."""
+"""How often a replica checks that its published member record is current."""
 
 
 class NoTransfer:
-    """Says that there is no leadership to transfer.
+    """Refuses leadership transfers, because a shared log has no leader.
 
     Args:
-        replica: Knows the others.
+        replica: Has the member list.
     """
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
 
     def transfer(self, to: int, done: Callable[[int | CoordinatorError], None]) -> None:
-        """Refuse it."""
+        """Fail with a `Conflict`."""
         if to and to not in self._replica.machine.members:
             done(Conflict(BAD_TRANSFEREE, member=f"{to:016x}"))
             return
@@ -103,41 +103,41 @@ class SharedGroup(Group):
         order.on_message = self._receive
         order.on_duplicate_id = self._stop_duplicate
 
-    # ------------------------------------------------------------ coming and going
+    # ------------------------------------------------------------ lifecycle
 
     async def start(self) -> None:
-        """Begin to read the log."""
+        """Start following the log."""
         self._driver.start()
 
     async def leave(self) -> None:
-        """Let another replica do the chores, and tell all that this one goes."""
+        """Pass the duties on, announce the departure, and wait briefly for pending batches."""
         self._order.leave()
         self._schedule()
         now = asyncio.get_running_loop().time
         deadline = now() + LEAVE_SECONDS
-        while (  # noqa: ASYNC110 - it has many parts, and tells of none
+        while (  # noqa: ASYNC110 - no single event signals this
             self._order.pending and now() < deadline and not self.leader_watch.is_leaderless
         ):
             await asyncio.sleep(POLL_SECONDS)
 
     async def stop(self) -> None:
-        """Let go of the log."""
+        """Stop all tasks and close the log."""
         await self.snapshots.stop()
         await self._driver.stop()
         await self._upgrade.settle()
         await self._booted.shared_log.close()
 
     async def install(self, append: Append) -> None:
-        """Nothing is installed this way: a shared order gives no appends."""
+        """Never called: a shared order produces no appends."""
         raise AssertionError("a replica of a shared log has no log of its own")
 
     async def _stop_snapshots(self) -> None:
         await self.snapshots.stop()
 
-    # ------------------------------------------------------------ how the replicas stand
+    # ------------------------------------------------------------ status
 
     def awaited(self) -> str:
-        """Say what a starting replica waits for."""
+        """Describe what a starting replica waits for."""
         behind = self.behind
         if self.leader_watch.is_leaderless:
             return self.leader_watch.error.message
@@ -145,7 +145,7 @@ class SharedGroup(Group):
 
     @property
     def leader(self) -> int:
-        """Who does what one alone has to do, or this replica; 0 while the log is silent."""
+        """The replica on duty, or this one if none is; 0 while the log is unreachable."""
         lead = self._replica.standing.lead
         return self._order.place.duty_replica or lead if lead else 0
 
@@ -156,22 +156,22 @@ class SharedGroup(Group):
 
     @property
     def lacks_space(self) -> bool:
-        """Whether the system that keeps the log takes nothing more."""
+        """Whether the system that keeps the log is out of space."""
         return self._order.is_full
 
     @property
     def has_successor(self) -> bool:
-        """Whether there is another replica."""
+        """Whether another replica is alive."""
         return bool(self.reached())
 
     def reaches_leader(self) -> bool:
-        """Tell whether the log answers."""
+        """Return whether the log answers."""
         return not self.leader_watch.is_leaderless
 
-    # ------------------------------------------------------------ what users ask for
+    # ------------------------------------------------------------ client requests
 
     def propose(self, proposal: Proposal) -> None:
-        """Have a command proposed: any replica may."""
+        """Propose a command locally, as every replica may, or refuse it."""
         machine = self._replica.machine
         if machine.format < FORMAT and (refused := formats.refusal(machine, proposal.body)):
             self._replica.refuse(proposal, refused)
@@ -187,13 +187,13 @@ class SharedGroup(Group):
 
     @property
     def takes_all(self) -> bool:
-        """Whether this replica proposes whatever changes no members as it comes."""
+        """Whether the log answers and there is no tie between states."""
         return self.comparison.tie is None and not self.leader_watch.is_leaderless
 
     def request_lease_times(
         self, leases: list[int], done: OnLeaseTimes, *, only_look: bool
     ) -> None:
-        """Renew leases, or tell how long they live on."""
+        """Renew leases or, with ``only_look``, report their remaining time."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)
             return
@@ -204,19 +204,19 @@ class SharedGroup(Group):
             order.renew(leases, done)
         self._schedule()
 
-    # ------------------------------------------------------------ what the loop calls
+    # ------------------------------------------------------------ called by the loop
 
     def gather(self) -> None:
-        """Nothing waits for a leader here."""
+        """Do nothing: no request waits for a leader."""
 
     @property
     def has_frames(self) -> bool:
-        """Whether anything is to be said, or to be asked."""
+        """Whether messages for other replicas or requests to the log are waiting."""
         has_queued = self._outbox.frames or self._links.has_queued
         return bool(has_queued) or self._order.has_requests
 
     def send(self, messages: list[Message]) -> None:
-        """Put what there is for the others into the log, and ask it what the order wants."""
+        """Queue the messages for other replicas, and start the order's requests to the log."""
         if self._outbox.frames:
             self._outbox.flush(self._replica.now_ms)
         if self._links.has_queued:
@@ -224,7 +224,7 @@ class SharedGroup(Group):
         self._driver.send()
 
     def tick(self) -> None:
-        """Let one tick pass."""
+        """Run the periodic checks and timeouts."""
         replica = self._replica
         machine, now_ms = replica.machine, replica.now_ms
         self.leader_watch.tick(now_ms)
@@ -241,10 +241,10 @@ class SharedGroup(Group):
             self._host.on_failure(error)
 
     def _republish(self, now_ms: int) -> None:
-        """Make this replica known again if it was taken to be gone, or for another one."""
+        """Publish this replica's member record again if it was removed or is out of date."""
         machine, identity = self._replica.machine, self._booted.identity
         if self._publish_ms == 0 and identity.member_id not in machine.members:
-            return  # It has not been known yet: its node sees to that.
+            return  # The node makes the first publication when it starts.
         if now_ms < self._publish_ms + PUBLISH_MS:
             return
         self._publish_ms = now_ms
@@ -252,10 +252,10 @@ class SharedGroup(Group):
         if command is not None:
             self._replica.propose_internal(command, "what was known of it was not true")
 
-    # ------------------------------------------------------------ what comes from the log
+    # ------------------------------------------------------------ input from the log
 
     def _receive(self, sender: int, message: bytes) -> None:
-        """Take what another replica says, if it is for this one."""
+        """Handle another replica's message, if it completes a frame addressed to this one."""
         try:
             frame = self._links.read(sender, message)
             if frame is None:
@@ -274,7 +274,7 @@ class SharedGroup(Group):
             self.relay.take(sender, relayed)
 
     def _stop_diverged(self) -> None:
-        """Answer nobody any more, and stop: the next start takes the state from the log."""
+        """Refuse all requests and stop; the next start fetches the state from the log."""
         first = self._replica.machine.differs_from
         problem = f"the state of this replica differs from that of the others since entry {first}"
         self._booted.has_diverged = True
@@ -284,7 +284,7 @@ class SharedGroup(Group):
         )
 
     def _stop_duplicate(self) -> None:
-        """Stop, as another process goes by this replica's id: the next start draws a new one."""
+        """Stop because another process has this replica's id; the next start draws a new one."""
         self._booted.has_duplicate_id = True
         self._host.on_failure(
             LogUnusable(
@@ -294,7 +294,7 @@ class SharedGroup(Group):
         )
 
     async def _catch_up(self) -> None:
-        """Take the state from the snapshot in the log, which was trimmed above this replica's."""
+        """Install the log's snapshot, because batches that this replica needs were trimmed."""
         booted, order, replica = self._booted, self._order, self._replica
         retry = LogRetry(self._host.environment.random, on_failure=ThrottledWarnings().warn)
         installer = await fetch_snapshot(
@@ -314,7 +314,7 @@ class SharedGroup(Group):
             await store.close()
         install.stop_applying(replica)
         if machine.index == replica.machine.index:
-            await installer.abort()  # What it has missed has changed nothing.
+            await installer.abort()  # The missed batches contained no entries.
             order.restart(place)
             return
         replica.is_frozen = True
@@ -327,5 +327,5 @@ class SharedGroup(Group):
         try:
             await self._replacement.replace(ReceivedSnapshot(machine, installer), take_over)
         except BaseException as error:
-            self._host.on_failure(error)  # There is no state database: the next start goes on.
+            self._host.on_failure(error)  # The replica has no state database; a restart recovers.
             raise

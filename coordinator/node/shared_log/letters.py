@@ -1,8 +1,8 @@
-"""Carries what replicas say to each other: they have no links, but a log that all of them read.
+"""Emulates peer links over the shared log, because replicas have no direct connections.
 
-A letter is a frame, or a part of one, with those whom it is for. It lies in the log like commands
-do, changes no state, and is read by whoever runs. A replica that has said nothing for some time
-counts as gone.
+A frame is split into messages that list their recipients. Messages travel in batches like commands,
+change no state, and are read only by replicas that are running at the time. A replica that has sent
+none for a while counts as disconnected.
 """
 
 from __future__ import annotations
@@ -19,24 +19,25 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
 PART_BYTES: Final = MESSAGE_BYTES_MAX - (8 << 10)
-"""How much of a frame one letter has; the rest is for the ids of those whom it is for."""
+"""Frame bytes per message; the rest of the message is reserved for the recipients' ids."""
 FRAME_BYTES_MAX: Final = 2 << 20
 """A larger frame is not sent."""
 WAITING_BYTES_MAX: Final = 4 << 20
-"""With so much on its way into the log, nothing more is taken."""
+"""Backlog at which further frames are dropped."""
 SILENT_MS: Final = 30_000
-"""A replica that lives says something three times as often, whether or not it has to."""
+"""Silence after which a replica counts as disconnected. Even idle ones send three times as
+often."""
 
 
 class FramePart(Struct, array_like=True, gc=False):
-    """A part of a frame, and the replicas that it is for. Fields are only ever appended.
+    """One message: a part of a frame, with its recipients. Fields are only ever appended.
 
     Attributes:
-        to: Ids of the replicas.
-        data: The part.
-        number: Of the frame among those of its sender.
-        part: Which part of it this is, from 0 on.
-        left: How many follow.
+        to: Ids of the recipients.
+        data: This part of the frame.
+        number: The sender's sequence number of the frame.
+        part: Index of this part, from 0.
+        left: How many parts follow.
     """
 
     to: list[int]
@@ -48,12 +49,12 @@ class FramePart(Struct, array_like=True, gc=False):
 
 @dataclass(slots=True)
 class _Frame:
-    """A frame that waits to be sent, or one of which not all has come.
+    """A frame that waits to be sent, or is being reassembled.
 
     Attributes:
-        to: Whom it is for.
-        number: Of the frame among those of its sender.
-        parts: How many parts of it have come.
+        to: The recipients, when sending.
+        number: The sender's sequence number, when reassembling.
+        parts: How many parts have arrived.
     """
 
     data: bytes
@@ -67,13 +68,13 @@ _decode: Final = msgspec.msgpack.Decoder(FramePart).decode
 
 
 class LogLinks:
-    """Sends frames to the other replicas by the log; a `coordinator.transport.interfaces.Links`.
+    """Sends frames to other replicas through the log; a `coordinator.transport.interfaces.Links`.
 
     Args:
         own: Id of this replica.
-        broadcast: Puts a letter into the next batch.
-        on_linked: Told of a replica that can be talked to from now on.
-        on_lost: Told of one that is gone.
+        broadcast: Queues a message for the next batch.
+        on_linked: Called with a replica that has become reachable.
+        on_lost: Called with a replica that is gone.
     """
 
     def __init__(
@@ -102,28 +103,28 @@ class LogLinks:
         return bool(self._frames)
 
     def is_linked(self, member: int) -> bool:
-        """Whether a replica has been heard of lately."""
+        """Return whether a replica has been heard from recently."""
         return member in self._heard_ms
 
     def waiting_bytes(self, member: int) -> int:
-        """How much is on its way into the log; the same for all replicas."""
+        """Return the bytes that wait for a batch; the same for all recipients."""
         return self._waiting_bytes
 
     def send(self, member: int, frame: bytes) -> bool:
-        """Send a frame with the next batch; False if the replica is gone, or it is too large."""
+        """Queue a frame; False if the replica is gone, or the frame or the backlog too large."""
         has_room = self._waiting_bytes + len(frame) <= WAITING_BYTES_MAX
         if member not in self._heard_ms or len(frame) > FRAME_BYTES_MAX or not has_room:
             return False
         last = self._frames[-1] if self._frames else None
         if last is not None and last.data == frame and member not in last.to:
-            last.to.append(member)  # The same for several replicas is said once.
+            last.to.append(member)  # One frame for several replicas is written once.
         else:
             self._frames.append(_Frame(frame, [member]))
             self._waiting_bytes += len(frame)
         return True
 
     def flush(self) -> None:
-        """Give what has gathered to the log."""
+        """Split the queued frames into messages for the next batch."""
         frames, self._frames = self._frames, []
         for frame in frames:
             self._last_number += 1
@@ -136,24 +137,24 @@ class LogLinks:
                 )
 
     def on_batch_sent(self) -> None:
-        """Hear that a new batch has taken along what waited."""
+        """Reset the backlog, because a new batch has taken the waiting messages."""
         self._waiting_bytes = sum([len(frame.data) for frame in self._frames])
 
     def read(self, sender: int, data: bytes) -> bytes | None:
-        """Give the frame of a letter if it is for this replica, and whole now; None if not.
+        """Return the frame that a message completes, if it is for this replica; else None.
 
         Raises:
-            ValueError: It is no letter.
+            ValueError: The message is malformed.
         """
         self._mark_alive(sender)
         try:
             piece = _decode(data)
         except msgspec.DecodeError as error:
-            raise ValueError(f"a replica sent an unreadable letter: {error}") from None
+            raise ValueError(f"a replica sent an unreadable message: {error}") from None
         return self._reassemble(sender, piece) if self._own in piece.to else None
 
     def _reassemble(self, sender: int, piece: FramePart) -> bytes | None:
-        """Put a frame together; one of which a part got lost is none."""
+        """Add a part to the sender's frame; return it once complete. A gap drops the frame."""
         frame = self._partial.pop(sender, None)
         if frame is None or frame.number != piece.number:
             frame = _Frame(b"", number=piece.number)
@@ -173,11 +174,11 @@ class LogLinks:
             self._on_linked(member)
 
     def tick(self, now_ms: int, members: Collection[int]) -> None:
-        """Follow who is there.
+        """Update which replicas count as linked.
 
         Args:
             now_ms: The replica's clock.
-            members: Those that have made themselves known. A new one is taken to be there.
+            members: The replicas that have published themselves. A new one is assumed alive.
         """
         self._now_ms = now_ms
         self._known_members.intersection_update(members)

@@ -1,4 +1,4 @@
-"""Notices when a shared log has not answered for so long that clients do better elsewhere."""
+"""Detects that the shared log has been silent so long that clients should try another replica."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node.shared_log")
 
 SILENT_MS: Final = 3000
-"""A log that lives is heard of every second."""
+"""Silence after which requests are refused. A healthy log delivers a batch every second."""
 
 
 class LogWatch(LeaderState):
-    """Checks with every tick whether the log answers; a `coordinator.node.group.LeaderState`.
+    """Checks on every tick whether the log answers, and counts changes of the replica on duty.
 
     Args:
-        order: Hears of the log.
-        system: What people call the system that keeps it.
-        sleepless_ns: A clock that goes on while the machine sleeps.
+        order: Knows when the log last answered.
+        system: Display name of the system that keeps the log.
+        sleepless_ns: A monotonic clock that includes suspended time.
     """
 
     def __init__(self, order: SharedOrder, system: str, *, sleepless_ns: Callable[[], int]) -> None:
@@ -46,12 +46,12 @@ class LogWatch(LeaderState):
 
     @property
     def leaderless_ms(self) -> int:
-        """For how long the log has been silent, as of the last tick; 0 while it answers."""
+        """How long the log has been silent as of the last tick; 0 unless `is_leaderless`."""
         return self._silent_ms
 
     @property
     def error(self) -> NoLeader:
-        """The error for requests meanwhile."""
+        """The error that requests get while the log is silent."""
         return NoLeader(
             f"{self._system}, which keeps the log, has not answered this replica for "
             f"{self._silent_ms / 1000:.0f} s",
@@ -74,7 +74,7 @@ class LogWatch(LeaderState):
         if not is_silent:
             self._heard_ns = clock_ns - 1_000_000 * silent_ms
             self._silent_ms = 0
-        elif self._was_silent:  # After a pause of this process, what has come is read first.
+        elif self._was_silent:  # Takes two ticks: after a process pause, read the backlog first.
             self._silent_ms = max(1, (clock_ns - self._heard_ns) // 1_000_000)
         self._was_silent = is_silent
         if self.is_leaderless != was_lost:

@@ -1,4 +1,4 @@
-"""Begins a cluster in a shared log with a backup, whichever way the old one kept its own."""
+"""Restores a backup into an empty shared log, whatever engine the old cluster used."""
 
 from __future__ import annotations
 
@@ -25,25 +25,25 @@ if TYPE_CHECKING:
     from coordinator.sharedlog.ports import SharedLog, SnapshotPlace
 
 TIMEOUT_SECONDS: Final = 30.0
-"""How long the log may be silent until the restore is given up."""
+"""How long the log may be unreachable before the restore fails."""
 
 
 async def restore_log(
     backup: str, log: SharedLog, domains: Sequence[Domain], revision: int = 0
 ) -> Restored:
-    """Make the state of a backup the first one of a new cluster, in a log that is empty.
+    """Write a backup into an empty log as the first snapshot of a new cluster.
 
     Args:
-        backup: The file.
+        backup: Path of the backup file.
         log: The log, which is not open yet; it is closed in any case.
         domains: The domains of this program.
-        revision: Keys and records are to be as of this revision; 0 for the newest.
+        revision: Restore keys and records as of this revision; 0 for the newest.
 
     Raises:
-        LogUnusable: There is a cluster in this log.
-        LogError: It does not answer, has no space, or will not take it.
+        LogUnusable: The log already holds a cluster.
+        LogError: The log is unreachable, full, or refuses the write.
         HistoryGone: The backup does not have the revision.
-        ArchiveDamaged: The backup is incomplete, altered, or none.
+        ArchiveDamaged: The file is incomplete, altered, or not a backup.
         SchemaTooNew: A newer release made it.
         StorageError: This machine's disk is full, or failed.
     """
@@ -62,7 +62,7 @@ async def restore_log(
             name = f"restored-{draw.getrandbits(62):x}"
             async with aclosing(read_snapshot(store)) as chunks:
                 saved, _ = await streams.save(log, name, chunks, retry)
-            _require_empty(await retry.call(log.end))  # Nobody may have begun meanwhile.
+            _require_empty(await retry.call(log.end))  # No replica may have started meanwhile.
             if not await retry.call(lambda: log.publish_snapshot(saved, None)):
                 raise LogUnusable("somebody else has restored a backup into the same log meanwhile")
         finally:

@@ -1,4 +1,4 @@
-"""Tries again what a shared log did not answer: every call of one may be repeated."""
+"""Retries calls that a shared log did not answer; all of its calls are safe to repeat."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ _log = logging.getLogger("coordinator.node.shared_log")
 
 PAUSE_SECONDS_MIN: Final = 0.02
 PAUSE_SECONDS_MAX: Final = 1.0
-"""How long to wait before the next try; doubled with every failure."""
+"""Bounds of the pause before a retry; it doubles with every failure."""
 
 QUIET_SECONDS: Final = 10.0
-"""How long nothing more is said of a log that does not answer."""
+"""Minimum interval between two warnings about the log."""
 
 Result = TypeVar("Result")
 
 
 class LogRetry:
-    """Pauses between tries: longer each time, and not the same for all replicas.
+    """Retries with exponential backoff, and with jitter so that replicas do not retry in step.
 
     Args:
-        draw: Where chance comes from.
-        timeout_seconds: After how long `call` gives up.
-        on_failure: Told of each try that failed.
+        draw: Source of the jitter.
+        timeout_seconds: How long `call` keeps retrying.
+        on_failure: Called with the error of each failed attempt.
     """
 
     def __init__(
@@ -47,11 +47,11 @@ class LogRetry:
         self._seconds = PAUSE_SECONDS_MIN
 
     def reset(self) -> None:
-        """Begin with a short pause again, as it has worked."""
+        """Return to the shortest pause after a success."""
         self._seconds = PAUSE_SECONDS_MIN
 
     async def wait(self) -> None:
-        """Wait until the next try."""
+        """Sleep until the next attempt."""
         seconds, self._seconds = self._seconds, min(2 * self._seconds, PAUSE_SECONDS_MAX)
         await asyncio.sleep(seconds * (0.5 + self._draw.random()))
 
@@ -59,8 +59,8 @@ class LogRetry:
         """Call a shared log until it answers.
 
         Raises:
-            LogUnreachable: It has not for too long.
-            LogError: It will not do it.
+            LogUnreachable: The timeout has passed.
+            LogError: The log answered with another error.
         """
         now = asyncio.get_running_loop().time
         started = now()
@@ -78,13 +78,13 @@ class LogRetry:
 
 
 class ThrottledWarnings:
-    """Tells operators of a log that does not answer, but not with every try."""
+    """Logs errors of the shared log, at most one per `QUIET_SECONDS`."""
 
     def __init__(self) -> None:
         self._warned_at = -QUIET_SECONDS
 
     def warn(self, error: LogError) -> None:
-        """Log what went wrong, unless something was said a moment ago."""
+        """Log an error, unless one was logged recently."""
         now = asyncio.get_running_loop().time()
         if now - self._warned_at >= QUIET_SECONDS:
             self._warned_at = now

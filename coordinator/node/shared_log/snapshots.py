@@ -1,8 +1,8 @@
-"""Keeps a snapshot of the state in the shared log, and the log short.
+"""Keeps a snapshot of the state in the shared log, and trims the log.
 
-A replica that has lost its state, or never had one, begins with the snapshot and reads the log from
-there. Whoever does the chores writes a new one now and then, and removes what lies before the
-former: somebody may be reading that.
+A replica without a state starts from the snapshot and follows the log from there. The replica on
+duty writes a new snapshot periodically. It trims only up to the previous one, which another replica
+may still be loading.
 """
 
 from __future__ import annotations
@@ -32,27 +32,27 @@ _log = logging.getLogger("coordinator.node.shared_log")
 ENTRIES: Final = 5_000
 """Commands after which a new snapshot is due."""
 BYTES: Final = 64 << 20
-"""The same by what the log has grown."""
+"""Growth of the log after which a new snapshot is due."""
 BATCHES: Final = 20_000
-"""And whenever the log gets another so many batches: replicas with nothing to do write some, too,
-and whoever begins has to read them all."""
+"""One is also due at every multiple of this many batches: idle replicas write batches too, and a
+starting replica has to read them all."""
 URGENT_BYTES: Final = 4 * BYTES
-"""By then it is written however short ago the last one was."""
+"""Growth at which a snapshot is written regardless of `PAUSE_MS`."""
 PAUSE_MS: Final = 300_000
-"""The least time between two snapshots."""
+"""Minimum time between two snapshots."""
 PAUSE_FACTOR: Final = 10
-"""They take at most such a part of the time."""
+"""The pause after a snapshot is also at least this many times as long as writing it took."""
 RETRY_MS: Final = 10_000
-"""When to try again after one has failed."""
+"""Delay before a failed snapshot is retried."""
 TIMEOUT_SECONDS: Final = 60.0
-"""How long the log may be silent until a snapshot is given up."""
+"""How long the log may be unreachable before a snapshot fails."""
 CONFIRM_SECONDS: Final = 30.0
-"""How long to wait until a majority is known to have the same state."""
+"""How long to wait for a majority to confirm the state before it is published."""
 POLL_SECONDS: Final = 0.1
 
 
 class SnapshotWriter:
-    """Writes the state into the shared log now and then, and trims the log."""
+    """Periodically writes the state into the shared log, and trims the log."""
 
     def __init__(self, booted: BootedReplica, host: GroupHost, comparison: Comparison) -> None:
         self._log = booted.shared_log
@@ -69,7 +69,7 @@ class SnapshotWriter:
         self._due_ms = 0
 
     def count(self, batches: Collection[LoggedBatch]) -> None:
-        """Note by how much the log has grown."""
+        """Add batches to the growth of the log since the last snapshot."""
         self._grown_bytes += sum([len(batch.data) for batch in batches])
 
     def tick(self) -> None:
@@ -88,7 +88,7 @@ class SnapshotWriter:
             self._task = asyncio.create_task(self._write(), name="snapshot into the shared log")
 
     async def stop(self) -> None:
-        """Give up what is under way."""
+        """Cancel a snapshot in progress."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -111,7 +111,7 @@ class SnapshotWriter:
             self._task = None
 
     async def write(self) -> None:
-        """Write a snapshot, let it count, and trim the log below the former one.
+        """Write a snapshot, publish it, and trim the log below the previous one.
 
         Raises:
             LogError: The log has no space, or does not answer.
@@ -140,9 +140,9 @@ class SnapshotWriter:
         await retry.call(log.discard_snapshots)
 
     async def _is_confirmed(self, index: int) -> bool:
-        """Wait until a majority is known to have this state; False if it has another one.
+        """Wait until a majority confirms this state; False if the state differs or is tied.
 
-        Where too few are there to tell, it is taken to be right.
+        If too few replicas answer in time, the state is assumed to be right.
         """
         comparison, machine = self._comparison, self._replica.machine
         deadline = asyncio.get_running_loop().time() + CONFIRM_SECONDS

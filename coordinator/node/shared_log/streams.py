@@ -1,6 +1,6 @@
-"""Snapshots as they lie in a shared log: pieces of a stream of chunks, and one digest over all.
+"""Stores a snapshot in a shared log: a stream of chunks, cut into pieces, with one digest.
 
-Before each chunk stands its length, in four bytes. Where a piece ends means nothing.
+Each chunk is prefixed by its length in four bytes. Pieces are cut regardless of chunks.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ LENGTH_BYTES: Final = 4
 async def save(
     log: SharedLog, name: str, chunks: AsyncIterator[bytes], retry: LogRetry
 ) -> tuple[SnapshotPlace, SnapshotHeader]:
-    """Write the pieces of a snapshot; it does not count yet.
+    """Write the pieces of a snapshot, without publishing it.
 
     Args:
         log: The log.
-        name: A name that no other snapshot ever has.
-        chunks: The stream, as `coordinator.storage.stream` has it.
-        retry: How long to try again.
+        name: A unique name for the snapshot.
+        chunks: The stream, in the format of `coordinator.storage.stream`.
+        retry: Retries the calls to the log.
 
     Returns:
-        What to publish, and the beginning of the stream.
+        The description to publish, and the header of the stream.
 
     Raises:
         LogError: It could not be written.
@@ -68,14 +68,14 @@ async def save(
 async def load(
     log: SharedLog, place: SnapshotPlace, installer: SnapshotInstaller, retry: LogRetry
 ) -> bool:
-    """Write a snapshot beside the state database, complete and durable.
+    """Download a snapshot next to the state database, and make it durable.
 
     Returns:
-        False if it was removed meanwhile, as a newer one counts.
+        False if it was removed meanwhile because a newer one was published.
 
     Raises:
         LogError: It could not be read.
-        ArchiveDamaged: It is not what was written.
+        ArchiveDamaged: Its digest does not match.
         StorageError: This machine's disk is full, or failed.
     """
     digest, buffer = hashlib.sha256(), bytearray()
@@ -108,7 +108,7 @@ def applied_index(header: SnapshotHeader | None) -> int:
 
 
 def _pop_chunks(buffer: bytearray) -> list[bytes]:
-    """Take the chunks that are complete out of what has come."""
+    """Remove and return the complete chunks at the start of a buffer."""
     chunks, begin = [], 0
     while (start := begin + LENGTH_BYTES) <= len(buffer):
         end = start + int.from_bytes(buffer[begin:start], "big")

@@ -1,1 +1,1 @@
-"""Snapshots of the state: sent, received, put in place, and restored from a backup."""
+"""Sends, receives and installs snapshots of the state, and restores backups."""

@@ -1,23 +1,23 @@
-"""Replaces the state of a running member by a received snapshot.
+"""Installs a received snapshot into a running Raft member.
 
-The order, so that a crash at any step leaves a member that can start:
+The steps are ordered so that the member can restart after a crash at any of them:
 
-1. `offer` gives the snapshot to the consensus core. If the core takes it, nothing from before is
-   applied any more, and the next append that the core asks for carries the snapshot.
-2. The node makes that append durable. `LogBatch.install` notes the snapshot in the log: from here
-   on the old state is void, and a start would do what `commit` does.
-3. `commit` puts the new state database in the place of the old one, and in a single step lets go of
-   the old machine: replica, persistence, watches and whoever asked to be told.
-4. The node calls `Order.persisted` for the append: only now may the core go on, and the leader
-   hear of it.
+1. `offer` passes the snapshot to the Raft core. If the core accepts it, no earlier entry is applied
+   any more, and the core's next append carries the snapshot.
+2. The node makes that append durable. `LogBatch.install` records the snapshot in the log. From here
+   on the old state is obsolete, and a restart would do what `commit` does.
+3. `commit` replaces the state database, then switches replica, persistence, watches and all
+   registered callbacks to the new machine in a single step.
+4. The node calls `Order.persisted` for the append. Only now may the core continue and acknowledge
+   the snapshot to the leader.
 
-A state that a member has asked for, because its own is wrong, goes another way: the log keeps all
-it has and notes nothing, and the new database takes the place of the old one as soon as the log is
-committed as far.
+A snapshot that the member requested to rebuild a wrong state bypasses the core. The log keeps all
+its entries and records nothing, and the database is replaced as soon as the log is committed up to
+the snapshot's index.
 
-From 1 to 3 the member answers from the old state; reads of the past wait while the database is
-replaced. Watches keep their positions and catch up from the history in the new state, or are told
-that it is gone.
+From step 1 to 3 the member serves the old state; reads of old revisions wait while the database is
+replaced. Watches keep their positions and catch up from the new state's history, or get an error if
+that is compacted.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 
 COMMIT_SECONDS: Final = 10.0
-"""How long to wait for the log to be committed as far as a state that was asked for."""
+"""How long a rebuild waits for the log to be committed up to the snapshot's index."""
 POLL_SECONDS: Final = 0.05
 
 
@@ -49,8 +49,8 @@ class Installation:
     Args:
         booted: The member.
         replacement: Replaces its state.
-        schedule: Asks the node's loop for a turn.
-        on_failure: Told of an error that leaves the member without a state database.
+        schedule: Requests a turn of the node's loop.
+        on_failure: Called with an error that leaves the member without a state database.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class Installation:
 
         Args:
             message: The MSG_SNAP, with the metadata of what was received.
-            snapshot: What was received; removed if the core does not want it.
+            snapshot: The received snapshot; removed if the core rejects it.
 
         Returns:
             Whether it was installed, once that is done.
@@ -97,7 +97,7 @@ class Installation:
         return await self._done
 
     async def _rebuild(self, snapshot: ReceivedSnapshot) -> bool:
-        """Put a state that was asked for in the place of the wrong one, whose log stays."""
+        """Replace a wrong state by the requested snapshot, keeping the log."""
         replica = self._booted.replica
         deadline = asyncio.get_running_loop().time() + COMMIT_SECONDS
         while replica.is_frozen and replica.standing.committed < snapshot.index:
@@ -111,17 +111,17 @@ class Installation:
         try:
             await self._replacement.replace(snapshot, install.rebuild)
         except BaseException as error:
-            self._on_failure(error)  # There is no state database: the next start goes on.
+            self._on_failure(error)  # The member has no state database; a restart recovers.
             raise
         return True
 
     async def commit(self, append: Append) -> None:
         """Install the snapshot of an append that the log has made durable.
 
-        Not to be cancelled: until it is done, the member has no state database.
+        Must not be cancelled: until it returns, the member has no state database.
 
         Raises:
-            StorageError: The disk failed; the member must stop, and its next start goes on.
+            StorageError: The disk failed; the member must stop, and a restart finishes the job.
         """
         snapshot, done = self._offered, self._done
         assert snapshot is not None, "what is installed was offered"
@@ -133,7 +133,7 @@ class Installation:
         except BaseException as error:
             if not done.done():
                 done.set_exception(StorageError(f"the installation failed: {error}"))
-                done.exception()  # Whoever still waits is told; nobody need be.
+                done.exception()  # Marks it as retrieved, in case nothing awaits it.
             raise
         self._offered = self._done = None
         if not done.done():

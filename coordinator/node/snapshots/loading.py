@@ -1,7 +1,7 @@
-"""Builds the state machine from the rows of a state database, slice by slice if need be.
+"""Loads the state machine from a state database, optionally in slices.
 
-A start has nothing else to do and takes the quick way. A member that received a snapshot goes on
-meanwhile: it pauses after every slice, none of which takes more than a few milliseconds.
+At startup nothing else runs, so loading does not pause. A member that received a snapshot keeps
+serving: it yields after every slice, and no slice takes more than a few milliseconds.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SLICE_CLIENTS: Final = 50
 """A client's row may hold a few hundred outcomes."""
 
 Pause = Callable[[], Awaitable[None]]
-"""Lets others run between two slices."""
+"""Yields to other tasks between two slices."""
 
 Result = TypeVar("Result")
 
@@ -44,16 +44,16 @@ async def load_machine(
     *,
     verify: bool = True,
 ) -> Machine:
-    """Build the machine as the state database has it.
+    """Load the state machine from a state database.
 
     Args:
-        domains: The domains on top of it.
-        store: The database; nobody may write to it meanwhile.
-        pause: Called between slices to let others run; None to load without stopping.
-        verify: Whether rows and records have to be those that were stored.
+        domains: The domains of the machine.
+        store: The database, which must not be written meanwhile.
+        pause: Awaited between slices; None to load without pausing.
+        verify: Whether to verify rows and records against the stored digests.
 
     Raises:
-        StateDamaged: Rows, records and the digest stored with them do not belong together.
+        StateDamaged: Rows or records do not match the stored digest.
     """
     if verify:
         await store.verify()

@@ -1,4 +1,4 @@
-"""Puts the state of a snapshot in the place of a running member's, in a single step."""
+"""Switches a running member to the state of a snapshot, whatever the engine."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ class Replacement:
 
     Args:
         booted: The member; its ``store`` and ``machine`` are replaced.
-        persistence: What stands before the database.
+        persistence: Owns the open state database.
         hub: The watches.
-        stop_readers: Ends whatever else reads the database for long, such as snapshots to others.
-        on_machine: Told of the new machine in the step in which it takes over, before those who
-            wait to read are: whoever keeps a machine or a keyspace has to take the new one.
-        schedule: Asks the node's loop for a turn.
+        stop_readers: Stops other long readers of the database, such as outgoing snapshots.
+        on_machine: Called with the new machine during the switch, before waiting reads are
+            answered. Everything that holds a machine or keyspace must switch then.
+        schedule: Requests a turn of the node's loop.
     """
 
     def __init__(
@@ -52,16 +52,16 @@ class Replacement:
     async def replace(
         self, snapshot: ReceivedSnapshot, take_over: Callable[[Replica, Machine], None]
     ) -> None:
-        """Replace the state by one that lies beside it, complete and durable.
+        """Replace the state by a complete, durable snapshot next to the state database.
 
-        Not to be cancelled: until it is done, the member has no state database.
+        Must not be cancelled: until it returns, the member has no state database.
 
         Args:
             snapshot: The snapshot.
-            take_over: Lets the replica go over to its machine.
+            take_over: Switches the replica to the snapshot's machine.
 
         Raises:
-            StorageError: The disk failed; the member must stop, and its next start goes on.
+            StorageError: The disk failed; the member must stop, and a restart recovers.
         """
         booted = self._booted
         await self._stop_readers()
@@ -83,7 +83,7 @@ class Replacement:
         store: StateStore,
         take_over: Callable[[Replica, Machine], None],
     ) -> None:
-        """Let go of the old state. All at once: nobody may see one half of it."""
+        """Switch everything to the new state without yielding, so that nothing sees a mix."""
         booted = self._booted
         booted.store, booted.machine = store, machine
         machine.on_life = self._reset_watches
@@ -94,6 +94,6 @@ class Replacement:
         self._schedule()
 
     def _reset_watches(self) -> None:
-        """Let the watches go on where the revisions do."""
+        """Point the watches at the current keyspace's history."""
         keyspace = self._booted.machine.keyspace
         self._hub.reset(keyspace.log, keyspace.compact_revision)

@@ -1,8 +1,8 @@
-"""Begins a new cluster from a backup, or from the data directory of a last surviving member.
+"""Starts a new cluster from a backup, or from the data directory of the last surviving member.
 
-Both happen while no member runs on the directory. The identity is written last in a directory that
-is new, and first in one that is not: whatever a crash leaves behind either does not start, or is
-refused by the members of the old group.
+Both run while no member uses the directory. The identity is written last in a new directory, and
+first in an existing one. So whatever a crash leaves behind either does not start, or is refused by
+the members of the old cluster.
 """
 
 from __future__ import annotations
@@ -74,16 +74,16 @@ class RestoredDirectory(Restored):
 
 
 def restored_cluster_id(origin: Origin, sha256: str, revision: int = 0) -> int:
-    """Give the id of a cluster restored by several members: the same for all, and a new one.
+    """Derive a new cluster id, the same on all members that restore one backup.
 
     Args:
-        origin: The members, by ``--initial-cluster``; random for a member that is alone.
+        origin: The members from ``--initial-cluster``; a lone member keeps its random id.
         sha256: The digest of the backup, in hexadecimal digits.
-        revision: The revision that it is taken back to; 0 for none.
+        revision: The revision that the backup is rewound to; 0 for none.
     """
     if not origin.members:
         return origin.cluster_id
-    # Another release may make something else of the backup: its members are of another cluster.
+    # Another release may restore the backup differently, so its members get another cluster id.
     members = [member.member for member in origin.members]
     source = [int(sha256[:15], 16), FORMAT, *([revision] if revision else [])]
     return cluster_id([*members, *source])
@@ -96,19 +96,19 @@ def restored_origin(
     peer_urls: tuple[str, ...],
     draw: Callable[[int], int],
 ) -> Origin:
-    """Find out who a restored member is to be; the arguments are those of the flags.
+    """Determine a restored member's identity from the values of the flags.
 
-    Without ``--initial-cluster`` and peer URLs it is alone, under new random ids.
+    Without ``--initial-cluster`` and peer URLs the member is alone, with new random ids.
 
     Args:
-        name: Its name.
+        name: The member's name.
         initial_cluster_text: All members that are restored from the same backup.
-        token: Tells clusters apart.
-        peer_urls: Its own.
-        draw: Gives that many random bits.
+        token: The cluster token.
+        peer_urls: The member's peer URLs.
+        draw: Returns the given number of random bits.
 
     Raises:
-        ConfigError: They do not fit together.
+        ConfigError: The flags are inconsistent.
     """
     text = initial_cluster_text or ",".join(f"{name}={url}" for url in peer_urls)
     if not text:
@@ -127,18 +127,18 @@ def restored_origin(
 async def restore_directory(
     backup: str, data_dir: str, domains: Sequence[Domain], origin: Origin, revision: int = 0
 ) -> RestoredDirectory:
-    """Make a data directory from a backup.
+    """Create a data directory from a backup.
 
     Args:
-        backup: The file.
+        backup: Path of the backup file.
         data_dir: The directory; it must be empty, or absent in a folder that exists.
         domains: The domains of this program.
-        origin: The member to make, and the others that are made from the same backup.
-        revision: Keys and records are to be as of this revision; 0 for the newest.
+        origin: The member to create, and the others that restore the same backup.
+        revision: Restore keys and records as of this revision; 0 for the newest.
 
     Raises:
         HistoryGone: The backup does not have the revision.
-        ArchiveDamaged: The backup is incomplete, altered, or none.
+        ArchiveDamaged: The file is incomplete, altered, or not a backup.
         SchemaTooNew: A newer release made it.
         DirectoryRefused: The directory is not empty, or is in use.
         DiskFull: The disk is full.
@@ -156,7 +156,7 @@ async def restore_directory(
 
 
 def _require_empty(path: Path) -> bool:
-    """Refuse a directory with something in it; tells whether there is none yet."""
+    """Refuse a directory that is not empty; return True if it does not exist yet."""
     if not path.exists():
         return True
     if not path.is_dir() or {each.name for each in path.iterdir()} - {"lost+found"}:
@@ -196,21 +196,21 @@ async def prepare_new_cluster(
     members: Sequence[Member],
     revision: int = 0,
 ) -> tuple[Machine, int]:
-    """Turn the state of a backup into the first state of a new cluster; nothing is written yet.
+    """Turn the state of a backup into the first state of a new cluster, for the caller to write.
 
     Args:
-        store: The state database, as it was in the backup.
+        store: The state database, as unpacked from the backup.
         domains: The domains of this program.
         voters: Ids of the new cluster's members.
-        members: What is known of them.
-        revision: Keys and records are to be as of this revision; 0 for the newest.
+        members: Their records.
+        revision: Restore keys and records as of this revision; 0 for the newest.
 
     Returns:
         The state, and how many sessions have ended.
 
     Raises:
         HistoryGone: The backup does not have the revision.
-        ArchiveDamaged: It holds no state.
+        ArchiveDamaged: The backup holds no state.
     """
     changed = await rewind(store, revision) if revision else []
     machine = await load_machine(domains, store)
@@ -229,7 +229,7 @@ async def write_first_state(
 
 
 def _clear(directory: DataDirectory, is_new: bool) -> None:
-    """Remove what a failed restore has made in a directory that was empty."""
+    """Remove what a failed restore has created in a directory that was empty."""
     for suffix in ("", ".restore", ".restore-journal", "-wal", "-shm"):
         with contextlib.suppress(OSError):
             discard(DiskFiles(), f"{directory.state_path}{suffix}")
@@ -247,20 +247,20 @@ async def force_new_cluster(
 ) -> bool:
     """Make the member of a data directory the only one of a new cluster.
 
-    For when its peers are lost for good. Everything in its log counts as committed: what the lost
-    quorum may have acknowledged must be in it, as far as anything is left of that.
+    For when its peers are lost for good. Every entry in its log is treated as committed, to keep as
+    much as possible of what the lost quorum may have acknowledged.
 
     Args:
         data_dir: The data directory of the member.
         domains: The domains of this program.
-        draw: Gives that many random bits.
+        draw: Returns the given number of random bits.
 
     Returns:
         Whether anything was done; False if the member is alone already.
 
     Raises:
-        DirectoryRefused: There is no member in it, or it is in use.
-        StorageDamaged: It can't be read back.
+        DirectoryRefused: The directory holds no member, or is in use.
+        StorageDamaged: The directory is damaged.
         StorageError: The disk is full, or failed.
     """
     async with contextlib.AsyncExitStack() as opened:
@@ -299,12 +299,12 @@ async def force_new_cluster(
 
 
 def _has_conf_change(contents: LogContents, index: int) -> bool:
-    """Tell whether the log has changes of the members that the state does not have."""
+    """Return whether the log has membership changes after an index."""
     return any(entry.type for entry in contents.entries if entry.index > index)
 
 
 def _begin_state(machine: Machine, contents: LogContents) -> None:
-    """Let an empty state stand where the group began, and refuse a gap behind it."""
+    """Initialize an empty state from the first snapshot; refuse a gap between state and log."""
     if not machine.index and contents.install is not None and contents.install.index == 1:
         first = contents.install
         machine.begin(first.index, first.term, first.conf_state)
@@ -316,7 +316,7 @@ def _begin_state(machine: Machine, contents: LogContents) -> None:
 
 
 def _replay(machine: Machine, contents: LogContents) -> None:
-    """Apply everything that the log has beyond the state."""
+    """Apply all entries of the log that the state lacks."""
     for entry in contents.entries:
         if entry.index > machine.index:
             _apply(machine, entry)
@@ -325,7 +325,7 @@ def _replay(machine: Machine, contents: LogContents) -> None:
 def _apply(machine: Machine, entry: Entry) -> None:
     change = decode_conf_change(entry)
     if change is not None:
-        # The members are about to be replaced; what else the entry did counts.
+        # The members are about to be replaced, so only the entry's other effects matter.
         decision = membership.decide(machine, change)
         machine.apply_conf_change(entry, decision, machine.conf_state)
         return
@@ -340,7 +340,7 @@ async def _open_log(directory: DataDirectory) -> tuple[LogWriter, LogContents]:
 
 
 async def _begin_log(log: LogWriter, machine: Machine) -> None:
-    """Begin the log anew behind the state, durably, and close it."""
+    """Restart the log durably at the state's index, and close it."""
     metadata = SnapshotMetadata(machine.conf_state, machine.index, machine.term)
     try:
         await write_batch(
@@ -351,7 +351,7 @@ async def _begin_log(log: LogWriter, machine: Machine) -> None:
 
 
 async def write_batch(log: LogWriter, batch: LogBatch) -> None:
-    """Write to a log that nobody else writes to, and wait until it is durable."""
+    """Write a batch to a log that has no other writer, and wait until it is durable."""
     done: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
     log.submit(batch, done.set_result)
     error = await done

@@ -1,4 +1,4 @@
-"""Takes the state of a backup back to an earlier revision, before a new cluster begins with it."""
+"""Rewinds the state of a backup to an earlier revision, before a new cluster starts from it."""
 
 from __future__ import annotations
 
@@ -23,22 +23,22 @@ if TYPE_CHECKING:
     from coordinator.storage.state import StateStore
 
 ENDED_TTL_MS = 1000
-"""Of a lease that has ended since: it ends again before the cluster begins."""
+"""Placeholder TTL of a recreated lease, which ends again before the cluster starts."""
 
 
 async def rewind(store: StateStore, revision: int) -> list[bytes]:
-    """Undo in a state database what happened to keys and records after a revision.
+    """Undo all changes to keys and records after a revision, in a state database.
 
-    Revisions are not counted back, so that none is ever given out twice. What is not part of the
-    keyspace stays as it is: users, roles, API keys, and leases. A lease that has ended since comes
-    back as a session, which ends, and its keys with it, when another cluster begins with the state.
+    The revision counter is not rewound, so no revision is ever issued twice. State outside the
+    keyspace is kept: users, roles, API keys and leases. A lease that has ended since is recreated
+    as a session, so that it ends, with its keys, when the new cluster starts.
 
     Args:
-        store: The database, which nobody else uses.
-        revision: The revision.
+        store: The database, which nothing else may use meanwhile.
+        revision: The revision to rewind to.
 
     Returns:
-        The keys of the system's records that have changed since.
+        The system keys that had changed after the revision.
 
     Raises:
         HistoryGone: The state does not have this revision.

@@ -1,11 +1,11 @@
 """Sends snapshots of this member's state, and receives those of others.
 
-Sender: for every MSG_SNAP of the core, one pinned read of the state database goes out on a
-connection of its own. The state in it may be later than the one that the core asked for.
+Sender: for every MSG_SNAP of the core, one pinned read of the state database is streamed over a
+separate connection. That state may be newer than the one that the core asked for.
 
-Receiver: the rows go to a database beside the real one; once they are complete and durable, the
-state machine is built from that very file while everything else goes on, and both are offered to
-the node. `installation.py` has the rest of the way.
+Receiver: the rows go to a second database next to the real one. Once it is complete and durable,
+the state machine is loaded from it in the background, and both are offered to the node.
+`installation.py` continues from there.
 """
 
 from __future__ import annotations
@@ -45,26 +45,26 @@ _log = logging.getLogger("coordinator.node.snapshots")
 SENDING_MAX: Final = 2
 """Snapshots that are streamed at a time; others wait for their turn."""
 FLUSH_SECONDS: Final = 60.0
-"""How long to wait for the state database to catch up; longer only if the disk is full."""
+"""Timeout for flushing the state database; it takes longer only if the disk is full."""
 PAUSE_SECONDS_MIN: Final = 0.5
 PAUSE_SECONDS_MAX: Final = 5.0
-"""How long a member that did not take its snapshot is left alone; doubled with every failure."""
+"""Bounds of the pause after a failed transfer to a member; it doubles with every failure."""
 POLL_SECONDS: Final = 0.1
 STALL_SECONDS: Final = 30.0
-"""How long entries are kept for a member that has its snapshot and does not move."""
+"""How long entries stay pinned for a member that got its snapshot but makes no progress."""
 CAUGHT_UP_ENTRIES: Final = 1000
-"""So few entries behind, a member needs nothing kept for it."""
+"""A member this close to the end of the log needs no pinned entries."""
 
 
 class SnapshotSender:
     """Sends snapshots to members that need entries which the log no longer has.
 
     Args:
-        network: What streams them.
-        persistence: Where the state lies.
-        match_of: Gives how far the log of a member is known to agree with ours; None if this
-            member does not lead or there is no such member.
-        last_index: Gives the last index of our log.
+        network: Streams the snapshots.
+        persistence: Reads the state and pins log entries.
+        match_of: Returns a member's match index; None if this member does not lead or there is no
+            such member.
+        last_index: Returns the last index of this member's log.
         sending_max: How many to stream at a time.
     """
 
@@ -87,15 +87,15 @@ class SnapshotSender:
 
     @property
     def sending_to(self) -> list[int]:
-        """The members that a snapshot is under way to, or that catch up after one."""
+        """The members that are being sent a snapshot, or are catching up after one."""
         return sorted(self._tasks)
 
     def send(self, message: Message, done: Callable[[bool], None]) -> None:
-        """Begin to send a snapshot; one under way to the same member is given up.
+        """Start sending a snapshot, cancelling any transfer to the same member.
 
         Args:
-            message: The MSG_SNAP, whose snapshot is a mere reference.
-            done: Told once whether it was delivered; never told of one that was given up.
+            message: The MSG_SNAP, whose snapshot has only metadata.
+            done: Called once with whether it was delivered; never called if it is cancelled.
         """
         assert message.snapshot is not None, message
         member = message.to
@@ -106,7 +106,7 @@ class SnapshotSender:
         task.add_done_callback(lambda task: self._on_task_done(member, task))
 
     async def stop(self) -> None:
-        """Give up everything under way, and let go of the state database."""
+        """Cancel all transfers, which releases the state database."""
         tasks = list(self._tasks.values())
         for member in tuple(self._tasks):
             self._cancel(member)
@@ -136,7 +136,7 @@ class SnapshotSender:
             done(False)
             raise
         if not delivered:
-            # The core asks again at once, whatever stands in the way.
+            # Back off here, because the core retries at once whatever the cause.
             await asyncio.sleep(self._pause_after_failure(message.to))
         done(delivered)
         if delivered:
@@ -149,7 +149,7 @@ class SnapshotSender:
         return min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * (1 << min(failures, 16)))
 
     async def _stream(self, message: Message) -> bool:
-        """Stream the state; tells whether the member has taken it."""
+        """Stream the state; return whether the member has accepted it."""
         assert message.snapshot is not None
         member, index = message.to, message.snapshot.metadata.index
         try:
@@ -175,7 +175,7 @@ class SnapshotSender:
                 return
             if match > last_seen:
                 last_seen, deadline = match, now() + STALL_SECONDS
-                # What it lacks begins after its snapshot, which it may not have reported yet.
+                # The pin only rises: the member may not have reported its snapshot yet.
                 self._persistence.raise_pin(member, match)
             elif now() >= deadline:
                 return
@@ -184,11 +184,11 @@ class SnapshotSender:
 
 @dataclass(slots=True)
 class ReceivedSnapshot:
-    """A snapshot that lies beside the state database, complete and durable.
+    """A complete, durable snapshot next to the state database.
 
     Attributes:
-        machine: The state machine, built from it.
-        installer: Removes it again with ``abort``.
+        machine: The state machine, loaded from it.
+        installer: Its ``abort`` removes the snapshot.
     """
 
     machine: Machine
@@ -201,13 +201,13 @@ class ReceivedSnapshot:
 
 
 class SnapshotReceiver:
-    """Receives snapshots, one at a time: a later one takes the place of one still coming in.
+    """Receives snapshots one at a time; a new one replaces one that is still incomplete.
 
     Args:
         directory: Where the state database is.
         domains: The domains of the machine to build.
-        applied_index: Gives how far this member has applied.
-        offer: Takes what was received over, or removes it; tells which once that is done.
+        applied_index: Returns this member's applied index.
+        offer: Installs or discards a received snapshot; returns whether it was installed.
     """
 
     def __init__(
@@ -226,18 +226,18 @@ class SnapshotReceiver:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a snapshot is coming in, or being installed."""
+        """Whether a snapshot is being received or installed."""
         return self._current is not None
 
     def open(self, member: int, head: bytes) -> _PendingSnapshot:
-        """Begin to receive a snapshot: what the network asks for, as a `SnapshotSink`.
+        """Start receiving a snapshot; return the `SnapshotSink` that the network writes to.
 
         Args:
-            member: Who sends it.
+            member: The sender.
             head: The encoded MSG_SNAP.
 
         Raises:
-            ArchiveDamaged: The head is not that of a snapshot for this member's group.
+            ArchiveDamaged: The head is not a valid MSG_SNAP from that member.
             StorageError: Another one is complete and being installed.
         """
         try:
@@ -257,13 +257,13 @@ class SnapshotReceiver:
         return self._current
 
     async def stop(self) -> None:
-        """Give up what is coming in."""
+        """Abort a snapshot that is still incomplete."""
         if self._current is not None and not self._current.is_complete:
             await self._current.abort()
 
 
 async def load_received(installer: SnapshotInstaller, domains: Sequence[Domain]) -> Machine:
-    """Build the machine from what was received, leaving the loop to others in between."""
+    """Load the state machine from a received snapshot, yielding to the loop between slices."""
     store = await installer.open()
     try:
         return await load_machine(domains, store, _pause)
@@ -276,10 +276,10 @@ async def _pause() -> None:
 
 
 class _PendingSnapshot:
-    """One snapshot coming in; a `SnapshotSink`.
+    """A snapshot that is being received; a `SnapshotSink`.
 
     Attributes:
-        is_complete: Whether everything is there, so that nothing may take its place any more.
+        is_complete: Whether all chunks have arrived, so that no newer snapshot may replace it.
     """
 
     def __init__(
@@ -294,13 +294,13 @@ class _PendingSnapshot:
         self._lock = asyncio.Lock()
 
     async def write(self, chunk: bytes) -> None:
-        """Take the next chunk.
+        """Write the next chunk.
 
         Raises:
-            StorageError: It is damaged, of no use, or can't be written; `abort` is left.
+            StorageError: It is damaged, not needed, or can't be written; the caller must `abort`.
         """
         if self._previous is not None:
-            # It writes to the same file: it must be gone before this one begins.
+            # The previous snapshot writes to the same file, so it must be gone first.
             previous, self._previous = self._previous, None
             await previous.abort()
         async with self._lock:
@@ -315,7 +315,7 @@ class _PendingSnapshot:
             raise StorageError("the snapshot was given up for another one")
 
     def _require_newer(self) -> None:
-        """Refuse a snapshot of what is here already; the log does the rest."""
+        """Refuse a snapshot that is not newer than the applied state; the log has the rest."""
         assert self._installer is not None
         header = self._installer.header
         if header is not None:
@@ -324,7 +324,7 @@ class _PendingSnapshot:
                 raise StorageError(f"the state at index {index} is here already")
 
     async def finish(self) -> None:
-        """Take the snapshot over; returns once it is installed, or was not needed any more.
+        """Complete the snapshot; return once it is installed or found unnecessary.
 
         Raises:
             StorageError: It is incomplete or damaged, or the disk failed.
@@ -343,7 +343,7 @@ class _PendingSnapshot:
             metadata = SnapshotMetadata(machine.conf_state, machine.index, machine.term)
             message = msgspec.structs.replace(self._message, snapshot=Snapshot(b"", metadata))
             self._is_closed = True
-            # The network may give up waiting; the installation may not be given up any more.
+            # The network may stop waiting, but the installation must not be cancelled.
             offering = asyncio.ensure_future(
                 self._receiver._offer(message, ReceivedSnapshot(machine, self._installer))
             )

@@ -86,7 +86,7 @@ async def test_signals_reach_the_other_replica(tmp_path: Path):
 
 
 async def test_what_one_alone_does_goes_to_another(tmp_path: Path):
-    """A replica that stops is gone from the members at once, and another does the chores."""
+    """A replica that stops is gone from the members at once, and another goes on duty."""
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system), name="a") as staying:
         async with replica(tmp_path / "b", MemoryLog(system), name="b") as leaving:

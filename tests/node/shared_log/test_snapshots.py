@@ -36,7 +36,7 @@ def small_window(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_snapshot_is_due_after_so_much(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """Whoever does the chores writes one by itself, and the next one only after a while."""
+    """The replica on duty writes one by itself, and the next one only after a while."""
     monkeypatch.setattr(snapshots, "ENTRIES", 10)
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system)) as node:

@@ -8,7 +8,7 @@ from coordinator.sharedlog.batch import MESSAGE_BYTES_MAX
 
 
 class Replica:
-    """The letters of one replica.
+    """The messages of one replica.
 
     Attributes:
         said: What lies in the log.
@@ -27,7 +27,7 @@ class Replica:
         self.links.tick(0, members)
 
 
-def test_a_letter_is_read_by_those_whom_it_is_for():
+def test_a_message_is_read_by_those_whom_it_is_for():
     """The same for several replicas lies in the log once; others do not see it."""
     sender = Replica(1, [1, 2, 3, 4])
     for member in (2, 3):
@@ -39,7 +39,7 @@ def test_a_letter_is_read_by_those_whom_it_is_for():
     assert len(sender.said) == 2
     for own, expected in ((2, [b"same", b"other"]), (3, [b"same", None]), (4, [None, None])):
         links = Replica(own, [1]).links
-        assert [links.read(1, letter) for letter in sender.said] == expected
+        assert [links.read(1, message) for message in sender.said] == expected
 
 
 def test_the_same_frame_twice_arrives_twice():
@@ -52,17 +52,17 @@ def test_the_same_frame_twice_arrives_twice():
 
 
 def test_a_large_frame_travels_in_parts() -> None:
-    """Each letter fits into a batch; a frame of which one got lost is none, and the next one is."""
+    """Each message fits into a batch; a frame of which one got lost is none, and the next one is."""
     sender = Replica(1, [2, 3])
     large = bytes(range(256)) * (PART_BYTES // 100)
     assert all(sender.links.send(member, frame) for frame in (large, b"next") for member in (2, 3))
     sender.links.flush()
     assert max(map(len, sender.said)) <= MESSAGE_BYTES_MAX
-    frames = [Replica(2, [1]).links.read(1, letter) for letter in sender.said[:1]]
+    frames = [Replica(2, [1]).links.read(1, message) for message in sender.said[:1]]
     assert frames == [None]
     whole, torn = Replica(2, [1]).links, Replica(3, [1]).links
-    assert [whole.read(1, letter) for letter in sender.said][-2:] == [large, b"next"]
-    assert [torn.read(1, letter) for letter in sender.said[1:]][-2:] == [None, b"next"]
+    assert [whole.read(1, message) for message in sender.said][-2:] == [large, b"next"]
+    assert [torn.read(1, message) for message in sender.said[1:]][-2:] == [None, b"next"]
 
 
 def test_too_much_is_refused():
@@ -95,7 +95,7 @@ def test_a_silent_replica_is_lost_until_it_speaks():
     assert replica.news[3:] == [("linked", 2), ("lost", 3)]
 
 
-def test_what_is_no_letter_is_named():
+def test_what_is_no_message_is_named():
     """Bytes that make no sense are an error of their sender."""
-    with pytest.raises(ValueError, match="unreadable letter"):
+    with pytest.raises(ValueError, match="unreadable message"):
         Replica(1, []).links.read(2, b"\xff")
