@@ -237,9 +237,7 @@ class Group(ABC):
         """Whether commands other than membership changes can be proposed here without checks."""
 
     @abstractmethod
-    def request_lease_times(
-        self, leases: list[int], done: OnLeaseTimes, *, only_look: bool
-    ) -> None:
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
         """Renew leases or, with ``only_look``, report their remaining time."""
 
     # ------------------------------------------------------------ called by the loop

@@ -429,7 +429,7 @@ class Node:
         if self.refusal is not None:
             done(self.refusal)
             return
-        self.group.request_lease_times(leases, done, only_look=only_look)
+        self.group.ask_leases(leases, done, only_look=only_look)
 
     def soon(self, work: Callable[[], None]) -> None:
         """Call ``work`` at the end of the current turn, or in the event loop's next iteration."""

@@ -271,9 +271,7 @@ class RaftGroup(Group):
             self._forwarding.submit(proposal)
         self._schedule()
 
-    def request_lease_times(
-        self, leases: list[int], done: OnLeaseTimes, *, only_look: bool
-    ) -> None:
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
         """Ask the leader to renew leases or report their remaining time; see `Keepalive.ask`."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)

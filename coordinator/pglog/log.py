@@ -104,10 +104,9 @@ class PostgresLog:
         query = "SELECT FROM pg_namespace WHERE nspname = $1"
         has_schema = bool(await self._snapshots.fetch(query, self._schema))
         cluster = secrets.randbits(62) or 1
+        script = creation_script(self._schema, cluster, with_schema=not has_schema)
         try:
-            await self._snapshots.run(
-                creation_script(self._schema, cluster, with_schema=not has_schema)
-            )
+            await self._snapshots.run(script)
         except LogError as error:
             if state_of(error.__cause__ or error) not in CREATED_CONCURRENTLY:
                 raise
@@ -151,7 +150,7 @@ class PostgresLog:
         rows = await self._reader.fetch(
             self._statements.end, self._cluster, newest.position, newest.name
         )
-        row = self._checked_first_row(rows, newest, self._reader)
+        row = self._first_row(rows, newest, self._reader)
         position: int = row["log_end"]
         if position > newest.position:
             self._end = max(self._end, position)
@@ -194,7 +193,7 @@ class PostgresLog:
         newest = self._newest
         proof = self._cluster, newest.position, newest.name
         rows = await self._follower.fetch(self._statements.read, *proof, after)
-        first = self._checked_first_row(rows, newest, self._follower)
+        first = self._first_row(rows, newest, self._follower)
         if first["trimmed"] > after:
             raise LogTrimmed(f"the log was removed up to {first['trimmed']}")
         batches = [
@@ -242,7 +241,7 @@ class PostgresLog:
 
     # ------------------------------------------------------------ detecting failovers and rewinds
 
-    def _checked_first_row(
+    def _first_row(
         self, rows: list[Any], newest: LoggedBatch, connection: PostgresConnection
     ) -> Any:
         """Return the first row, after checking that it shows a primary with the same log."""
@@ -271,12 +270,10 @@ class PostgresLog:
 
     async def _listen(self, connection: Any) -> None:
         if not self._server.is_pooled:
-            await connection.add_listener(self._channel, self._on_notification)
+            await connection.add_listener(self._channel, self._on_notify)
             connection.add_termination_listener(lambda _connection: self._wakeup.notify())
 
-    def _on_notification(
-        self, _connection: Any, _process: int, _channel: str, position: str
-    ) -> None:
+    def _on_notify(self, _connection: Any, _process: int, _channel: str, position: str) -> None:
         """Wake `follow`, unless the announced position has been seen already."""
         if position.isdecimal() and int(position) > self._newest.position:
             self._end = int(position)

@@ -383,9 +383,8 @@ class SharedOrder:
         if not self._is_caught_up or self._is_leaving:
             return
         beat_ms = DUTY_BEAT_MS if self.is_on_duty or self.is_full else BEAT_MS
-        self._is_beat_due |= now_ms - self._wrote_ms >= beat_ms or self._clock.needs_confirmation(
-            now_ms
-        )
+        if now_ms - self._wrote_ms >= beat_ms or self._clock.needs_confirmation(now_ms):
+            self._is_beat_due = True
         if self.is_on_duty:
             self._update_replicas(now_ms)
         elif self.silent_ms <= PING_MS and not self._end_query.is_open:

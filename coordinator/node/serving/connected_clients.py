@@ -80,10 +80,8 @@ class ConnectedClients:
             self._gone.clear()
             return
         registered = machine.requests.registered
-        if (
-            not self._unreported
-            and registered - self._reported_registered >= requests.CLIENTS_MAX // 4
-        ):
+        newcomers = registered - self._reported_registered
+        if not self._unreported and newcomers >= requests.CLIENTS_MAX // 4:
             self._reported_registered = registered
             self._unreported = list(dict.fromkeys(self._connected.values()))
         if self._gone and not self._due_ms:

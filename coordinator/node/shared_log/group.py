@@ -190,9 +190,7 @@ class SharedGroup(Group):
         """Whether the log answers and there is no tie between states."""
         return self.comparison.tie is None and not self.leader_watch.is_leaderless
 
-    def request_lease_times(
-        self, leases: list[int], done: OnLeaseTimes, *, only_look: bool
-    ) -> None:
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
         """Renew leases or, with ``only_look``, report their remaining time."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)

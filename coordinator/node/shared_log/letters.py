@@ -130,11 +130,9 @@ class LogLinks:
             self._last_number += 1
             data = frame.data
             parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)] or [b""]
-            for part, part_data in enumerate(parts):
+            for part, chunk in enumerate(parts):
                 left = len(parts) - part - 1
-                self._broadcast(
-                    _encode(FramePart(frame.to, part_data, self._last_number, part, left))
-                )
+                self._broadcast(_encode(FramePart(frame.to, chunk, self._last_number, part, left)))
 
     def on_batch_sent(self) -> None:
         """Reset the backlog, because a new batch has taken the waiting messages."""

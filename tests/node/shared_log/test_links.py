@@ -52,7 +52,7 @@ def test_the_same_frame_twice_arrives_twice():
 
 
 def test_a_large_frame_travels_in_parts() -> None:
-    """Each message fits into a batch; a frame of which one got lost is none, and the next one is."""
+    """Each message fits into a batch; a frame that lost one is dropped, and the next arrives."""
     sender = Replica(1, [2, 3])
     large = bytes(range(256)) * (PART_BYTES // 100)
     assert all(sender.links.send(member, frame) for frame in (large, b"next") for member in (2, 3))

@@ -62,7 +62,7 @@ async def test_a_log_in_which_nothing_changes_stays_short(
     async def renew_until(node: Node, condition: Callable[[], bool]) -> None:
         while not condition():
             answer = asyncio.get_running_loop().create_future()
-            node.group.request_lease_times([1], answer.set_result, only_look=False)
+            node.group.ask_leases([1], answer.set_result, only_look=False)
             assert await answer == [0]
 
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
