@@ -15,7 +15,7 @@ from coordinator.node.shared_log.courier import Courier
 from coordinator.node.shared_log.letters import LogLinks
 from coordinator.node.shared_log.log_watch import LogWatch
 from coordinator.node.shared_log.retry import LogRetry, ThrottledWarnings
-from coordinator.node.shared_log.snapshots import SnapshotWriter
+from coordinator.node.shared_log.snapshots import Snapshots
 from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
 from coordinator.replica import formats, install
 from coordinator.sharedlog.batch import place_of
@@ -92,7 +92,7 @@ class SharedGroup(Group):
         self.leader_watch = LogWatch(
             order, system_of(self.engine), sleepless_ns=host.environment.sleepless_ns
         )
-        self.snapshots = SnapshotWriter(booted, host, self.comparison)
+        self.snapshots = Snapshots(booted, host, self.comparison)
         self._driver = Courier(
             booted,
             host,

@@ -48,7 +48,7 @@ class FramePart(Struct, array_like=True, gc=False):
 
 
 @dataclass(slots=True)
-class _Frame:
+class _SplitFrame:
     """A frame that waits to be sent, or is being reassembled.
 
     Attributes:
@@ -92,9 +92,9 @@ class LogLinks:
         self._heard_ms: dict[int, int] = {}
         self._known_members: set[int] = set()
         self._now_ms = 0
-        self._frames: list[_Frame] = []
+        self._frames: list[_SplitFrame] = []
         self._last_number = 0
-        self._partial: dict[int, _Frame] = {}
+        self._partial: dict[int, _SplitFrame] = {}
         self._waiting_bytes = 0
 
     @property
@@ -119,7 +119,7 @@ class LogLinks:
         if last is not None and last.data == frame and member not in last.to:
             last.to.append(member)  # One frame for several replicas is written once.
         else:
-            self._frames.append(_Frame(frame, [member]))
+            self._frames.append(_SplitFrame(frame, [member]))
             self._waiting_bytes += len(frame)
         return True
 
@@ -155,7 +155,7 @@ class LogLinks:
         """Add a part to the sender's frame; return it once complete. A gap drops the frame."""
         frame = self._partial.pop(sender, None)
         if frame is None or frame.number != piece.number:
-            frame = _Frame(b"", number=piece.number)
+            frame = _SplitFrame(b"", number=piece.number)
         if piece.part != frame.parts:
             return None
         frame.data += piece.data

@@ -51,7 +51,7 @@ CONFIRM_SECONDS: Final = 30.0
 POLL_SECONDS: Final = 0.1
 
 
-class SnapshotWriter:
+class Snapshots:
     """Periodically writes the state into the shared log, and trims the log."""
 
     def __init__(self, booted: BootedReplica, host: GroupHost, comparison: Comparison) -> None:
