@@ -14,11 +14,11 @@ BEGINS_ANEW: Final = (
 )
 
 ON_THE_PAGE: Final[dict[str, str]] = {
-    NO_MEMBERS: "replicas make themselves known",
+    NO_MEMBERS: "replicas register themselves",
     NO_LEADER: "none leads",
     NO_PEERS: "no links to each other",
     NO_LOG: "not into a data directory",
-    SIZE: "it has to fit into one of etcd",
+    SIZE: "it has to fit into one request to etcd",
     BEGINS_ANEW: "started again, it has the right one",
 }
 """How docs/howto/shared-log.md tells each reason to operators."""
