@@ -1,12 +1,12 @@
 """The audit log: who made each revision, from where and by which operation. Pure.
 
-Revisions that follow each other and were made alike, by the same user from the same address with
-the same operation within a second, are one record: under load there are far fewer records than
-revisions. The records lie in the state database, keyed by the first revision of each; in memory
-are only those keys, and the last record. They go with the history that they are about.
+Consecutive revisions by the same user, from the same address, with the same operation and within a
+second share one record, so under load there are far fewer records than revisions. Records are
+stored in the state database, keyed by their first revision. Only those keys and the last record are
+kept in memory. Compaction drops the records along with their revisions.
 
 Changes of users, roles and API keys have no revision of the keyspace. Their records are keyed by
-the revision of users and roles, negated, and the newest `AUTH_KEPT` revisions are kept.
+the negated auth revision, and the newest `AUTH_KEPT` revisions are kept.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ if TYPE_CHECKING:
     from coordinator.wire.command import Envelope
 
 SAME_MS: Final = 1000
-"""How long revisions made alike go into one record: so exact is the time that it tells."""
+"""Longest time span of one record, and so the precision of its timestamp."""
 
 
 AUTH_KEPT: Final = 10_000
-"""Revisions of users and roles whose changes are remembered."""
+"""Number of auth revisions whose records are kept."""
 
 
 class AuditRecord(Struct, array_like=True):
-    """Who made some revisions; the fields are those of the envelope.
+    """The author of some revisions; the fields are those of the envelope.
 
-    ``about`` is what a change of users and roles was about: user, role, or key.
+    ``about`` names the user, role or API key that an auth command changed.
     """
 
     actor: str
@@ -66,7 +66,7 @@ class AuditLog:
         self.changed: dict[int, bytes | None] = {}
 
     def note(self, revision: int, envelope: Envelope[Any], operation: str, clock_ms: int) -> None:
-        """Note who made a revision."""
+        """Record who made a revision."""
         last = self._last
         if (
             last is not None
@@ -90,13 +90,13 @@ class AuditLog:
         return "" if self._last is None else self._last.operation
 
     def begins(self) -> list[int]:
-        """Give the keys of the records, in their order."""
+        """Return the records' keys, each the first revision of its record, in order."""
         return list(self._begins[self._first :])
 
     def note_auth(
         self, former: int, revision: int, command: Any, actor: str, origin: str, clock_ms: int
     ) -> None:
-        """Note who changed users or roles, which went from one revision of theirs to another."""
+        """Record who moved the auth revision from ``former`` to ``revision``."""
         operation = str(type(command).__struct_config__.tag)
         record = AuditRecord(actor, origin, "", operation, "", clock_ms, _subject(command))
         self.changed[-revision] = _encode(record)
@@ -104,12 +104,12 @@ class AuditLog:
             self.changed[-forgotten] = None
 
     def find(self, revision: int) -> int:
-        """Give the key of the record of a revision; 0 if there is none."""
+        """Return the key of the record of a revision; 0 if there is none."""
         at = bisect_right(self._begins, revision)
         return self._begins[at - 1] if at > self._first else 0
 
     def is_sweepable(self, compact_revision: int) -> bool:
-        """Tell whether `sweep` would drop anything."""
+        """Return whether `sweep` would drop anything."""
         following = self._first + 1
         return following < len(self._begins) and self._begins[following] <= compact_revision
 
@@ -120,14 +120,14 @@ class AuditLog:
             self._first += 1
             limit -= 1
         if self._first > 1024 and self._first * 2 > len(self._begins):
-            # In portions, because cutting the front moves all the rest.
+            # Trim in batches, because deleting from the front moves the whole array.
             del self._begins[: self._first]
             self._first = 0
 
     def clear(self) -> None:
         """Forget everything; the next revision begins a new record.
 
-        For a state that becomes the first one of another group.
+        For a restore.
         """
         for begin in self.begins():
             self.changed[begin] = None
@@ -136,17 +136,17 @@ class AuditLog:
         self._last = None
 
     def meta(self) -> bytes:
-        """Give the last record, by which it is judged whether the next revision belongs to it."""
+        """Return the last record, which decides whether the next revision extends it."""
         return _encode(self._last)
 
     def load(self, meta: bytes | None, begins: Iterable[int]) -> None:
-        """Take in what `meta` gave, and the keys of the records in their order."""
+        """Load what `meta` returned, and the keys of the records in order."""
         if meta is not None:
             self._last = msgspec.msgpack.decode(meta, type=AuditRecord | None)
         self._begins = array("q", (begin for begin in begins if begin > 0))
 
     def dump_changes(self) -> dict[int, bytes | None]:
-        """Give the records that changed since the last call."""
+        """Return the records that changed since the last call."""
         changed, self.changed = self.changed, {}
         return changed
 

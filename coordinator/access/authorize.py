@@ -1,6 +1,6 @@
-"""Authorizes commands and queries by the rules, and by the users and roles there are. Pure.
+"""Authorizes commands and queries against their rules and the replicated users and roles. Pure.
 
-To be asked only while authentication is enabled.
+Call these functions only while authentication is enabled.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class State(Protocol):
-    """The replicated state, as far as it decides who may do what."""
+    """The part of the replicated state that authorization depends on."""
 
     auth: AuthStore
     keyspace: Keyspace
@@ -30,11 +30,11 @@ class State(Protocol):
 
     @property
     def rules(self) -> Mapping[type[Any], Rule]:
-        """What each command and query needs."""
+        """The permission rule of each command and query."""
 
 
 class Sender(Protocol):
-    """Who sends a request: a user, when it proved to be that, and what limits it.
+    """The sender of a request: its user, when that authenticated, and its scope.
 
     See `coordinator.access.rights.rights_of`.
     """
@@ -45,11 +45,11 @@ class Sender(Protocol):
 
     @property
     def auth_revision(self) -> int:
-        """The revision of users and roles at which it proved to be that user."""
+        """The auth revision at which it authenticated."""
 
     @property
     def scope(self) -> str:
-        """What limits it beside what the user may."""
+        """The role or API key that it is limited to; empty for no limit."""
 
 
 class Command(Sender, Protocol):
@@ -61,25 +61,24 @@ class Command(Sender, Protocol):
 
 
 def authorize_command(state: State, command: Command) -> None:
-    """Refuse a command whose sender may not give it, by the state at its place in the log.
+    """Reject a command that its sender may not send, by the state at its index in the log.
 
-    A leader asks it of a proposal as well where it would do something before the command is in the
-    log.
+    A leader also calls this for a proposal that has an effect before it reaches the log.
 
     Raises:
         Unauthenticated: The sender has to log in.
         PermissionDenied: The sender has no permission.
     """
     if command.cause or (type(command.body) in INTERNAL_COMMANDS and not command.origin):
-        return  # A member's own.
+        return  # Proposed by a member itself.
     authorize(state, command, command.body, state.clock_ms)
 
 
 def authorize(state: State, sender: Sender, request: Any, clock_ms: int) -> Requester | None:
-    """Refuse a command or query that its sender may not give, by the state as it is now.
+    """Reject a command or query that its sender may not send, by the current state.
 
     Returns:
-        The sender with its rights; None if everybody may.
+        The sender with its rights; None if the request is open to everybody.
 
     Raises:
         Unauthenticated: The sender has to log in.
@@ -93,5 +92,5 @@ def authorize(state: State, sender: Sender, request: Any, clock_ms: int) -> Requ
     rights = rights_of(state.auth, sender.actor, sender.auth_revision, sender.scope, clock_ms)
     requester = Requester(sender.actor, sender.scope, rights, state.auth, state.keyspace)
     if not rule.allows(requester, request):
-        raise PermissionDenied(PERMISSION_DENIED)  # It says nothing about what there is.
+        raise PermissionDenied(PERMISSION_DENIED)  # Reveals nothing about what exists.
     return requester

@@ -1,7 +1,7 @@
 """Changes of users, roles and API keys, as the state machine applies them. Pure.
 
-Passwords and secrets have been replaced by their hashes before they came here; one that was not is
-refused, so that it changes nothing.
+Passwords and secrets must have been replaced by their hashes before this point. A command that
+still has one in clear text is refused.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def apply(store: AuthStore, command: Command, clock_ms: int) -> AuthResult | Api
     """Change users, roles or API keys.
 
     Args:
-        store: What is changed.
+        store: The users, roles and API keys.
         command: The change.
         clock_ms: The cluster's clock.
 
@@ -138,7 +138,7 @@ def _create_key(store: AuthStore, command: auth.ApiKeyCreate, clock_ms: int) -> 
 
 
 def check_names(command: Any) -> None:
-    """Refuse names that are too long, and secrets that nobody has replaced by their hash.
+    """Reject names that are too long, and passwords and secrets that have not been hashed.
 
     Raises:
         InvalidRequest: It names the field.
@@ -150,7 +150,7 @@ def check_names(command: Any) -> None:
 
 
 def check_lengths(command: Any) -> None:
-    """Refuse names that are too long.
+    """Reject user and role names that are too long.
 
     Raises:
         InvalidRequest: It names the field.
@@ -161,7 +161,7 @@ def check_lengths(command: Any) -> None:
 
 
 def check_action(action: str) -> None:
-    """Refuse a permission for something that there is not.
+    """Reject a permission for an unknown action.
 
     Raises:
         InvalidRequest: There is no such action.
@@ -177,34 +177,34 @@ def check_action(action: str) -> None:
 WITHOUT_NAMESPACE: Final = frozenset(
     ("session:open", "session:read", "session:operate", "lease:use", "cluster:admin", "auth:admin")
 )
-"""Actions on what is in no namespace."""
+"""Actions whose objects have no namespace."""
 WITHOUT_NAME: Final = frozenset(
     ("discovery:create", "discovery:join", "lease:use", "cluster:admin", "auth:admin")
 )
-"""Actions on what has no name."""
+"""Actions whose objects have no name."""
 
 
-def why_useless(right: auth.DomainPermission) -> str:
-    """Tell why a permission allows nothing: its place is one that its action never has.
+def why_useless(permission: auth.DomainPermission) -> str:
+    """Explain why a permission allows nothing: its namespace or name can never match.
 
-    It is no mistake for the cluster, as nobody gets more by it than is said.
+    The cluster accepts such a permission, because it grants nothing unintended.
 
     Returns:
-        What to do instead, too; empty if the permission can allow something.
+        The reason and a remedy; empty if the permission can allow something.
     """
-    kind, _, rest = right.action.partition(":")
-    meant = {right.action}
+    kind, _, rest = permission.action.partition(":")
+    actions = {permission.action}
     if rest == "*":
-        meant = {action for action in auth.ACTIONS if action.startswith(f"{kind}:")}
+        actions = {action for action in auth.ACTIONS if action.startswith(f"{kind}:")}
     for field, text, lacking in (
-        ("namespace", right.namespace, WITHOUT_NAMESPACE),
-        ("name", right.name, WITHOUT_NAME),
+        ("namespace", permission.namespace, WITHOUT_NAMESPACE),
+        ("name", permission.name, WITHOUT_NAME),
     ):
-        if text not in ("", "*") and meant <= lacking:
+        if text not in ("", "*") and actions <= lacking:
             return (
-                f"{right.action} is on nothing that has a {field}, so this allows nothing: "
+                f"{permission.action} is on nothing that has a {field}, so this allows nothing: "
                 "leave it out, or say `*`"
             )
-        if not text and not meant & (lacking | {"cluster:read"}):
+        if not text and not actions & (lacking | {"cluster:read"}):
             return f"an empty {field} is that of nothing, so this allows nothing: `*` is for all"
     return ""

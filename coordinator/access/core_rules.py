@@ -1,8 +1,8 @@
-"""The rules of the core: what each of its commands and queries needs. Pure.
+"""The permission rules of the core's commands and queries. Pure.
 
-Keys follow etcd: a transaction needs the rights of all its compares and of the operations of
-both branches, asking for previous values needs the right to read them, and only whoever may write
-all keys that hang on a lease may attach another key to it, or revoke it.
+Keys follow etcd. A transaction needs the rights for all its compares and for the operations of both
+branches. Asking for previous values needs the right to read them. Attaching a key to a lease, or
+revoking the lease, needs the right to write all keys attached to it.
 """
 
 from __future__ import annotations
@@ -58,12 +58,12 @@ def _may_delete(requester: Requester, op: kv.Delete) -> bool:
 
 
 def may_write(requester: Requester, op: kv.Put | kv.Delete) -> bool:
-    """Tell whether somebody may write or delete a key, as a part of another request."""
+    """Return whether a requester may run a put or delete that is part of another request."""
     return bool(_MAY[type(op)](requester, op))
 
 
 def may_run(requester: Requester, txn: kv.Txn) -> bool:
-    """Tell whether somebody may run a transaction, also as a part of another request."""
+    """Return whether a requester may run a transaction, alone or as part of another request."""
     return all(_MAY[type(op)](requester, op) for op in walk(txn))
 
 
@@ -86,12 +86,12 @@ _MAY: dict[type[Any], Any] = {
 
 
 def _may_use_leases(requester: Requester, op: Any) -> bool:
-    """Whoever may write keys may let them expire."""
+    """The right to write any key implies the right to use leases."""
     return bool(requester.rights.writable) or requester.rights.may("lease:use")
 
 
 def _may_control_lease(requester: Requester, lease: int) -> bool:
-    """Tell whether somebody may revoke a lease and attach keys to it."""
+    """Return whether a requester may revoke a lease and attach keys to it."""
     record = requester.keyspace.leases.get(lease)
     if record is None:
         return True
@@ -139,7 +139,7 @@ def _hide_leases(requester: Requester, op: kv.LeaseList, result: kv.LeaseListRes
 def _may_get_session(requester: Requester, op: sessions.SessionGet) -> bool:
     record = requester.session(op.session)
     if record is None:
-        # That there is none says nothing about others: ids can't be guessed.
+        # "Not found" reveals nothing about other sessions: ids cannot be guessed.
         return _may_list_sessions(requester, op)
     return _may_see_session(requester, record.actor, record.application)
 
@@ -182,7 +182,7 @@ def _is_admin(requester: Requester) -> bool:
 
 
 def _may_change_user(requester: Requester, op: Any) -> bool:
-    """Only root may change whoever is root, or make somebody so."""
+    """Only root may change a user with the role root, or grant that role."""
     user = requester.auth.users.get(op.user)
     is_about_root = ROOT in (op.user, getattr(op, "role", "")) or (
         user is not None and ROOT in user.roles
@@ -211,7 +211,7 @@ def _may_create_key(requester: Requester, op: auth.ApiKeyCreate) -> bool:
 
 
 def _may_revoke_key(requester: Requester, op: auth.ApiKeyRevoke) -> bool:
-    """As for creating one; but a caller may always revoke the key that it came with."""
+    """Like `_may_create_key`, but a caller may always revoke the key that it is using."""
     record = requester.auth.api_keys.get(op.key)
     if record is None:
         return _is_admin(requester)
@@ -228,7 +228,7 @@ def _may_do_anything(requester: Requester, op: Any) -> bool:
 
 
 def _may_blame(requester: Requester, op: audit.Blame) -> bool:
-    """Who did what is for operators; for keys only for those who may read them."""
+    """The audit log is for operators, and for a key only if they may read that key."""
     rights = requester.rights
     if op.domain == "auth":
         return _is_admin(requester)
@@ -238,16 +238,16 @@ def _may_blame(requester: Requester, op: audit.Blame) -> bool:
 
 
 _READ_BY = {"topics": "topic:subscribe"}
-"""What lets somebody see something of a domain, unless that is its ``read``."""
+"""The action that allows reading a domain's objects, if it is not ``<kind>:read``."""
 
 _READING = ("cluster:read", "service:read", "lock:read", "election:read", "topic:subscribe")
-"""What there are findings and events about."""
+"""The actions that allow reading something that findings and events can be about."""
 
 
 def _may_see_item(
     requester: Requester, item: monitoring.ClusterFinding | monitoring.ClusterEvent
 ) -> bool:
-    """Tell whether somebody may read what a finding or an event is about."""
+    """Return whether a requester may read the object of a finding or an event."""
     rights, domain = requester.rights, item.domain
     if not domain:
         return rights.may("cluster:read")
@@ -256,7 +256,7 @@ def _may_see_item(
 
 
 def _may_see_some(requester: Requester, op: Any) -> bool:
-    """Tell whether somebody may read anything that findings and events are about."""
+    """Return whether a requester may read anything that findings and events can be about."""
     return any(map(requester.rights.may_anywhere, _READING))
 
 
@@ -278,7 +278,7 @@ _ROOT_ONLY = Rule("the role `root`", _is_root)
 _CLUSTER_READ = allowed("cluster:read", on="")
 _CLUSTER_ADMIN = allowed("cluster:admin", on="")
 MEMBERS_ONLY = Rule("to be a member, or `cluster:admin`", _CLUSTER_ADMIN.allows)
-"""For what members propose by themselves."""
+"""The rule of commands that members propose themselves."""
 
 CORE_RULES: dict[type[Any], Rule] = {
     kv.Put: Rule(

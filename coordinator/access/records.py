@@ -12,12 +12,12 @@ from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
 ROLE_SCOPE: Final = "role:"
 """Scope of a caller that acts with one of its roles only: ``role:NAME``."""
 KEY_SCOPE: Final = "key:"
-"""Scope of a caller that came with an API key: ``key:`` and its id in hexadecimal digits."""
+"""Scope of a caller that uses an API key: ``key:`` and the key's id in hexadecimal."""
 
 USERS_MAX: Final = 10_000
 ROLES_MAX: Final = 10_000
 PERMISSIONS_MAX: Final = 1_000
-"""Of one role, and roles of one user."""
+"""Limit on the permissions of one role, and on the roles of one user."""
 API_KEYS_MAX: Final = 10_000
 TOKEN_KEYS_MAX: Final = 8
 
@@ -27,12 +27,12 @@ class UserRecord(Struct, array_like=True):
 
     Attributes:
         user: Its name.
-        password_hash: What its password is compared with; empty if it has none.
+        password_hash: The hash of its password; empty if it has none.
         roles: The names of its roles, sorted.
         no_password: Whether it can't log in by password.
-        certificate_names: Names in client certificates that stand for it.
-        since: Revision at which it came, or its password changed: who proved to be it before
-            that has to do so again.
+        certificate_names: Names in client certificates that identify it.
+        since: The auth revision at which it was added, or its password last changed. Logins from
+            before that are invalid.
     """
 
     user: str
@@ -44,7 +44,7 @@ class UserRecord(Struct, array_like=True):
 
 
 class RoleRecord(Struct, array_like=True):
-    """A role and what it allows, sorted."""
+    """A role with its permissions, sorted."""
 
     role: str
     keys: list[KeyPermission] = []
@@ -66,7 +66,7 @@ class ApiKeyRecord(Struct, array_like=True):
 class AuthMeta(Struct, array_like=True):
     """What the state database keeps beside users, roles and keys.
 
-    ``token_keys`` are what tokens are signed with where the configuration names no key.
+    ``token_keys`` are the secrets that sign tokens unless the configuration names a key.
     """
 
     enabled: bool = False

@@ -1,7 +1,6 @@
-"""What the permissions of some roles allow together: keys as intervals, names as patterns.
+"""A caller's effective permissions: key intervals and name patterns, merged from its roles.
 
-Pure. A range of keys is allowed if the permissions cover it together, whichever role each of
-them comes from, as in etcd.
+Pure. As in etcd, a key range is allowed if the permissions of all roles together cover it.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
     from coordinator.access.store import AuthStore
 
 RIGHTS_MAX: Final = 4096
-"""Callers whose rights are remembered."""
+"""Limit on the callers whose rights are cached."""
 
 Interval = tuple[bytes, bytes | None]
 """From the first key up to but not including the second; None for every key from there on."""
@@ -32,7 +31,7 @@ _FIRST: Final = b"\0"
 
 
 def interval_of(key: bytes, range_end: bytes) -> Interval | None:
-    """Give the keys that a key and a range end name, as in a range request; None for none."""
+    """Return the interval for the key and range end of a range request; None if it is empty."""
     start = max(key, _FIRST)
     if not range_end:
         return (start, start + b"\0")
@@ -60,10 +59,10 @@ class KeyIntervals:
         return bool(self._starts)
 
     def covers(self, key: bytes, range_end: bytes = b"") -> bool:
-        """Tell whether every key of a range is in the set; an empty range's are."""
+        """Return whether every key of a range is in the set."""
         wanted = interval_of(key, range_end)
         if wanted is None:
-            # Nobody learns anything from it, but where it would begin has to be allowed.
+            # An empty range reveals nothing, but its start must be allowed all the same.
             wanted = (max(key, _FIRST), max(key, _FIRST) + b"\0")
         start, end = wanted
         at = bisect_right(self._starts, start) - 1
@@ -73,7 +72,7 @@ class KeyIntervals:
         return last is None or (end is not None and end <= last)
 
     def covers_all(self, keys: Iterable[bytes]) -> bool:
-        """Tell whether all these keys are in the set."""
+        """Return whether all these keys are in the set."""
         names = list(keys)
         if not names:
             return True
@@ -89,7 +88,7 @@ class Rights:
     """What a caller may read, write and do.
 
     Attributes:
-        is_root: Everything.
+        is_root: Whether everything is allowed.
         readable: The keys that may be read.
         writable: The keys that may be written.
     """
@@ -119,50 +118,50 @@ class Rights:
             self._domains.setdefault(permission.action, []).append(permission)
 
     def __bool__(self) -> bool:
-        """Tell whether anything is allowed at all."""
+        """Return whether anything is allowed at all."""
         return self.is_root or bool(self._domains or self.readable or self.writable)
 
     def may_read(self, key: bytes, range_end: bytes = b"") -> bool:
-        """Tell whether every key of a range may be read."""
+        """Return whether every key of a range may be read."""
         return self.is_root or self.readable.covers(key, range_end)
 
     def may_write(self, key: bytes, range_end: bytes = b"") -> bool:
-        """Tell whether every key of a range may be written."""
+        """Return whether every key of a range may be written."""
         return self.is_root or self.writable.covers(key, range_end)
 
     def may(self, action: str, namespace: str = "", name: str = "") -> bool:
-        """Tell whether an action is allowed on what has this name."""
+        """Return whether an action is allowed on the object with this name."""
         return self.is_root or any(
             matches(permission.namespace, namespace) and matches(permission.name, name)
-            for permission in self._about(action)
+            for permission in self._permissions_for(action)
         )
 
     def may_all(self, action: str, namespace: str, prefix: str) -> bool:
-        """Tell whether an action is allowed on everything whose name begins so."""
+        """Return whether an action is allowed on all names with a prefix."""
         return self.is_root or any(
             matches(permission.namespace, namespace)
             and permission.name.endswith("*")
             and prefix.startswith(permission.name[:-1])
-            for permission in self._about(action)
+            for permission in self._permissions_for(action)
         )
 
     def may_some(self, action: str, namespace: str = "") -> bool:
-        """Tell whether an action is allowed on anything at all in a namespace."""
+        """Return whether an action is allowed on at least some names in a namespace."""
         return self.is_root or any(
-            matches(permission.namespace, namespace) for permission in self._about(action)
+            matches(permission.namespace, namespace) for permission in self._permissions_for(action)
         )
 
     def may_anywhere(self, action: str) -> bool:
-        """Tell whether an action is allowed on anything at all, in whichever namespace."""
-        return self.is_root or bool(self._about(action))
+        """Return whether an action is allowed on at least some names in any namespace."""
+        return self.is_root or bool(self._permissions_for(action))
 
-    def _about(self, action: str) -> list[DomainPermission]:
-        every = action.partition(":")[0] + ":*"
-        return self._domains.get(action, []) + self._domains.get(every, [])
+    def _permissions_for(self, action: str) -> list[DomainPermission]:
+        wildcard = action.partition(":")[0] + ":*"
+        return self._domains.get(action, []) + self._domains.get(wildcard, [])
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Tell whether a pattern stands for a text; ``*`` at its end stands for any rest."""
+    """Return whether a pattern matches a text; a trailing ``*`` matches any suffix."""
     if pattern.endswith("*"):
         return text.startswith(pattern[:-1])
     return text == pattern
@@ -171,17 +170,17 @@ def matches(pattern: str, text: str) -> bool:
 def rights_of(
     store: AuthStore, actor: str, auth_revision: int, scope: str, clock_ms: int
 ) -> Rights:
-    """Give what a caller may do.
+    """Return a caller's rights.
 
     Args:
         store: The users, roles and keys.
-        actor: The user that it has proved to be; empty for none.
-        auth_revision: The revision at which it did.
-        scope: What limits it: nothing, a `ROLE_SCOPE` or a `KEY_SCOPE`.
-        clock_ms: Unix time by which API keys expire.
+        actor: The user that it authenticated as; empty for none.
+        auth_revision: The auth revision at which it authenticated.
+        scope: Its limit: empty, a `ROLE_SCOPE` or a `KEY_SCOPE`.
+        clock_ms: Unix time, for the expiry of API keys.
 
     Raises:
-        Unauthenticated: It is nobody, or has to prove again who it is.
+        Unauthenticated: It has no user, or must authenticate again.
         PermissionDenied: There is no such user any more.
     """
     if not actor:
@@ -227,7 +226,7 @@ def _rights_of(store: AuthStore, user: UserRecord, scope: str) -> Rights:
 
 
 def roles_of(store: AuthStore, user: UserRecord, scope: str) -> list[str]:
-    """Give the roles with which a user acts within a scope."""
+    """Return the roles with which a user acts within a scope."""
     limit = ""
     if scope.startswith(KEY_SCOPE):
         record = _key_of(store, scope)

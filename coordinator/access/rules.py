@@ -1,7 +1,7 @@
 """Permission rules: which permission a request needs, and the check for it. Pure.
 
-Every command and every query has one rule. Those of the core stand in
-`coordinator.access.core_rules`, those of a domain in its `Domain`.
+Every command and every query has one rule. The core's rules are in `coordinator.access.core_rules`,
+a domain's rules in its `Domain`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Requester(NamedTuple):
 
     Attributes:
         actor: The user; empty for none.
-        scope: What limits it; see `coordinator.access.rights`.
+        scope: The role or API key that it is limited to; see `coordinator.access.rights`.
         rights: What it may do.
         auth: Users and roles.
         keyspace: The published state.
@@ -43,17 +43,17 @@ class Requester(NamedTuple):
         return self.keyspace.get(SYSTEM, key)
 
     def owns(self, session: int) -> bool:
-        """Tell whether a session is the requester's; one that does not exist is nobody else's."""
+        """Return whether a session is the requester's; True if the session does not exist."""
         record = self.session(session)
         return record is None or self.is_own(record.actor)
 
     def session(self, session: int) -> SessionRecord | None:
-        """Give the record of a session; None if there is none."""
+        """Return the record of a session; None if there is none."""
         record = self.get(records.key(session)) if 0 <= session < 1 << 63 else None
         return None if record is None else records.decode(record.value)
 
     def is_own(self, actor: str) -> bool:
-        """Tell whether what a user made is the requester's."""
+        """Return whether what ``actor`` created is the requester's; root owns everything."""
         return actor == self.actor or self.rights.is_root
 
 
@@ -62,10 +62,10 @@ class Rule:
     """The permission that a request needs.
 
     Attributes:
-        needs: For people, in one phrase.
-        allows: Tells whether a requester may make a request; None if everybody may, even without
-            having proved who it is.
-        hide: Takes out of the result of a listing what the requester may not see; given the
+        needs: The permission in one human-readable phrase.
+        allows: Returns whether a requester may make a request. None if everybody may, even without
+            authentication.
+        hide: Removes from a listing's result what the requester may not see. Called with the
             requester, the request and the result.
     """
 
@@ -75,9 +75,9 @@ class Rule:
 
 
 OPEN = Rule("nothing", None)
-"""For everybody, known or not."""
+"""Allows everybody, authenticated or not."""
 KNOWN = Rule("to be a user", lambda requester, request: True)
-"""For every user."""
+"""Allows every authenticated user."""
 
 
 def allowed(
@@ -88,16 +88,16 @@ def allowed(
     owners: Callable[[Requester, Any], Iterable[int]] | None = None,
     otherwise: str = "",
 ) -> Rule:
-    """Make the rule of a request that one of some actions allows.
+    """Return the rule of a request that needs one of these actions.
 
     Args:
         actions: The actions; one of them is enough.
-        on: The field of the request that names what the action is on; empty if none does.
-        also_on: The field that lists what else it is on; empty if none does.
-        prefix_of: Tells what all names that such a field stands for begin with; None if it stands
-            for one name.
-        owners: The sessions that the request is about: they have to be the requester's.
-        otherwise: The action that allows it, whosever the sessions are.
+        on: The request's field that names the action's object; empty if there is none.
+        also_on: The field that lists further objects; empty if there is none.
+        prefix_of: Returns the name prefix if the field ``on`` selects many names, None if it is a
+            single name.
+        owners: Returns the sessions that the request concerns; the requester must own them.
+        otherwise: An action that allows the request whoever owns the sessions.
     """
 
     def allows(requester: Requester, request: Any) -> bool:
@@ -131,12 +131,12 @@ def allowed(
 
 
 def all_if_empty(name: str) -> str | None:
-    """Give the prefix of a name whose absence means all names; for `allowed`."""
+    """A ``prefix_of`` for `allowed`, for requests in which an empty name selects all names."""
     return None if name else ""
 
 
 def listing(action: str, items: str, on: str = "name") -> Rule:
-    """Make the rule of a listing, which shows what an action is allowed on.
+    """Return the rule of a listing that shows only the items on which an action is allowed.
 
     Args:
         action: The action.
@@ -156,7 +156,7 @@ def listing(action: str, items: str, on: str = "name") -> Rule:
 
 
 def may_use_guard(requester: Requester, guard: Guard | None) -> bool:
-    """Tell whether a requester may learn if a fencing token is valid: its owner and readers may."""
+    """Return whether a requester may test a fencing token: the grant's owner and readers may."""
     if guard is None:
         return True
     if requester.session(guard.session) is not None and requester.owns(guard.session):

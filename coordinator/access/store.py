@@ -1,11 +1,11 @@
 """The replicated users, roles and API keys, and whether authentication is on.
 
-Pure, and part of the replicated state. Rules and texts are those of etcd. A change takes no
-revision of the keyspace, but one of its own, ``revision``. Invariants:
+Pure, and part of the replicated state. Rules and error texts are etcd's. A change does not advance
+the keyspace's revision, but the auth revision, ``revision``. Invariants:
 
-- A change is refused before it has changed anything.
+- A refused change has changed nothing.
 - The permissions of a role are sorted, and so are the roles of a user and every listing.
-- While it is enabled, the user `root` exists and has the role `root`.
+- While authentication is enabled, the user `root` exists and has the role `root`.
 """
 
 from __future__ import annotations
@@ -53,14 +53,14 @@ class AuthStore:
     """The users, the roles and the API keys.
 
     Attributes:
-        enabled: Whether anything is denied to anybody.
-        revision: Counts the changes.
+        enabled: Whether authentication is on.
+        revision: The auth revision, which every change advances.
         users: By name.
         roles: By name.
         api_keys: By id.
         token_keys: Secrets that tokens are signed with, by id, the newest last.
-        changed: Per table of the state database, the records that changed since somebody asked.
-        rights: What was worked out since the last change, by user and scope.
+        changed: Per table of the state database, the records changed since the last `dump_changes`.
+        rights: Cache of rights by user and scope; every change clears it.
     """
 
     def __init__(self) -> None:
@@ -77,36 +77,36 @@ class AuthStore:
     # ------------------------------------------------------------ the state as a whole
 
     def meta(self) -> bytes:
-        """Give what is kept beside the records."""
+        """Return the metadata that the state database keeps beside the records."""
         return encode(AuthMeta(self.enabled, self.revision, self.token_keys))
 
     def load(self, meta: bytes | None, tables: dict[str, dict[Any, bytes]]) -> None:
-        """Take in what `meta` and `dump_changes` gave."""
+        """Load what `meta` and `dump_changes` returned."""
         if meta is not None:
-            facts = decode_meta(meta)
-            self.enabled, self.revision = facts.enabled, facts.revision
-            self.token_keys = facts.token_keys
+            stored = decode_meta(meta)
+            self.enabled, self.revision = stored.enabled, stored.revision
+            self.token_keys = stored.token_keys
         self.users = {name: decode_user(data) for name, data in tables["users"].items()}
         self.roles = {name: decode_role(data) for name, data in tables["roles"].items()}
         self.api_keys = {key: decode_key(data) for key, data in tables["api_keys"].items()}
 
     def take_effects(self) -> bytes:
-        """Give what changed since the last call, in a form that members can compare."""
+        """Return the changes since the last call, encoded for the hash chain."""
         effects, self._effects = self._effects, {}
-        held = self._tables()
-        rows = [[table, name, held[table].get(name)] for table, name in effects]
+        tables = self._tables()
+        rows = [[table, name, tables[table].get(name)] for table, name in effects]
         return encode([self.revision, self.enabled, list(self.token_keys.items()), rows])
 
     def _tables(self) -> dict[str, dict[Any, Any]]:
         return {"users": self.users, "roles": self.roles, "api_keys": self.api_keys}
 
     def dump_changes(self) -> dict[str, dict[Any, bytes | None]]:
-        """Give, per table, the records that changed since the last call; None for one gone."""
+        """Return, per table, the records changed since the last call; None for a deleted one."""
         dumped: dict[str, dict[Any, bytes | None]] = {}
-        held = self._tables()
+        tables = self._tables()
         for table, names in self.changed.items():
             if names:
-                records = held[table]
+                records = tables[table]
                 dumped[table] = {
                     name: encode(records[name]) if name in records else None for name in names
                 }
@@ -114,7 +114,7 @@ class AuthStore:
         return dumped
 
     def _commit(self, table: str = "", name: str | int = "") -> None:
-        """Make a revision, of a record that has changed if one is named."""
+        """Advance the auth revision, and mark a record as changed if one is named."""
         if table:
             self._touch(table, name)
         self.revision += 1
@@ -149,10 +149,10 @@ class AuthStore:
             self._commit()
 
     def begin_with_root(self, password_hash: str) -> None:
-        """Make the user and the role root, and enable, at once.
+        """Set up the user and the role root, and enable authentication, in one step.
 
         Raises:
-            Conflict: It is enabled already.
+            Conflict: Authentication is enabled already.
             InvalidRequest: There is no password.
         """
         if self.enabled:
@@ -163,7 +163,7 @@ class AuthStore:
         else:
             self.user_change_password(ROOT, password_hash)
         if ROOT not in self.roles:
-            # Beyond the limit if need be: nothing may be refused half way.
+            # Even beyond `ROLES_MAX`: the command must not be refused halfway.
             self.roles[ROOT] = RoleRecord(ROOT)
             self._touch("roles", ROOT)
         if ROOT not in self.users[ROOT].roles:
@@ -180,10 +180,10 @@ class AuthStore:
             self._commit()
 
     def end_logins(self, revision: int) -> None:
-        """Make everybody log in again: no token that was issued before is valid any more.
+        """Invalidate all tokens issued so far, for a restore.
 
         Args:
-            revision: Where the revisions go on, if that is above the present one.
+            revision: The auth revision jumps to this one, if it is higher.
         """
         self.token_keys.clear()
         self.revision = max(self.revision, revision)
@@ -191,16 +191,16 @@ class AuthStore:
         for user in self.users.values():
             user.since = self.revision
             self._touch("users", user.user)
-        # It is where a new group begins, and nothing that its first entry does.
+        # This is part of the new cluster's initial state, not an effect of its first entry.
         self.take_effects()
 
     # ------------------------------------------------------------ users
 
     def user(self, name: str) -> UserRecord:
-        """Give a user.
+        """Return a user.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such user.
         """
         user = self.users.get(name)
         if user is None:
@@ -218,9 +218,9 @@ class AuthStore:
         """Add a user.
 
         Raises:
-            InvalidRequest: It has no name, or no password and may have one.
-            AlreadyExists: There is one of that name, or a name in certificates is another's.
-            Exhausted: There are too many.
+            InvalidRequest: The name is empty, or the password is empty without ``no_password``.
+            AlreadyExists: The user exists, or a certificate name belongs to another user.
+            Exhausted: There are too many users.
         """
         if not name:
             raise InvalidRequest(texts.USER_EMPTY, field="user")
@@ -241,7 +241,7 @@ class AuthStore:
 
         Raises:
             InvalidRequest: It is root, which is needed while authentication is on.
-            NotFound: There is none of that name.
+            NotFound: There is no such user.
         """
         if self.enabled and name == ROOT:
             raise InvalidRequest(texts.INVALID_MANAGEMENT, field="user")
@@ -254,10 +254,10 @@ class AuthStore:
         self._commit()
 
     def user_change_password(self, name: str, password_hash: str) -> None:
-        """Give a user another password; who proved to be it before has to do so again.
+        """Change a user's password, which invalidates its earlier logins.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such user.
             InvalidRequest: The password is empty.
         """
         user = self.user(name)
@@ -266,11 +266,11 @@ class AuthStore:
         user.password_hash, user.no_password, user.since = password_hash, False, self.revision
 
     def user_set_certificates(self, name: str, certificate_names: list[str]) -> None:
-        """Change the names in certificates that stand for a user.
+        """Set the certificate names that identify a user.
 
         Raises:
-            NotFound: There is none of that name.
-            AlreadyExists: One of them stands for another user.
+            NotFound: There is no such user.
+            AlreadyExists: One of the names belongs to another user.
         """
         user = self.user(name)
         self._check_certificates(name, certificate_names)
@@ -278,11 +278,7 @@ class AuthStore:
         self._commit("users", name)
 
     def _check_certificates(self, name: str, certificate_names: list[str]) -> None:
-        """Refuse a name in a certificate that stands for another user.
-
-        Raises:
-            AlreadyExists: One does.
-        """
+        """Raise `AlreadyExists` if a certificate name belongs to another user."""
         for other in self.users.values():
             for wanted in certificate_names:
                 if other.user != name and wanted in other.certificate_names:
@@ -292,11 +288,11 @@ class AuthStore:
                     )
 
     def user_grant_role(self, name: str, role: str) -> None:
-        """Give a user a role; it may have it already.
+        """Grant a role to a user; do nothing if the user has it already.
 
         Raises:
             NotFound: There is no such user, or no such role.
-            Exhausted: It has too many.
+            Exhausted: The user has too many roles.
         """
         user = self.user(name)
         if role != ROOT:
@@ -309,12 +305,12 @@ class AuthStore:
         self._commit("users", name)
 
     def user_revoke_role(self, name: str, role: str) -> None:
-        """Take a role from a user.
+        """Revoke a role from a user.
 
         Raises:
-            InvalidRequest: It is root's, which is needed while authentication is on.
+            InvalidRequest: Root must keep the role root while authentication is on.
             NotFound: There is no such user.
-            Conflict: It does not have the role.
+            Conflict: The user does not have the role.
         """
         if self.enabled and name == ROOT and role == ROOT:
             raise InvalidRequest(texts.INVALID_MANAGEMENT, field="role")
@@ -327,10 +323,10 @@ class AuthStore:
     # ------------------------------------------------------------ roles
 
     def role(self, name: str) -> RoleRecord:
-        """Give a role.
+        """Return a role.
 
         Raises:
-            NotFound: There is none of that name.
+            NotFound: There is no such role.
         """
         role = self.roles.get(name)
         if role is None:
@@ -341,9 +337,9 @@ class AuthStore:
         """Add a role.
 
         Raises:
-            InvalidRequest: It has no name.
-            AlreadyExists: There is one of that name.
-            Exhausted: There are too many.
+            InvalidRequest: The name is empty.
+            AlreadyExists: The role exists.
+            Exhausted: There are too many roles.
         """
         if not name:
             raise InvalidRequest(texts.ROLE_EMPTY, field="role")
@@ -355,11 +351,11 @@ class AuthStore:
         self._commit("roles", name)
 
     def role_delete(self, name: str) -> None:
-        """Delete a role; whoever has it loses it.
+        """Delete a role, and revoke it from all users.
 
         Raises:
             InvalidRequest: It is root, which is needed while authentication is on.
-            NotFound: There is none of that name.
+            NotFound: There is no such role.
         """
         if self.enabled and name == ROOT:
             raise InvalidRequest(texts.INVALID_MANAGEMENT, field="role")
@@ -373,12 +369,12 @@ class AuthStore:
         self._commit()
 
     def role_grant_key(self, name: str, wanted: KeyPermission) -> None:
-        """Let a role allow access to keys; access to the same keys is replaced.
+        """Grant a role access to a key range, replacing its access to exactly that range.
 
         Raises:
             NotFound: There is no such role.
-            InvalidRequest: The range names no keys.
-            Exhausted: It allows too much already.
+            InvalidRequest: The range is empty, or the kind of access is unknown.
+            Exhausted: The role has too many permissions.
         """
         role = self.role(name)
         if not wanted.key and not wanted.range_end:
@@ -389,16 +385,16 @@ class AuthStore:
             permission for permission in role.keys if _key_range(permission) != _key_range(wanted)
         ]
         if len(others) == len(role.keys):
-            self._check_room(role)
+            self._check_permission_count(role)
         role.keys = sorted([*others, wanted], key=_key_range)
         self._commit("roles", name)
 
     def role_revoke_key(self, name: str, key: bytes, range_end: bytes) -> None:
-        """Take access to keys from a role.
+        """Revoke a role's access to a key range.
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no permission on exactly these keys.
+            Conflict: The role has no permission for exactly this range.
         """
         role = self.role(name)
         kept = [
@@ -410,23 +406,23 @@ class AuthStore:
         self._commit("roles", name)
 
     def role_grant_domain(self, name: str, wanted: DomainPermission) -> None:
-        """Let a role allow an action; it may do so already.
+        """Grant a role an action; do nothing if the role has it already.
 
         Raises:
             NotFound: There is no such role.
-            Exhausted: It allows too much already.
+            Exhausted: The role has too many permissions.
         """
         role = self.role(name)
         if wanted in role.domains:
             return
-        self._check_room(role)
+        self._check_permission_count(role)
         role.domains = sorted(
             [*role.domains, wanted], key=attrgetter("action", "namespace", "name")
         )
         self._commit("roles", name)
 
     def role_revoke_domain(self, name: str, unwanted: DomainPermission) -> None:
-        """Take an action from a role.
+        """Revoke an action from a role.
 
         Raises:
             NotFound: There is no such role.
@@ -438,7 +434,7 @@ class AuthStore:
         role.domains = [permission for permission in role.domains if permission != unwanted]
         self._commit("roles", name)
 
-    def _check_room(self, role: RoleRecord) -> None:
+    def _check_permission_count(self, role: RoleRecord) -> None:
         if len(role.keys) + len(role.domains) >= PERMISSIONS_MAX:
             raise Exhausted(
                 f"a role has at most {PERMISSIONS_MAX} permissions", limit="permissions"
@@ -453,8 +449,8 @@ class AuthStore:
             NotFound: There is no such user.
             InvalidRequest: It has no secret.
             Conflict: The user lacks the role that the key is to be limited to.
-            AlreadyExists: There is one of that id.
-            Exhausted: There are too many.
+            AlreadyExists: The id is taken.
+            Exhausted: There are too many API keys.
         """
         user = self.user(record.user)
         if len(record.secret_hash) != 32:
@@ -480,25 +476,25 @@ class AuthStore:
         self._commit("api_keys", key)
 
     def correct_key_times(self, clock_ms: int) -> bool:
-        """Give API keys made while the clock was ahead the lifetime that they were meant to have.
+        """Restore the intended lifetime of API keys created while the clock was ahead.
 
         Args:
-            clock_ms: The clock, now that it is right.
+            clock_ms: The corrected clock.
 
         Returns:
-            Whether there was any.
+            Whether any key was corrected.
         """
-        early_keys = [key for key in self.api_keys.values() if key.created_ms > clock_ms]
-        for key in early_keys:
+        future_keys = [key for key in self.api_keys.values() if key.created_ms > clock_ms]
+        for key in future_keys:
             ahead_ms = key.created_ms - clock_ms
-            # One that ends before it was made had its end worked out where the clock was right.
+            # An expiry before the creation time was computed by a correct clock, and stays.
             is_ahead = key.expires_ms > key.created_ms
             expires_ms = key.expires_ms - ahead_ms if is_ahead else key.expires_ms
             self.api_keys[key.key] = replace(key, created_ms=clock_ms, expires_ms=expires_ms)
             self._touch("api_keys", key.key)
-        if early_keys:
+        if future_keys:
             self._commit()
-        return bool(early_keys)
+        return bool(future_keys)
 
 
 def _check_password(password_hash: str) -> None:

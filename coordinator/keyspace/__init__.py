@@ -1,13 +1,13 @@
-"""The revisioned keyspace: what is replicated, as plain data and rules.
+"""The revisioned keyspace: keys, leases, history and watches.
 
 Pure: no clock, no I/O, no randomness, no threads; time, ids and limits arrive as arguments. Its
 semantics are those of etcd v3: every entry that changes a key makes one revision, old revisions
 stay readable until they are compacted, and watches see every change in order.
 
 - `Keyspace` holds the published state; `Keyspace.begin` opens the `Transaction` of one log entry.
-- `check.check` refuses before an operation is proposed what can never succeed.
-- `WatchHub` delivers what was committed to those who watch it.
-- `Loader` rebuilds a keyspace from what the state database keeps.
+- `check.check` rejects an operation that can never succeed, before it is proposed.
+- `WatchHub` delivers committed changes to watchers.
+- `Loader` rebuilds a keyspace from the state database.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Catches up many lagging watchers at a time with events from the history.
 
-Pure. One pass over a stretch of history serves every watcher that is taken along: they are put
-into cohorts that stand at the same place and see the same, and every event is matched once.
+Pure. One pass over a stretch of history serves many watchers. They are grouped into cohorts with
+the same position, filter and credit, and every event is matched once.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from .watcher import EventSink, Variant, Watcher
 
 PASS_WATCHERS_MAX: Final = 256
-"""How many watchers one pass takes along."""
+"""Limit on the watchers served by one pass."""
 BATCH_BYTES_MAX: Final = 1 << 20
-"""A watcher gets no further revision in one item once it has about this much."""
+"""No further revision is added to a watch item that has reached this size."""
 
 Source = Callable[[int], "Events | None"]
 """The events of a revision; None only below the compact revision."""
@@ -35,24 +35,24 @@ _CohortKey = tuple["Span", "Variant", int, int | None]
 
 
 class Cohort:
-    """Lagging watchers that stand at one place and see the same, while they are being fed."""
+    """Lagging watchers with the same position, filter and credit, during one pass."""
 
     __slots__ = ("_bytes", "_credit", "closed", "events", "last", "next", "watchers")
 
     def __init__(self, watcher: Watcher) -> None:
         self.watchers: list[Watcher] = []
         self.next = watcher.next_revision
-        """The first revision they have not got."""
+        """The first revision that they have not received."""
         self.last = 0
         """The last revision of ``events``."""
         self.events: list[Event] = []
         self.closed = False
-        """Whether credit or size allow no more."""
+        """Whether their credit or the size limit is used up."""
         self._credit = watcher.credit
         self._bytes = 0
 
     def add(self, revision: int, events: list[Event]) -> None:
-        """Add what they see of a revision."""
+        """Add their events of one revision."""
         self.events += events
         self.last = revision
         for event in events:
@@ -62,7 +62,7 @@ class Cohort:
 
 
 class Feeder:
-    """The lagging watchers that can take events; one without credit is in none of the sets."""
+    """The lagging watchers that have credit, and the passes that catch them up."""
 
     __slots__ = ("_ready", "_stalled", "deep")
 
@@ -74,21 +74,21 @@ class Feeder:
 
     @property
     def has_ready(self) -> bool:
-        """Whether anyone is to be fed from the tail."""
+        """Whether any watcher is waiting for a pass over the in-memory tail."""
         return bool(self._ready)
 
     @property
     def has_room_again(self) -> bool:
-        """Whether a sink that was full can take something."""
+        """Whether a sink that was full has room again."""
         return any(not sink.is_full for sink in self._stalled)
 
     def add(self, watcher: Watcher) -> None:
-        """Take a watcher in."""
+        """Queue a watcher for the next pass."""
         watcher.state = WatcherState.READY
         self._ready[watcher] = None
 
     def stall(self, watcher: Watcher) -> None:
-        """Take a watcher in whose sink is full."""
+        """Park a watcher until its full sink has room again."""
         watcher.state = WatcherState.STALLED
         self._stalled.setdefault(watcher.sink, {})[watcher] = None
 
@@ -103,7 +103,7 @@ class Feeder:
                 del self._stalled[watcher.sink]
 
     def wake_sinks(self) -> None:
-        """Take back those whose sink has room again."""
+        """Queue the parked watchers whose sink has room again."""
         for sink, watchers in tuple(self._stalled.items()):
             if not sink.is_full:
                 del self._stalled[sink]
@@ -111,7 +111,7 @@ class Feeder:
                     self.add(watcher)
 
     def take(self, first: int) -> list[Watcher]:
-        """Take out some watchers that can be fed from revision ``first`` on."""
+        """Dequeue watchers for a pass from revision ``first``; older ones go to `deep`."""
         taken: list[Watcher] = []
         for watcher in tuple(islice(self._ready, PASS_WATCHERS_MAX)):
             del self._ready[watcher]
@@ -122,7 +122,7 @@ class Feeder:
         return taken
 
     def take_deep(self, first: int, last: int, prev_kv: bool) -> list[Watcher]:
-        """Take out some of the watchers that wait for the fetched revisions."""
+        """Dequeue, for one pass, watchers that wait for the fetched revisions."""
         taken: list[Watcher] = []
         for watcher in self.deep:
             if len(taken) == PASS_WATCHERS_MAX:
@@ -134,25 +134,25 @@ class Feeder:
         return taken
 
     def feed(self, watchers: list[Watcher], source: Source, last: int, budget: int | None) -> int:
-        """Deliver what watchers have not got, up to a revision, and move them on.
+        """Deliver missed events to watchers, up to a revision, and advance their positions.
 
         Args:
-            watchers: Watchers that were taken out; they must be settled afterwards.
-            source: The revisions.
-            last: The last one to look at.
-            budget: About how many events may be looked at; None for all.
+            watchers: Dequeued watchers; the hub must settle them afterwards.
+            source: Returns the events of a revision.
+            last: The last revision to deliver.
+            budget: Approximate limit on the events examined; None for no limit.
 
         Returns:
-            How many events were looked at, and at least 1.
+            How many events were examined; at least 1.
         """
         cohorts: dict[_CohortKey, Cohort] = {}
         matcher: Matcher[list[tuple[Variant, Cohort]]] = Matcher()
         by_span: dict[Span, list[tuple[Variant, Cohort]]] = {}
         for watcher in watchers:
-            place = (watcher.span, watcher.variant, watcher.next_revision, watcher.credit)
-            cohort = cohorts.get(place)
+            cohort_key = (watcher.span, watcher.variant, watcher.next_revision, watcher.credit)
+            cohort = cohorts.get(cohort_key)
             if cohort is None:
-                cohort = cohorts[place] = Cohort(watcher)
+                cohort = cohorts[cohort_key] = Cohort(watcher)
                 if watcher.span not in by_span:
                     by_span[watcher.span] = []
                     matcher.add(watcher.span, by_span[watcher.span])
@@ -165,15 +165,17 @@ class Feeder:
             events = source(revision)
             if events is not None:
                 examined += len(events)
-                waiting -= _look_at(revision, events, matcher)
+                waiting -= _match_revision(revision, events, matcher)
             revision += 1
         for cohort in cohorts.values():
-            _hand_out(cohort, revision)
+            _deliver(cohort, revision)
         return examined
 
 
-def _look_at(revision: int, events: Events, matcher: Matcher[list[tuple[Variant, Cohort]]]) -> int:
-    """Add a revision to the cohorts that see some of it; how many of them are closed then."""
+def _match_revision(
+    revision: int, events: Events, matcher: Matcher[list[tuple[Variant, Cohort]]]
+) -> int:
+    """Add a revision's events to the matching cohorts; return how many cohorts that closes."""
     hits: dict[Cohort, tuple[Variant, list[Event]]] = {}
     for space, event in events:
         for candidates in matcher.match(space, event.kv.key):
@@ -193,8 +195,8 @@ def _look_at(revision: int, events: Events, matcher: Matcher[list[tuple[Variant,
     return closed
 
 
-def _hand_out(cohort: Cohort, revision: int) -> None:
-    """Deliver to a cohort that has seen everything below ``revision``, unless it was closed."""
+def _deliver(cohort: Cohort, revision: int) -> None:
+    """Deliver a cohort's events; advance it to ``revision``, or to where it was closed."""
     reached = cohort.last + 1 if cohort.closed else max(revision, cohort.next)
     count = len(cohort.events)
     by_sink: dict[EventSink, list[Watcher]] = {}

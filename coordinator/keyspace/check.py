@@ -1,8 +1,8 @@
-"""Validates operations as far as that needs no state.
+"""Stateless validation of operations.
 
-Pure. Checked before an operation is proposed, so that it never reaches the log. The rules, their
-order and their texts are etcd's. Beyond them, ``strict`` refuses numbers that etcd quietly takes
-for zero; the etcd faces leave it off.
+Pure. It runs before an operation is proposed, so an invalid one never reaches the log. The rules,
+their order and their texts are etcd's. In addition, ``strict`` rejects negative numbers that etcd
+silently treats as zero; the etcd API leaves it off.
 """
 
 from __future__ import annotations
@@ -30,10 +30,11 @@ from . import refusals
 from .records import SPACES
 
 OPS_MAX: Final = 128
-"""Compares, or operations of a branch, in one transaction; a nested one gets what is left."""
+"""Limit on the compares, and on the operations of a branch, in a transaction. A nested one gets
+what is left."""
 
 GUARD_NAME_MAX: Final = 256
-"""Characters of each name in a guard; nothing that can be held has a longer one."""
+"""Limit on the characters of each name in a guard; no grant has a longer one."""
 
 _Op = Put | Range | Delete | Txn
 _Interval = tuple[bytes, bytes]
@@ -45,12 +46,12 @@ _COMPARED: Final = frozenset(map(int, CompareTarget))
 
 
 def check(op: _Op, ops_max: int = OPS_MAX, strict: bool = True) -> None:
-    """Refuse an operation that can never succeed.
+    """Reject an operation that can never succeed.
 
     Args:
         op: The operation.
         ops_max: How many compares, or operations of a branch, a transaction may have.
-        strict: Also refuse negative numbers where only positive ones have a meaning.
+        strict: Also reject negative numbers where only positive ones have a meaning.
 
     Raises:
         InvalidRequest: ``details["field"]`` names the field.
@@ -63,14 +64,14 @@ def check(op: _Op, ops_max: int = OPS_MAX, strict: bool = True) -> None:
         _check_delete(op, "")
     elif type(op) is Txn:
         _check_txn(op, ops_max, strict)
-        _writes(op.success, "success")
-        _writes(op.failure, "failure")
+        _check_writes(op.success, "success")
+        _check_writes(op.failure, "failure")
     else:
         raise refusals.key_not_found("")
 
 
 def check_watch(op: Watch) -> None:
-    """Refuse a watch that covers no key or has a number without a meaning.
+    """Reject a watch with an empty range, an unknown space or negative credit.
 
     Raises:
         InvalidRequest: ``details["field"]`` names the field.
@@ -84,7 +85,7 @@ def check_watch(op: Watch) -> None:
 
 
 def check_id(number: int, field: str) -> None:
-    """Refuse what is no id: rows of the state database are keyed by it.
+    """Reject an id that is out of range; rows of the state database are keyed by it.
 
     Raises:
         InvalidRequest: It is not a positive int63.
@@ -114,7 +115,7 @@ def _check_delete(op: Delete, at: str) -> None:
 
 
 def _check_guard_fields(guard: Guard, at: str) -> None:
-    """Bound what a refusal repeats: its text is kept in the request table."""
+    """Limit a guard's names: an error repeats them, and the request table keeps its text."""
     for name in ("kind", "namespace", "name", "owner"):
         if len(getattr(guard, name)) > GUARD_NAME_MAX:
             field = f"{at}guard.{name}"
@@ -147,7 +148,7 @@ def _check_range(op: Range, at: str, strict: bool) -> None:
 
 def _check_txn(root: Txn, ops_max: int, strict: bool) -> None:
     """Walk a transaction in the order in which etcd checks it, with an explicit stack."""
-    stack = [_enter(root, "", ops_max)]
+    stack = [_check_level(root, "", ops_max)]
     while stack:
         operations, left = stack[-1]
         if not operations:
@@ -161,13 +162,13 @@ def _check_txn(root: Txn, ops_max: int, strict: bool) -> None:
         elif type(op) is Delete:
             _check_delete(op, at)
         elif type(op) is Txn:
-            stack.append(_enter(op, at, left))
+            stack.append(_check_level(op, at, left))
         else:
             raise refusals.key_not_found(at.removesuffix("."))
 
 
-def _enter(op: Txn, at: str, ops_max: int) -> tuple[list[tuple[_Op, str]], int]:
-    """Check one level; its operations last first, and what is left for each level below."""
+def _check_level(op: Txn, at: str, ops_max: int) -> tuple[list[tuple[_Op, str]], int]:
+    """Check one level; return its operations, last first, and the limit for nested levels."""
     sizes = (("compare", op.compare), ("success", op.success), ("failure", op.failure))
     count = 0
     for name, part in sizes:
@@ -194,8 +195,8 @@ def _check_compare(compare: Compare, at: str) -> None:
         raise _unknown(at + "result", compare.result)
 
 
-def _writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_Interval]]:
-    """The keys put and the intervals deleted by a branch; none of them may meet.
+def _check_writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_Interval]]:
+    """Return the keys that a branch puts and the intervals it deletes; reject any overlap.
 
     As in etcd, the puts of a nested transaction are compared with the deletes of this level and
     of the nested ones before it, and the puts of this level with all deletes; the two branches
@@ -208,10 +209,10 @@ def _writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_Interv
         if type(op) is not Txn:
             continue
         here = f"{at}[{number}]"
-        then_puts, then_deletes = _writes(op.success, f"{here}.success")
-        else_puts, else_deletes = _writes(op.failure, f"{here}.failure")
+        then_puts, then_deletes = _check_writes(op.success, f"{here}.success")
+        else_puts, else_deletes = _check_writes(op.failure, f"{here}.failure")
         for key in (*then_puts, *else_puts):
-            if key in puts or _meets(key, deletes):
+            if key in puts or _in_any(key, deletes):
                 raise InvalidRequest(texts.DUPLICATE_KEY, field=here)
         puts |= then_puts
         puts |= else_puts
@@ -219,7 +220,7 @@ def _writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_Interv
         deletes += else_deletes
     for number, op in enumerate(branch):
         if type(op) is Put:
-            if op.key in puts or _meets(op.key, deletes):
+            if op.key in puts or _in_any(op.key, deletes):
                 raise InvalidRequest(texts.DUPLICATE_KEY, field=f"{at}[{number}].key")
             puts[op.key] = None
     return puts, deletes
@@ -230,7 +231,7 @@ def _interval(op: Delete) -> _Interval:
     return op.key, op.range_end or op.key + b"\0"
 
 
-def _meets(key: bytes, intervals: list[_Interval]) -> bool:
+def _in_any(key: bytes, intervals: list[_Interval]) -> bool:
     return any(lower <= key < upper for lower, upper in intervals)
 
 

@@ -1,8 +1,7 @@
-"""The operations of the key-value calls, executed on a view with etcd's semantics.
+"""Executes put, range, delete and transaction with etcd's semantics.
 
-Pure. A nested transaction decides all its branches, from the state before the entry, before it
-applies anything; what can be refused is refused before anything is applied. Written without
-recursion: nesting is driven by an explicit stack.
+Pure. A nested transaction evaluates all its compares against the state before the entry, and checks
+everything that can fail, before it applies anything. Nesting uses an explicit stack, not recursion.
 """
 
 from __future__ import annotations
@@ -55,11 +54,11 @@ class ReadableState(Protocol):
         """The live record of a key."""
 
     def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
-        """The live records of a range in portions."""
+        """The live records of a range, in chunks."""
 
 
 def put(txn: Transaction, op: Put) -> PutResult:
-    """Write one key of the user's space."""
+    """Write one user key."""
     value, lease = op.value, op.lease
     if lease and txn.get_lease(lease) is None:
         raise refusals.lease_not_found(lease)
@@ -88,7 +87,7 @@ def steps(txn: Transaction, op: Op) -> Steps[OpResult]:
 def read(keyspace: Keyspace, op: Txn) -> tuple[TxnResult, list[PendingRange]]:
     """Execute a read-only transaction on the published state; see `Keyspace.read_txn`."""
     result, leaves = drain(_decide_steps(keyspace, op))
-    _refuse_ranges(keyspace, leaves)
+    _check_ranges(keyspace, leaves)
     pending = []
     for leaf, answers, position in leaves:
         assert isinstance(leaf, Range), "the transaction only reads"
@@ -121,7 +120,7 @@ def compare_steps(view: ReadableState, compare: Compare) -> Steps[bool]:
     """Whether a condition holds; with ``range_end``, for every key of the range."""
     if not compare.range_end:
         record = view.get(USER, compare.key)
-        return _holds_for_none(compare) if record is None else _holds(compare, record)
+        return _holds_for_missing(compare) if record is None else _holds(compare, record)
     empty = True
     for records in view.record_chunks(USER, compare.key, compare.range_end):
         empty = False
@@ -129,7 +128,7 @@ def compare_steps(view: ReadableState, compare: Compare) -> Steps[bool]:
             if not _holds(compare, record):
                 return False
         yield
-    return _holds_for_none(compare) if empty else True
+    return _holds_for_missing(compare) if empty else True
 
 
 def _leaf_steps(txn: Transaction, op: Put | Range | Delete) -> Steps[OpResult]:
@@ -153,8 +152,8 @@ def _leaf_steps(txn: Transaction, op: Put | Range | Delete) -> Steps[OpResult]:
 
 def _txn_steps(txn: Transaction, op: Txn) -> Steps[TxnResult]:
     result, leaves = yield from _decide_steps(txn, op)
-    _refuse_puts(txn, leaves)
-    _refuse_ranges(txn.keyspace, leaves)
+    _check_puts(txn, leaves)
+    _check_ranges(txn.keyspace, leaves)
     for number, (leaf, answers, position) in enumerate(leaves, 1):
         answers[position] = yield from _leaf_steps(txn, leaf)
         if number % _PAUSE_OPS == 0:
@@ -164,7 +163,7 @@ def _txn_steps(txn: Transaction, op: Txn) -> Steps[TxnResult]:
 
 
 def _decide_steps(view: ReadableState, root: Txn) -> Steps[tuple[TxnResult, list[_Leaf]]]:
-    """Evaluate every compare on the way, and list what is to be applied, in order."""
+    """Evaluate the compares of all levels, and list the operations to apply, in order."""
     leaves: list[_Leaf] = []
     result, branch = yield from _branch_steps(view, root)
     stack = [(iter(enumerate(branch)), result.responses)]
@@ -194,24 +193,24 @@ def _branch_steps(view: ReadableState, op: Txn) -> Steps[tuple[TxnResult, list[O
     return TxnResult(0, succeeded, responses), branch
 
 
-def _refuse_puts(txn: Transaction, leaves: list[_Leaf]) -> None:
+def _check_puts(txn: Transaction, leaves: list[_Leaf]) -> None:
     for op, _, _ in leaves:
         if type(op) is not Put:
             continue
-        # In this order here, and in the other in a put that stands alone: as in etcd.
+        # As in etcd, a put outside a transaction makes these checks in the opposite order.
         if (op.ignore_value or op.ignore_lease) and txn.get(USER, op.key) is None:
             raise refusals.key_not_found()
         if op.lease and txn.get_lease(op.lease) is None:
             raise refusals.lease_not_found(op.lease)
 
 
-def _refuse_ranges(keyspace: Keyspace, leaves: list[_Leaf]) -> None:
+def _check_ranges(keyspace: Keyspace, leaves: list[_Leaf]) -> None:
     for op, _, _ in leaves:
         if type(op) is Range and op.revision:
             keyspace.check_revision(op.revision)
 
 
-def _holds_for_none(compare: Compare) -> bool:
+def _holds_for_missing(compare: Compare) -> bool:
     # An empty value cannot be told from a missing one, so a value compare fails outright.
     return compare.target != _VALUE and _holds(compare, _NOTHING)
 

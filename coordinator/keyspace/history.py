@@ -1,8 +1,8 @@
 """The recent past in memory: the changes of the last revisions, and when revisions happened.
 
-Pure. `RevisionLog` is the tail of history that watches and reads of the past are served from
-first; what has left it must be fetched from the state database. `TimeIndex` maps the clock that
-entries carry to revisions.
+Pure. `RevisionLog` is the tail of history, from which watches and historical reads are served
+first; anything older is fetched from the state database. `TimeIndex` maps entry timestamps to
+revisions.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 
 TAIL_BYTES_MAX: Final = 32 << 20
 EVENT_OVERHEAD_BYTES: Final = 256
-"""Roughly what an event weighs beside keys and values; bounds memory, is part of no state."""
+"""Approximate memory of an event beside its keys and values. Only bounds memory; not replicated."""
 
 LET_GO: Final = 5000
-"""So many changes are freed at once; the others are let go of little by little."""
+"""Evicted events freed at once; any beyond this are freed gradually by `RevisionLog.let_go`."""
 
 TIME_SAMPLES_MAX: Final = 100_000
 TIME_SAMPLE_MS: Final = 1000
@@ -32,16 +32,16 @@ TIME_SAMPLE_MS: Final = 1000
 class RevisionLog:
     """A tail of (revision, events) without gaps, bounded in bytes.
 
-    Only revisions that were declared `persisted` may leave it: until then it is the only place
-    they can be read from, and it grows beyond its bound. The queue of unpersisted entries is
-    what bounds it then. So it is with what a long read has yet to take in.
+    A revision is evicted only after it was declared `persisted`. Until then this is its only copy,
+    and the tail may exceed its bound; the queue of unpersisted entries limits it instead. Revisions
+    that a long read still needs (`hold`) are not evicted either.
     """
 
     def __init__(self, last: int, bytes_max: int = TAIL_BYTES_MAX) -> None:
-        """An empty tail behind revision ``last``, all of which is persisted."""
+        """Start empty after revision ``last``; everything up to it is persisted."""
         self._held: dict[int, tuple[Events, int]] = {}
-        self._leaving: Events = []
-        """Changes that nobody needs any more."""
+        self._evicted: Events = []
+        """Evicted events that are still to be freed."""
         self._persisted = last
         self._readers: dict[object, int] = {}
         self.bytes_held = 0
@@ -51,7 +51,7 @@ class RevisionLog:
         self.last = last
 
     def append(self, revision: int, events: Events, size: int) -> None:
-        """Add the changes of the next revision; ``size`` is what they weigh in bytes."""
+        """Add the changes of the next revision; ``size`` is their size in bytes."""
         assert revision == self.last + 1, "revisions of the tail must have no gap"
         self._held[revision] = (events, size)
         self.last = revision
@@ -60,7 +60,7 @@ class RevisionLog:
             self._evict()
 
     def extend(self, first: int, changes: Sequence[Events], sizes: Sequence[int]) -> None:
-        """Do what `append` does, for revisions that follow each other."""
+        """Like `append`, for consecutive revisions."""
         assert first == self.last + 1, "revisions of the tail must have no gap"
         self.last += len(changes)
         held = zip(changes, sizes, strict=True)
@@ -76,11 +76,11 @@ class RevisionLog:
             self._evict()
 
     def hold(self, reader: object, revision: int) -> None:
-        """Keep what comes after ``revision`` until ``reader`` names a later one, or is released."""
+        """Keep the revisions after ``revision`` until ``reader`` moves on or is released."""
         self._readers[reader] = revision
 
     def release(self, reader: object) -> None:
-        """Keep nothing for a reader any more."""
+        """End a reader's `hold`."""
         self._readers.pop(reader, None)
 
     def events(self, revision: int) -> Events | None:
@@ -102,16 +102,16 @@ class RevisionLog:
             self.first += 1
             freed += len(events)
             if freed > LET_GO:
-                self._leaving += events
+                self._evicted += events
 
     def let_go(self) -> None:
-        """Free some of what has left; to be called now and then, as nobody waits for it."""
-        if self._leaving:
-            del self._leaving[-max(LET_GO, len(self._leaving) // 64) :]
+        """Free some evicted events; call this regularly, in the background."""
+        if self._evicted:
+            del self._evicted[-max(LET_GO, len(self._evicted) // 64) :]
 
 
 class TimeIndex:
-    """When revisions happened, by the leader's clock: a sample a second, the oldest go first."""
+    """Maps the cluster's clock to revisions: one sample a second, the oldest dropped first."""
 
     __slots__ = ("_clocks", "_next_ms", "_revisions", "_samples_max")
 
@@ -129,7 +129,7 @@ class TimeIndex:
         if clock_ms < self._next_ms or clock_ms <= 0:
             return
         if len(self._clocks) >= self._samples_max:
-            # In portions, because cutting the front moves all the rest.
+            # Trim in batches, because deleting from the front moves the whole array.
             surplus = self._samples_max // 8 + 1
             del self._clocks[:surplus]
             del self._revisions[:surplus]
@@ -138,14 +138,14 @@ class TimeIndex:
         self._next_ms = clock_ms + TIME_SAMPLE_MS
 
     def come_back(self, clock_ms: int) -> None:
-        """Take in that it is earlier than the clock said; nothing has happened later than now."""
+        """Handle a clock that was set back: clamp later samples to ``clock_ms``."""
         position = bisect_right(self._clocks, clock_ms)
         for late in range(position, len(self._clocks)):
             self._clocks[late] = clock_ms
         self._next_ms = clock_ms + TIME_SAMPLE_MS
 
     def revision_at(self, clock_ms: int) -> int:
-        """A revision that had happened by ``clock_ms``, the latest known; 0 if none is known."""
+        """The latest revision known to have happened by ``clock_ms``; 0 if none is known."""
         position = bisect_right(self._clocks, clock_ms)
         return self._revisions[position - 1] if position else 0
 
@@ -155,14 +155,14 @@ class TimeIndex:
         return self._clocks[position - 1] if position else 0
 
     def forget_below(self, revision: int) -> None:
-        """Drop the samples that only tell of revisions below ``revision``."""
+        """Drop the samples that only cover revisions below ``revision``."""
         surplus = bisect_right(self._revisions, revision) - 1
         if surplus > 0:
             del self._clocks[:surplus]
             del self._revisions[:surplus]
 
     def thinned(self, count_max: int) -> list[tuple[int, int]]:
-        """As `samples`, but no more than that many, evenly chosen; the newest is among them."""
+        """At most ``count_max`` of the `samples`, evenly spaced and including the newest."""
         step = max(1, -(-len(self) // count_max))
         return self.samples()[::-1][::step][::-1]
 

@@ -1,7 +1,7 @@
-"""Finds the ranges that contain a key, without looking at the others. Pure.
+"""An interval tree: finds the ranges that contain a key without visiting the others. Pure.
 
-A treap: a search tree by lower bound that chance keeps balanced, here the digests of the bounds.
-Each node knows the last end below it, so that a search passes over whole branches that end before
+It is a treap ordered by lower bound, with a digest of the bounds as the pseudo-random priority.
+Each node stores the largest upper bound in its subtree, so a search skips subtrees that end before
 the key.
 """
 
@@ -15,7 +15,7 @@ Item = TypeVar("Item")
 
 
 class _RangeNode(Generic[Item]):
-    """One range, and the branches with those that begin before and after it."""
+    """One range, and the subtrees of the ranges that sort before and after it."""
 
     __slots__ = ("after", "before", "bounds", "item", "last_end", "priority")
 
@@ -26,20 +26,20 @@ class _RangeNode(Generic[Item]):
         self.before: _RangeNode[Item] | None = None
         self.after: _RangeNode[Item] | None = None
         self.last_end = bounds[1]
-        """The last end of a range here and in both branches."""
+        """The largest upper bound in this subtree."""
 
     def update(self) -> _RangeNode[Item]:
-        """Work out `last_end` anew, after a branch has changed."""
+        """Recompute `last_end` after a subtree has changed."""
         last_end = self.bounds[1]
-        for branch in (self.before, self.after):
-            if branch is not None and branch.last_end > last_end:
-                last_end = branch.last_end
+        for child in (self.before, self.after):
+            if child is not None and child.last_end > last_end:
+                last_end = child.last_end
         self.last_end = last_end
         return self
 
 
 class Intervals(Generic[Item]):
-    """One item for each range, from a key up to another one that is not part of it."""
+    """Maps half-open key ranges to one item each."""
 
     __slots__ = ("root",)
 
@@ -52,11 +52,11 @@ class Intervals(Generic[Item]):
         self.root = _insert(self.root, _RangeNode((lower, upper), item))
 
     def remove(self, lower: bytes, upper: bytes) -> None:
-        """Take back `add`."""
+        """Undo `add`."""
         self.root = _remove(self.root, (lower, upper))
 
     def match(self, key: bytes) -> list[Item]:
-        """Give the items of the ranges that contain a key, ordered by lower bound."""
+        """Return the items of the ranges that contain a key, ordered by lower bound."""
         items: list[Item] = []
         _collect(self.root, key, items)
         return items
@@ -75,7 +75,7 @@ def _collect(node: _RangeNode[Item] | None, key: bytes, items: list[Item]) -> No
 
 
 def _insert(node: _RangeNode[Item] | None, new: _RangeNode[Item]) -> _RangeNode[Item]:
-    """Put a range into a branch; gives the branch's new top."""
+    """Insert a range into a subtree; return the subtree's new root."""
     if node is None:
         return new
     if new.priority > node.priority:
@@ -91,7 +91,7 @@ def _insert(node: _RangeNode[Item] | None, new: _RangeNode[Item]) -> _RangeNode[
 def _split(
     node: _RangeNode[Item] | None, bounds: tuple[bytes, bytes]
 ) -> tuple[_RangeNode[Item] | None, _RangeNode[Item] | None]:
-    """Split a branch into what comes before and after some bounds."""
+    """Split a subtree into the ranges that sort before and after ``bounds``."""
     if node is None:
         return None, None
     if node.bounds < bounds:
@@ -102,7 +102,7 @@ def _split(
 
 
 def _remove(node: _RangeNode[Item] | None, bounds: tuple[bytes, bytes]) -> _RangeNode[Item] | None:
-    """Take a range out of a branch; gives the branch's new top."""
+    """Remove a range from a subtree; return the subtree's new root."""
     if node is None:
         raise KeyError(bounds)
     if bounds == node.bounds:
@@ -117,7 +117,7 @@ def _remove(node: _RangeNode[Item] | None, bounds: tuple[bytes, bytes]) -> _Rang
 def _join(
     before: _RangeNode[Item] | None, after: _RangeNode[Item] | None
 ) -> _RangeNode[Item] | None:
-    """Make one branch of two, of which one comes before the other."""
+    """Merge two subtrees; all ranges of the first sort before those of the second."""
     if before is None or after is None:
         return before or after
     if before.priority > after.priority:

@@ -1,12 +1,11 @@
-"""The keyspace: the published state of both spaces, its past, its quota and its compaction.
+"""The keyspace: the published state of both spaces, with its history, quota and compaction.
 
-Pure. Writes go through the one open `Transaction`; reads are answered from the published state,
-exactly, also while a large entry is being applied. Invariants:
+Pure. Writes go through the one open `Transaction`. Reads see exactly the published state, even
+while a large entry is being applied. Invariants:
 
-- ``superseded`` and ``late`` are ordered by ``droppable_at``, and the versions of one key lie in
-  them in the order of that key's history, so that sweeping always drops a key's oldest version.
-- A version that is visible at any revision from the compact revision on has not been dropped,
-  and neither has one that was written at such a revision.
+- ``superseded`` and ``late`` are ordered by ``droppable_at``, and hold the versions of each key in
+  history order, so sweeping always drops a key's oldest version.
+- No version is dropped that is visible at, or was written at, the compact revision or later.
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ if TYPE_CHECKING:
 
 
 class Keyspace:
-    """Every key, its past, and the leases.
+    """All keys with their history, and the leases.
 
     Attributes:
         revision: The published revision.
@@ -60,8 +59,9 @@ class Keyspace:
         bytes_used: The quota's counter: every retained version, tombstones included, costs its key,
             its value and a fixed overhead. Replicated: equal on all members at the same applied
             index.
-        written_bytes: The same of all that this process has written; no part of the state.
-        history_bytes: What of `bytes_used` belongs to superseded versions and tombstones.
+        written_bytes: Total size, counted the same way, of all that this process has written; not
+            replicated.
+        history_bytes: The part of `bytes_used` that belongs to superseded versions and tombstones.
         digest: The order-independent digest of the published live rows of both spaces.
         log: The tail of history in memory.
         times: When revisions happened.
@@ -80,7 +80,8 @@ class Keyspace:
         self.superseded: deque[Version] = deque()
         """Versions in the order they were superseded in. Bounded by the quota, as ``late`` is."""
         self.late: deque[Version] = deque()
-        """Tombstones, and versions superseded by their own entry: they go a revision later."""
+        """Tombstones, and versions superseded by their own entry: these are droppable one revision
+        later."""
         self.log = RevisionLog(FIRST_REVISION, tail_bytes_max)
         self.times = TimeIndex()
         self.leases = LeaseTable()
@@ -90,7 +91,7 @@ class Keyspace:
 
     @property
     def meta(self) -> KeyspaceMeta:
-        """What to store with the rows of everything published so far."""
+        """The metadata to store with the rows published so far."""
         return KeyspaceMeta(self.revision, self.compact_revision, self.bytes_used, self.digest)
 
     @property
@@ -110,7 +111,7 @@ class Keyspace:
         """Open the transaction of one entry.
 
         Args:
-            clock_ms: The clock that the entry carries.
+            clock_ms: The entry's timestamp.
 
         Returns:
             The transaction; it must end before the next one begins.
@@ -146,7 +147,7 @@ class Keyspace:
         return size
 
     def compact(self, revision: int) -> None:
-        """Forget the history below a revision. What may be dropped then is dropped by `sweep`.
+        """Make the history below a revision unreadable; `sweep` drops it later.
 
         Raises:
             Compacted: The revision is not above the compact revision.
@@ -161,12 +162,12 @@ class Keyspace:
         self.times.forget_below(revision)
 
     def skip_revisions(self, count: int) -> None:
-        """Go on at a later revision, before which everything is compacted.
+        """Jump to a later revision, and compact everything before it.
 
-        For a state that becomes the first one of another group; nobody may read or watch yet.
+        For a restore; there must be no readers or watchers yet.
 
         Args:
-            count: How many revisions never happen.
+            count: How many revisions to skip.
         """
         assert self.open is None, "no entry is half applied"
         self.revision += count
@@ -229,7 +230,7 @@ class Keyspace:
         return replaced[key] if key in replaced else store.live.get(key)
 
     def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
-        """The published records of a range in portions, none of them empty."""
+        """The published records of a range, in chunks; none is empty."""
         if not range_end:
             record = self.get(space, key)
             if record is not None:
@@ -314,8 +315,8 @@ class Keyspace:
         """Rebuild the events of whole revisions from rows of the state database.
 
         Args:
-            rows: The rows of a stretch of revisions, ordered by (mod_revision, sub), none left out.
-                Revisions below the compact revision are passed over.
+            rows: All rows of a stretch of revisions, ordered by (mod_revision, sub). Revisions
+                below the compact revision are skipped.
             prev_kv: Whether the records before the changes are wanted.
 
         Returns:
@@ -332,12 +333,12 @@ class Keyspace:
             # The record before the first readable revision is itself not readable.
             if not prev_kv or version == 1 or mod_revision <= self.compact_revision:
                 continue
-            before = self._before(space, key, (mod_revision, sub))
+            before = self._previous_version(space, key, (mod_revision, sub))
             if before is not None:
                 past.set_before(event, before, self.resolve(before))
         return past
 
-    def _before(self, space: int, key: bytes, place: RowPosition) -> Version | None:
+    def _previous_version(self, space: int, key: bytes, place: RowPosition) -> Version | None:
         versions = self.stores[space].history.get(key, [])
         position = bisect_left(versions, place, key=attrgetter("mod_revision", "sub"))
         if position == 0 or not versions[position - 1].version:
@@ -358,8 +359,8 @@ class Keyspace:
             revision: The revision; 0 is the published one.
 
         Yields:
-            The places of values to fetch from the state database and to ``send`` in that order;
-            an empty list is a plain pause.
+            The positions of values to fetch from the state database and to ``send`` in that order.
+            An empty list is just a pause.
 
         Returns:
             The digest.
@@ -377,24 +378,26 @@ class Keyspace:
                 if at < self.compact_revision:
                     raise refusals.compacted(self.compact_revision)
                 records: list[KeyValue] = []
-                hollow: list[Version] = []
+                unresolved: list[Version] = []
                 for name in names:
                     stored = store.find_at(name, at)
                     if isinstance(stored, Version):
                         record = self.resolve(stored)
                         if record is None:
-                            hollow.append(stored)
+                            unresolved.append(stored)
                             continue
                         stored = record
                     if stored is not None:
                         records.append(stored)
-                values = yield [(version.mod_revision, version.sub) for version in hollow]
-                records += self._filled(hollow, values or ())
+                values = yield [(version.mod_revision, version.sub) for version in unresolved]
+                records += self._filled(unresolved, values or ())
                 digest.add(store.number, records)
         return digest.value
 
-    def _filled(self, hollow: list[Version], values: Sequence[bytes | None]) -> Iterator[KeyValue]:
-        for version, value in zip(hollow, values, strict=True):
+    def _filled(
+        self, unresolved: list[Version], values: Sequence[bytes | None]
+    ) -> Iterator[KeyValue]:
+        for version, value in zip(unresolved, values, strict=True):
             if value is None:
                 raise refusals.compacted(self.compact_revision)
             yield record_of(version, value)
@@ -405,15 +408,15 @@ class PastEvents:
 
     Attributes:
         revisions: (revision, events) in order; complete only after `fill`.
-        missing: The places of the values to fetch.
+        missing: The positions of the values to fetch.
     """
 
-    __slots__ = ("_hollow", "missing", "revisions")
+    __slots__ = ("_unresolved", "missing", "revisions")
 
     def __init__(self) -> None:
         self.revisions: list[tuple[int, Events]] = []
         self.missing: list[RowPosition] = []
-        self._hollow: list[tuple[Event, Version]] = []
+        self._unresolved: list[tuple[Event, Version]] = []
 
     def add(self, space: int, event: Event, sub: int) -> None:
         """Add the next event; ``sub`` must count up within a revision without gaps.
@@ -434,12 +437,12 @@ class PastEvents:
         event.prev_kv = record
         if record is None:
             self.missing.append((version.mod_revision, version.sub))
-            self._hollow.append((event, version))
+            self._unresolved.append((event, version))
 
     def fill(self, values: Sequence[bytes | None]) -> None:
-        """Put the fetched values in, in the order of `missing`; None where one is gone."""
-        for (event, version), value in zip(self._hollow, values, strict=True):
+        """Fill in the fetched values, in the order of `missing`; None for one that is gone."""
+        for (event, version), value in zip(self._unresolved, values, strict=True):
             if value is not None:
                 event.prev_kv = record_of(version, value)
         self.missing = []
-        self._hollow = []
+        self._unresolved = []

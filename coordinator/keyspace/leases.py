@@ -1,8 +1,7 @@
-"""Leases: which exist, how long they live after a renewal, and which keys die with them.
+"""Leases: their TTLs, their owners, and the keys that are deleted with them.
 
-Pure, and without a clock: deadlines are kept by whoever has one. Changes go through a
-`Transaction`, which undoes them if its entry fails; the methods here that change the table are
-its alone.
+Pure, and without a clock: the leader keeps the deadlines. Only a `Transaction` may call the methods
+that change the table, because it undoes the changes if its entry fails.
 """
 
 from __future__ import annotations
@@ -37,12 +36,13 @@ _SORT_CHUNK: Final = 2000
 
 @dataclass(slots=True, eq=False)
 class Owner:
-    """What one user has of leases and sessions.
+    """One user's usage of leases and sessions.
 
     Attributes:
-        name: The user; empty for those granted while nobody had to say who it is.
-        leases: How many leases, sessions among them.
-        records: How many system records hang on them: what its sessions hold, await and register.
+        name: The user; empty for leases granted while authentication was off.
+        leases: Number of leases, sessions included.
+        records: Number of system records attached to them: what the sessions hold, await and
+            register.
     """
 
     name: str
@@ -60,7 +60,7 @@ class StoredLease:
         self.ttl_ms = ttl_ms
         self.kind = kind
         self.data = data
-        """Opaque here; what whoever grants leases keeps with them."""
+        """Opaque data of the code that granted the lease."""
         self.owner = owner
         self.keys: tuple[dict[bytes, None], ...] = tuple({} for _ in range(SPACES))
 
@@ -76,18 +76,18 @@ class StoredLease:
         )
 
     def sorted_keys_steps(self, space: int) -> Generator[None, None, Iterator[bytes]]:
-        """The attached keys of a space in order, pausing between portions of the sorting."""
+        """The attached keys of a space in order; they are sorted in slices."""
         keys = list(self.keys[space])
-        portions = []
+        chunks = []
         for start in range(0, len(keys), _SORT_CHUNK):
             if start:
                 yield
-            portions.append(sorted(keys[start : start + _SORT_CHUNK]))
-        return merge(*portions) if len(portions) > 1 else iter(portions[0] if portions else ())
+            chunks.append(sorted(keys[start : start + _SORT_CHUNK]))
+        return merge(*chunks) if len(chunks) > 1 else iter(chunks[0] if chunks else ())
 
 
 class LeaseTable:
-    """Every lease by its id, and what each user has of them."""
+    """All leases by id, and each user's usage."""
 
     __slots__ = ("_owners", "by_id")
 
@@ -120,7 +120,7 @@ class LeaseTable:
         return lease
 
     def owned_by(self, user: str) -> Owner:
-        """What a user has."""
+        """A user's usage."""
         return self._owners.get(user) or Owner(user)
 
     def list(self, kind: str = PLAIN) -> list[StoredLease]:
@@ -163,7 +163,7 @@ class LeaseTable:
         return owner
 
     def put(self, lease: StoredLease) -> None:
-        """Add a lease without keys, also one that was removed."""
+        """Add a lease without keys: a new one, or one whose removal is rolled back."""
         self.by_id[lease.id] = lease
         lease.owner = self._owner(lease.owner.name)
         lease.owner.leases += 1
@@ -176,7 +176,7 @@ class LeaseTable:
             del self._owners[owner.name]
 
     def attach(self, lease_id: int, space: int, key: bytes) -> None:
-        """Let a key die with a lease that exists."""
+        """Attach a key to an existing lease."""
         lease = self.by_id[lease_id]
         lease.keys[space][key] = None
         if space == SYSTEM:

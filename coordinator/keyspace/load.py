@@ -1,4 +1,4 @@
-"""Builds a keyspace from the rows, leases and numbers of the state database.
+"""Builds a keyspace from the rows, leases and metadata of the state database.
 
 Pure. Rows arrive in the order in which they were written, so replaying them rebuilds history and
 the queues of superseded versions exactly as the member that wrote them had them. The ordered
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 _PAUSE_RECORDS: Final = 2000
 _PAUSE_KEYS: Final = 500
-"""Keys put into an ordered set without a pause; one may take a few microseconds."""
+"""Keys inserted into an ordered set between pauses; each may take a few microseconds."""
 
 
 def _set_steps(keys: Iterator[bytes]) -> Steps[OrderedKeys]:
@@ -47,7 +47,7 @@ def _set_steps(keys: Iterator[bytes]) -> Steps[OrderedKeys]:
 
 
 class Loader:
-    """Takes a stored keyspace in portions; `finish_steps` hands it out."""
+    """Loads a stored keyspace in chunks; `finish_steps` returns it."""
 
     __slots__ = ("_keyspace", "_last")
 
@@ -68,7 +68,7 @@ class Loader:
         self._keyspace.times.note(clock_ms, revision)
 
     def rows(self, rows: Iterable[Row]) -> None:
-        """Add rows, ordered by (mod_revision, sub) over all portions.
+        """Add rows, ordered by (mod_revision, sub) across all calls.
 
         Raises:
             Internal: A row is out of order, or is a tombstone with a value.
@@ -92,11 +92,11 @@ class Loader:
                 if sub:
                     subs[space][key] = sub
             else:
-                self._bury(space, key, mod_revision, sub)
+                self._add_tombstone(space, key, mod_revision, sub)
         keyspace.bytes_used += used
         self._last = last_revision, last_sub
 
-    def _bury(self, space: int, key: bytes, revision: int, sub: int) -> None:
+    def _add_tombstone(self, space: int, key: bytes, revision: int, sub: int) -> None:
         keyspace = self._keyspace
         store = keyspace.stores[space]
         size = len(key) + OVERHEAD_BYTES
@@ -109,21 +109,21 @@ class Loader:
     def finish_steps(
         self, meta: KeyspaceMeta, verify: bool = True, in_slices: bool = False
     ) -> Steps[Keyspace]:
-        """Put the pieces together, in slices; the loader must not be used after it.
+        """Complete the keyspace, in slices; the loader must not be used afterwards.
 
         Args:
-            meta: What was stored with the rows.
+            meta: The metadata stored with the rows.
             verify: Whether to compare the rows with the size and the digest stored with them.
             in_slices: Whether to build the ordered sets in slices too, which takes twice the time.
 
         Yields:
-            Nothing, between portions of the work.
+            Nothing, between slices.
 
         Returns:
             The keyspace.
 
         Raises:
-            Internal: Rows, leases and numbers do not belong together.
+            Internal: Rows, leases and metadata are inconsistent.
         """
         keyspace = self._keyspace
         if self._last[0] > meta.revision:

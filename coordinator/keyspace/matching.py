@@ -1,8 +1,8 @@
 """Finds the watches whose key, prefix or range contains a key.
 
-Pure. Looking a key up costs one dictionary access for single keys and one for each length of
-prefix that is present, however many are registered. Of other ranges, those that do not contain it
-are passed over.
+Pure. A lookup costs one dictionary access for single keys, and one for each distinct prefix length,
+however many spans are registered. Other ranges are searched without visiting those that miss the
+key.
 """
 
 from __future__ import annotations
@@ -51,14 +51,14 @@ class _Index(Generic[Item]):
         self.ranges: Intervals[Item] = Intervals()
         """The other ranges that have an end."""
         self.open_ranges: list[tuple[bytes, Item]] = []
-        """Those without one, by lower bound."""
+        """Ranges without an end, by lower bound."""
 
     def __bool__(self) -> bool:
         return bool(self.exact or self.prefixes or self.ranges.root or self.open_ranges)
 
 
 class Matcher(Generic[Item]):
-    """One item for each span."""
+    """Maps spans to one item each, and finds the items by key."""
 
     __slots__ = ("_indexes",)
 
@@ -83,7 +83,7 @@ class Matcher(Generic[Item]):
                 insort(index.lengths, length)
 
     def remove(self, span: Span) -> None:
-        """Take back `add`."""
+        """Undo `add`."""
         index = self._indexes[span.space]
         prefix = span.prefix
         if not span.range_end:

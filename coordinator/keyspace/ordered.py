@@ -1,7 +1,7 @@
-"""An ordered set of keys, in which those that stand together come and go together.
+"""An ordered set of keys, with fast bulk insertion and removal of neighbouring keys.
 
-Pure. The keys lie in lists of some hundreds each. Whatever changes one key moves few others; what
-changes very many cuts and joins lists, and compares hardly any keys.
+Pure. The keys are stored in sorted lists of a few hundred each. Changing one key moves few others.
+A bulk change splices whole lists, and compares hardly any keys.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 PART_KEYS: Final = 250
-"""How many keys a new list has; one that has grown to twice as many is cut in two."""
+"""Size of a new list; a list that grows to twice this is split."""
 SPARSE: Final = 8
-"""Among more keys than this for each that comes or goes, they do so one by one."""
+"""A bulk change goes key by key if its range holds more than this many keys per changed key."""
 
 
 class OrderedKeys:
     """An ordered set of keys. An upper bound is exclusive, and None is no bound.
 
     Args:
-        keys: What is in it at first, in order, each once.
+        keys: The initial keys, sorted and unique.
     """
 
     __slots__ = ("_lasts", "_parts", "_sizes")
@@ -95,9 +95,9 @@ class OrderedKeys:
         return keys
 
     def keys(self, lower: bytes, upper: bytes | None) -> Iterator[bytes]:
-        """Go through the keys of a range, in order; none may come or go meanwhile."""
-        number, begin = self._place(lower)
-        last, end = self._place(upper)
+        """Iterate over the keys of a range, in order; the set must not change meanwhile."""
+        number, begin = self._locate(lower)
+        last, end = self._locate(upper)
         if (number, begin) >= (last, end):
             return
         for part in range(number, last):
@@ -119,8 +119,8 @@ class OrderedKeys:
         end = bisect_left(parts[last], upper)
         return max(0, sum(sizes[number:last]) - begin + end) if number <= last else 0
 
-    def _place(self, key: bytes | None) -> tuple[int, int]:
-        """The list that has the first key from a bound on, and the position there."""
+    def _locate(self, key: bytes | None) -> tuple[int, int]:
+        """Return the list and the position in it of the first key at or after a bound."""
         if key is None:
             return len(self._lasts), 0
         number = bisect_left(self._lasts, key)
@@ -153,7 +153,7 @@ class OrderedKeys:
             self._replace(number, number + 1, part)
 
     def remove(self, key: bytes) -> None:
-        """Take a key out; KeyError if it is not there."""
+        """Remove a key; KeyError if it is not there."""
         lasts = self._lasts
         number = bisect_left(lasts, key)
         if number == len(lasts):
@@ -171,7 +171,7 @@ class OrderedKeys:
             lasts[number] = part[-1]
 
     def insert_all(self, keys: Sequence[bytes]) -> None:
-        """Add keys that are not there, in order, each once."""
+        """Add keys that are sorted, unique and not in the set."""
         if not keys:
             return
         lower, upper = keys[0], keys[-1]
@@ -180,10 +180,10 @@ class OrderedKeys:
             for key in keys:
                 self.insert(key)
         else:
-            self._exchange(lower, upper, sorted([*self.keys(lower, upper), *keys]))
+            self._replace_range(lower, upper, sorted([*self.keys(lower, upper), *keys]))
 
     def remove_all(self, keys: Sequence[bytes]) -> None:
-        """Take out keys that are there, in order, each once."""
+        """Remove keys that are sorted, unique and in the set."""
         if not keys:
             return
         lower, upper = keys[0], keys[-1] + b"\0"
@@ -193,24 +193,24 @@ class OrderedKeys:
                 self.remove(key)
         elif count > len(keys):
             gone = frozenset(keys)
-            self._exchange(lower, upper, [k for k in self.keys(lower, upper) if k not in gone])
+            self._replace_range(lower, upper, [k for k in self.keys(lower, upper) if k not in gone])
         else:
-            self._exchange(lower, upper, [])
+            self._replace_range(lower, upper, [])
 
-    def _exchange(self, lower: bytes, upper: bytes, keys: Sequence[bytes]) -> None:
-        """Have other keys in the place of those of a range."""
-        number, begin = self._place(lower)
-        last, end = self._place(upper)
+    def _replace_range(self, lower: bytes, upper: bytes, keys: Sequence[bytes]) -> None:
+        """Replace the keys of a range with ``keys``."""
+        number, begin = self._locate(lower)
+        last, end = self._locate(upper)
         parts = self._parts
-        behind = parts[last][end:] if end else []
-        if number and not begin:  # Small lists would come to lie behind each other.
+        after = parts[last][end:] if end else []
+        if number and not begin:  # Merge with the previous list, or small lists would pile up.
             number -= 1
             begin = len(parts[number])
         before = parts[number][:begin] if begin else []
-        self._replace(number, last + (end > 0), [*before, *keys, *behind])
+        self._replace(number, last + (end > 0), [*before, *keys, *after])
 
     def _replace(self, number: int, end: int, keys: Sequence[bytes]) -> None:
-        """Have other keys in the place of whole lists."""
+        """Replace the lists from ``number`` up to ``end`` with lists of ``keys``."""
         count = max(1, len(keys) // PART_KEYS)
         size = max(1, -(-len(keys) // count))
         parts = [list(keys[start : start + size]) for start in range(0, len(keys), size)]

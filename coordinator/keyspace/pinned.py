@@ -1,8 +1,8 @@
-"""One space as it is published now, for whoever reads on while entries are applied.
+"""A view of one space at a fixed revision, for long reads that pause while entries are applied.
 
-Pure. Nothing is copied when it is made. Before it is read again after a pause, `catch_up` takes in
-what has changed since, with the records that were there before: so a long read sees one revision,
-needs nothing from the disk, and compaction can't overtake it.
+Pure. Creating it copies nothing. After each pause, `catch_up` saves the previous records of the
+keys that changed meanwhile. So a long read sees one revision, needs nothing from disk, and cannot
+be overtaken by compaction.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
     from .records import Events
 
 CHANGES_PER_STEP: Final = 2000
-"""How many changes one call of `PinnedSpace.catch_up` takes in."""
+"""Limit on the changes that one call of `PinnedSpace.catch_up` processes."""
 
 
 class PinnedSpace:
-    """The records of one space at the revision that was published when this was made.
+    """The records of one space at the revision that was published when this view was created.
 
-    To be closed, as the log keeps changes for it in memory until then.
+    Close it after use: until then, the tail of history keeps changes in memory for it.
 
     Attributes:
         revision: That revision.
@@ -40,42 +40,42 @@ class PinnedSpace:
         self._keyspace = keyspace
         self._store = keyspace.stores[space]
         self._before: dict[bytes, KeyValue | None] = {}
-        """What the keys had that were changed since; None if they were not there."""
+        """The pinned records of the keys changed since; None for a key that did not exist."""
         self._changed = OrderedKeys()
         self._detached: dict[int, dict[bytes, None]] = {}
-        """By lease, those of these keys that hung on it."""
+        """Those of these keys that were attached to a lease, by lease."""
         self._seen = keyspace.revision
         self._events: Events = []
-        self._noted = 0
+        self._processed = 0
         keyspace.log.hold(self, self._seen)
 
     def close(self) -> None:
-        """Let the log forget what this would have needed."""
+        """Release the history that was kept for this view."""
         self._keyspace.log.release(self)
 
     def catch_up(self) -> bool:
-        """Take in what has changed since the last call; to be called first, and after every pause.
+        """Process the changes since the last call; call this first, and after every pause.
 
         Returns:
-            False if there is more of it: then pause, and call again before anything is read.
+            False if changes remain: then pause, and call again before reading.
         """
-        keyspace, room = self._keyspace, CHANGES_PER_STEP
+        keyspace, budget = self._keyspace, CHANGES_PER_STEP
         while self._seen < keyspace.revision:
             events = keyspace.log.events(self._seen + 1)
             assert events is not None, "the log holds what is still to be read"
-            room = self._note(events, room)
-            if not room:
+            budget = self._save_previous(events, budget)
+            if not budget:
                 return False
             self._seen += 1
         keyspace.log.hold(self, self._seen)
-        return keyspace.open is None or self._note(keyspace.open.events, room) > 0
+        return keyspace.open is None or self._save_previous(keyspace.open.events, budget) > 0
 
-    def _note(self, events: Events, room: int) -> int:
-        """Take in changes of one entry; gives how many more there is room for."""
+    def _save_previous(self, events: Events, budget: int) -> int:
+        """Process up to ``budget`` changes of one entry; return the remaining budget."""
         if events is not self._events:
-            self._events, self._noted = events, 0
-        start = self._noted
-        self._noted = end = min(len(events), start + room)
+            self._events, self._processed = events, 0
+        start = self._processed
+        self._processed = end = min(len(events), start + budget)
         before, number = self._before, self._store.number
         for position in range(start, end):
             space, event = events[position]
@@ -85,7 +85,7 @@ class PinnedSpace:
                 self._changed.insert(key)
                 if record is not None and record.lease:
                     self._detached.setdefault(record.lease, {})[key] = None
-        return room - (end - start)
+        return budget - (end - start)
 
     def get(self, key: bytes) -> KeyValue | None:
         """The record of a key."""
@@ -95,7 +95,7 @@ class PinnedSpace:
     def chunks(self, lower: bytes, upper: bytes | None, size: int = 0) -> Iterator[list[KeyValue]]:
         """The records of a range in order, in lists of at most ``size`` or 500; some may be empty.
 
-        Between two lists one may pause.
+        The caller may pause between lists.
         """
         store, before = self._store, self._before
         live = store.live
@@ -118,7 +118,8 @@ class PinnedSpace:
         if not self._before:
             return self._store.last(lower, upper, count)
         keys, changed = self._store.keys, self._changed
-        # A changed key may not have been there: each takes the place of another one at most.
+        # Some of these keys may not have existed at the pinned revision: read more until there are
+        # enough.
         size = count
         while True:
             names = keys.last(lower, upper, size)
@@ -142,7 +143,7 @@ class PinnedSpace:
         return total
 
     def has_changed(self, lower: bytes, upper: bytes | None) -> bool:
-        """Whether a record of a range was written or deleted since this was made."""
+        """Whether a record of a range was written or deleted since this view was created."""
         return bool(self._changed.first(lower, upper, 1))
 
     def lease_keys(self, lease_id: int) -> list[bytes]:

@@ -1,10 +1,10 @@
 """Ranges over one space, now or at a past revision: limit, count, filters, order.
 
 Pure. The rules are etcd's, including one that surprises: ``count`` counts every key of the range,
-whatever filters and limit say. `coordinator.keyspace.selection` has those of order and limit.
+whatever the filters and the limit. Ordering and limits are in `coordinator.keyspace.selection`.
 
-Everything is a generator that pauses between portions of keys, so that a large range inside a
-large entry can be driven in slices; `drain` runs one to its end.
+Everything is a generator that pauses between chunks of keys, so that a large range inside a large
+entry can be driven in slices; `drain` runs one to its end.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def drain(steps: Steps[Outcome]) -> Outcome:
 
 
 class PendingRange:
-    """A range of the past some of whose values are only in the state database.
+    """A historical range that still needs values from the state database.
 
     Attributes:
         result: The answer; complete only after `fill`.
@@ -62,11 +62,11 @@ class PendingRange:
     ) -> None:
         self.result = result
         self.missing = missing
-        # Set if the answer can only be ordered and cut once the values are there.
+        # Set if the answer can be sorted and limited only once the values are there.
         self._finish = finish
 
     def fill(self, values: Sequence[bytes | None], compact_revision: int = 0) -> RangeResult:
-        """Put the fetched values in, in the order of `missing`.
+        """Fill in the fetched values, in the order of `missing`.
 
         Args:
             values: One value for each missing one; None where the database no longer has it.
@@ -99,7 +99,7 @@ def current_steps(store: Space, op: Range, revision: int) -> Steps[RangeResult]:
         revision: The revision that the answer states.
 
     Yields:
-        Nothing, between portions of keys.
+        Nothing, between chunks of keys.
 
     Returns:
         The answer.
@@ -142,14 +142,14 @@ def wants_last(op: Range) -> bool:
 
 
 def pinned_steps(view: PinnedSpace, op: Range) -> Steps[RangeResult]:
-    """Answer a large range of the present, with pauses between which others may write.
+    """Answer a large range at a pinned revision; entries may be applied during the pauses.
 
     Args:
-        view: The space, which has caught up; again after every pause.
+        view: The pinned space. The caller lets it catch up first, and after every pause.
         op: The range; its own revision is ignored.
 
     Yields:
-        Nothing, between portions of keys.
+        Nothing, between chunks of keys.
 
     Returns:
         The answer.
@@ -184,14 +184,14 @@ def past_steps(
         resolve: Finds old records in memory.
 
     Yields:
-        Nothing, between portions of keys.
+        Nothing, between chunks of keys.
 
     Returns:
         The answer, or the answer without the values that are not in memory.
     """
     want = wanted(op) or -1
     kvs: list[KeyValue] = []
-    holes: dict[bytes, RowPosition] = {}
+    unresolved: dict[bytes, RowPosition] = {}
     count = 0
     for names in _chunks(store, op.key, op.range_end):
         for name in names:
@@ -205,22 +205,22 @@ def past_steps(
                 record = resolve(stored)
                 if record is None:
                     record = record_of(stored, b"")
-                    holes[name] = (stored.mod_revision, stored.sub)
+                    unresolved[name] = (stored.mod_revision, stored.sub)
                 kvs.append(record)
             else:
                 kvs.append(stored)
         yield
     if op.count_only:
         return RangeResult(revision, [], False, count)
-    if not holes:
+    if not unresolved:
         kvs, more = finish(op, kvs)
         return RangeResult(revision, kvs, more, count)
     if op.sort_target == _VALUE:
         result = RangeResult(revision, kvs, False, count)
-        return PendingRange(result, _missing(kvs, holes), op)
+        return PendingRange(result, _missing(kvs, unresolved), op)
     kvs, more = finish(op, kvs)
     result = RangeResult(revision, kvs, more, count)
-    missing = [] if op.keys_only else _missing(kvs, holes)
+    missing = [] if op.keys_only else _missing(kvs, unresolved)
     return PendingRange(result, missing, None) if missing else result
 
 
@@ -230,5 +230,9 @@ def _chunks(store: Space, key: bytes, range_end: bytes) -> Iterable[list[bytes]]
     return store.all_chunks(key, upper_bound(range_end), CHUNK_KEYS)
 
 
-def _missing(kvs: list[KeyValue], holes: dict[bytes, RowPosition]) -> list[tuple[int, int, int]]:
-    return [(position, *holes[kv.key]) for position, kv in enumerate(kvs) if kv.key in holes]
+def _missing(
+    kvs: list[KeyValue], unresolved: dict[bytes, RowPosition]
+) -> list[tuple[int, int, int]]:
+    return [
+        (position, *unresolved[kv.key]) for position, kv in enumerate(kvs) if kv.key in unresolved
+    ]

@@ -1,9 +1,9 @@
-"""What the keyspace keeps and tells, as plain data, and the small rules about keys and ranges.
+"""The keyspace's data types, and small functions on keys, rows and ranges.
 
-Pure. A live record is the protocol's own `KeyValue`, so that it reaches clients without
-conversion; it is treated as immutable. A superseded version keeps no value: that lies in the
-tail of history or in the state database, under (mod_revision, sub), where ``sub`` is the
-position of the change within its entry.
+Pure. A live record is the protocol's own `KeyValue`, so that it reaches clients without conversion;
+it is treated as immutable. A superseded version keeps no value. The value is in the tail of history
+or in the state database, under (mod_revision, sub), where ``sub`` is the position of the change
+within its entry.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ SYSTEM: Final = 1
 """The space where domains keep their records: readable by clients, never writable."""
 SPACES: Final = 2
 DERIVED: Final = 2
-"""What watches name that see the keys of users and those that are made of records meanwhile: see
-`WatchHub.derive`. Nothing is stored there."""
+"""A virtual space for watches: user keys, plus keys derived from system records (see
+`WatchHub.derive`). Nothing is stored there."""
 
 FIRST_REVISION: Final = 1
 """The revision of a keyspace that nothing was ever written to."""
@@ -49,7 +49,7 @@ Row = tuple[int, int, int, bytes, int, int, int, bytes]
 create_revision, version and lease 0 and an empty value."""
 
 RowPosition = tuple[int, int]
-"""Where an old value lies: (mod_revision, sub)."""
+"""Identifies the row of a version: (mod_revision, sub)."""
 
 LeaseChange = tuple[int, bytes | None]
 """A lease and its new record; None if it is gone."""
@@ -81,22 +81,23 @@ class Commit(Struct):
     """The changes in order; the position of each is its ``sub``. Not to be changed."""
     leases: Sequence[LeaseChange] = ()
     digests: Sequence[int] = ()
-    """For each event the digest of the row that it wrote, or took away; see `row_digest`."""
+    """For each event, the digest of the row that it wrote or deleted; see `row_digest`."""
 
 
 class WrittenRun(Struct, gc=False):
-    """Revisions that wrote a key each, in order."""
+    """The result of `write_run`: consecutive revisions that wrote one key each."""
 
     changes: list[Events]
     """The events of each."""
     rows: list[Row]
-    """What the state database keeps of them."""
+    """Their rows for the state database."""
     digests: list[int]
     """The digest of the keyspace after each."""
     counts: list[int]
     """How many events each has."""
     row_digests: list[bytes]
-    """The digests of the rows that each wrote, or took away, as members chain them."""
+    """For each revision, the digests of the rows that it wrote or deleted, packed for the hash
+    chain."""
 
 
 class KeyspaceMeta(Struct, array_like=True):
@@ -133,7 +134,7 @@ def row_digest(record: KeyValue) -> int:
 
 
 class RowDigest:
-    """Recomputes the digest of live rows that arrive in any order and in any number of portions."""
+    """Recomputes the digest of live rows, which may arrive in any order and in any chunks."""
 
     __slots__ = ("_sum",)
 
@@ -178,7 +179,7 @@ def row_of(space: int, sub: int, event: Event) -> Row:
 
 
 def rows_of(events: Events, first_sub: int = 0) -> list[Row]:
-    """The rows of changes that follow each other within their entry."""
+    """The rows of consecutive changes of one entry."""
     return [
         (
             kv.mod_revision,

@@ -1,4 +1,4 @@
-"""Deletes many keys of one space in a few loops, for the transaction of one entry.
+"""Bulk deletion of keys of one space, inside a transaction.
 
 Pure. `remove_keys` leaves the keyspace exactly as deleting one key after the other would.
 """
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from .space import Space
 
 WORTHWHILE: Final = 8
-"""Fewer keys are deleted one by one: that is quicker then."""
+"""Fewer keys than this are faster to delete one by one."""
 
 _DELETE: Final = int(EventType.DELETE)
 _mod_revision = attrgetter("mod_revision")
@@ -32,31 +32,31 @@ class Removal(msgspec.Struct, gc=False):
     """What the deletion of some keys adds to its transaction."""
 
     records: list[KeyValue]
-    """What the keys had."""
+    """The deleted records."""
     events: Events
     digests: list[int]
     """The digests of the records."""
     tombstone_bytes: int
     """What the quota counts for the tombstones."""
     freed_bytes: int
-    """What it counts for the records, which are history now."""
+    """What the quota counts for the records, which are history now."""
 
 
 def remove_keys(
     keyspace: Keyspace, store: Space, keys: list[bytes], revision: int, first_sub: int
 ) -> Removal | None:
-    """Delete keys that are there.
+    """Delete existing keys.
 
     Args:
         keyspace: The keyspace.
         store: The space that all the keys are in.
-        keys: Some keys, each once, in order.
+        keys: The keys, sorted and unique.
         revision: The revision of the transaction.
         first_sub: How many changes the transaction has made before.
 
     Returns:
-        What happened; None, and nothing has, if the keys have to be deleted one by one: because
-        they are few, or the transaction itself has written one of them.
+        The changes. None, with nothing changed, if the caller must delete the keys one by one: they
+        are few, or this transaction has written one of them.
     """
     if len(keys) < WORTHWHILE:
         return None
@@ -67,7 +67,9 @@ def remove_keys(
     _exhaust(map(live.__delitem__, keys))
     store.keys.remove_all(keys)
     store.ghosts.insert_all(keys)
-    tombstone_bytes, freed_bytes = _age(keyspace, store, keys, records, revision, first_sub)
+    tombstone_bytes, freed_bytes = _move_to_history(
+        keyspace, store, keys, records, revision, first_sub
+    )
     if any(map(_lease, records)):
         keyspace.leases.detach_all(store.number, records)
     gone = [KeyValue(key, 0, revision) for key in keys]
@@ -81,7 +83,7 @@ def remove_keys(
     )
 
 
-def _age(
+def _move_to_history(
     keyspace: Keyspace,
     store: Space,
     keys: list[bytes],
@@ -89,9 +91,9 @@ def _age(
     revision: int,
     first_sub: int,
 ) -> tuple[int, int]:
-    """Make records history, with a tombstone each; gives the bytes of tombstones and records."""
+    """Supersede records with tombstones; return the bytes of the tombstones and the records."""
     space, history, subs = store.number, store.history, store.subs
-    places = [subs.pop(key, 0) for key in keys] if subs else repeat(0)
+    old_subs = [subs.pop(key, 0) for key in keys] if subs else repeat(0)
     former = [
         Version(
             record.key,
@@ -104,7 +106,7 @@ def _age(
             len(record.key) + len(record.value) + OVERHEAD_BYTES,
             revision,
         )
-        for record, sub in zip(records, places)  # noqa: B905 - one may have no end
+        for record, sub in zip(records, old_subs)  # noqa: B905 - one may have no end
     ]
     tombstones = [
         Version(key, space, revision, sub, 0, 0, 0, len(key) + OVERHEAD_BYTES, revision + 1)
@@ -123,4 +125,4 @@ def _age(
 
 
 _exhaust: Final = deque[object]((), 0).extend
-"""Goes through an iterator for what that does."""
+"""Consumes an iterator for its side effects."""

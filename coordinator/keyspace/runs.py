@@ -33,7 +33,7 @@ _DELETE: Final = int(EventType.DELETE)
 _encode = msgspec.msgpack.Encoder().encode
 _number = Layout("<Q").unpack
 _begin_digest: Final = blake2b(digest_size=8).copy
-"""Begins the digest of a row; quicker than to say each time what kind of digest it is."""
+"""Returns a hasher for a row's digest; copying is faster than constructing one."""
 _digest_bytes = Layout(">Q").pack
 
 
@@ -43,18 +43,17 @@ def write_run(
     writes: Sequence[tuple[bytes, bytes, Any, Sequence[bytes]]],
     clock_ms: int,
 ) -> WrittenRun:
-    """Write keys that have no lease, and get none; some may make others go.
+    """Write keys without leases, one per revision; each write may also delete other keys.
 
     Args:
         keyspace: The keyspace; no transaction is open.
         space: The space that all the keys are in.
-        writes: At least one: key, value, something that does not count here, and the keys that are
-            deleted in the same revision. Those are there, were not written by this run, and have
-            no lease.
-        clock_ms: The clock that their entries carry.
+        writes: At least one of: key, value, a result that is ignored here, and the keys to delete
+            in the same revision. Those must exist, have no lease, and not be written by this run.
+        clock_ms: The timestamp of their entries.
 
     Returns:
-        What happened.
+        The events, rows and digests of the revisions.
     """
     store, weight = keyspace.stores[space], DIGEST_WEIGHTS[space]
     live, history, digests, subs = store.live, store.history, store.digests, store.subs
@@ -126,7 +125,8 @@ def _delete(
     """Delete keys in the last revision of a run.
 
     Returns:
-        The digest of the keyspace, the bytes of the tombstones, and those of what was deleted.
+        The digest of the keyspace, the bytes of the tombstones, and the bytes of the deleted
+        records.
     """
     store, events, tombstones, freed = keyspace.stores[space], run.changes[-1], 0, 0
     for sub, key in enumerate(keys, 1):

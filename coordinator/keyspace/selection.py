@@ -1,8 +1,8 @@
-"""What a range lets through of the records it finds: filtered, ordered and cut.
+"""Filters, sorts and limits the records that a range has found.
 
-Pure. `finish` does it for a small range, `Selection` in portions for a large one: nothing that may
-be large is ordered in one go, and no more is kept than the limit asks for. The rules are etcd's: a
-sort target without an order sorts only what the limit let through.
+Pure. `finish` does it for a small range. `Selection` does it in chunks for a large one: it never
+sorts a large list in one go, and keeps little more than the limit asks for. The rules are etcd's: a
+sort target without an order sorts only the records within the limit.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from .ranges import Steps
 
 PORTION: Final = 500
-"""How many records are ordered in one go."""
+"""How many records are sorted in one go."""
 
 _NONE: Final = int(SortOrder.NONE)
 _ASCEND: Final = int(SortOrder.ASCEND)
@@ -51,7 +51,7 @@ def is_filtered(op: Range) -> bool:
 
 
 def wanted(op: Range) -> int:
-    """How many records to fetch before ordering and cutting; 0 means all."""
+    """How many records to fetch before sorting and limiting; 0 means all."""
     if op.limit <= 0 or is_filtered(op):
         return 0
     if op.sort_order != _NONE and not (op.sort_order == _ASCEND and op.sort_target == _KEY):
@@ -61,9 +61,9 @@ def wanted(op: Range) -> int:
 
 
 def finish(op: Range, kvs: list[KeyValue]) -> tuple[list[KeyValue], bool]:
-    """Filter, order and cut what was fetched; whether the limit left something out."""
+    """Filter, sort and limit fetched records; also return whether the limit left any out."""
     if is_filtered(op):
-        kvs = [kv for kv in kvs if _passes(op, kv)]
+        kvs = [kv for kv in kvs if _matches_filters(op, kv)]
     if op.sort_order != _NONE or op.sort_target != _KEY:
         kvs = _ordered(op, kvs)
     more = 0 < op.limit < len(kvs)
@@ -79,7 +79,7 @@ def _ordered(op: Range, kvs: list[KeyValue]) -> list[KeyValue]:
     return sorted(kvs, key=_SORT_KEYS[op.sort_target], reverse=op.sort_order == _DESCEND)
 
 
-def _passes(op: Range, kv: KeyValue) -> bool:
+def _matches_filters(op: Range, kv: KeyValue) -> bool:
     if op.max_mod_revision and kv.mod_revision > op.max_mod_revision:
         return False
     if op.min_mod_revision and kv.mod_revision < op.min_mod_revision:
@@ -90,7 +90,7 @@ def _passes(op: Range, kv: KeyValue) -> bool:
 
 
 class Selection:
-    """Chooses among the records of a large range, which it gets in the order of keys.
+    """Filters, sorts and limits a large range whose records arrive in chunks, in key order.
 
     Args:
         op: The range.
@@ -101,33 +101,33 @@ class Selection:
         self._is_filtered = is_filtered(op)
         self._is_reversed = op.sort_target == _KEY and op.sort_order == _DESCEND
         self._is_ordered = op.sort_target != _KEY
-        self._most = op.limit + 1 if op.limit > 0 else 0
+        self._keep_max = op.limit + 1 if op.limit > 0 else 0
         self._takes_first = bool(wanted(op)) or not (self._is_ordered or self._is_reversed)
         self._kvs: list[KeyValue] = []
 
     @property
     def is_complete(self) -> bool:
         """Whether no later record can be part of the answer."""
-        return self._takes_first and 0 < self._most <= len(self._kvs)
+        return self._takes_first and 0 < self._keep_max <= len(self._kvs)
 
     def add(self, kvs: list[KeyValue]) -> None:
-        """Take the next portion."""
+        """Add the next chunk."""
         if self._is_filtered:
-            kvs = [kv for kv in kvs if _passes(self._op, kv)]
+            kvs = [kv for kv in kvs if _matches_filters(self._op, kv)]
         self._kvs += kvs
-        most = self._most
-        if not most:
+        keep_max = self._keep_max
+        if not keep_max:
             return
         if self._takes_first:
-            del self._kvs[most:]
-        elif most <= PORTION and len(self._kvs) >= 2 * PORTION:
+            del self._kvs[keep_max:]
+        elif keep_max <= PORTION and len(self._kvs) >= 2 * PORTION:
             if self._is_reversed:
-                del self._kvs[:-most]
+                del self._kvs[:-keep_max]
             else:
-                self._kvs = _ordered(self._op, self._kvs)[:most]
+                self._kvs = _ordered(self._op, self._kvs)[:keep_max]
 
     def finish_steps(self) -> Steps[tuple[list[KeyValue], bool]]:
-        """Order and cut what was taken; whether the limit left something out."""
+        """Sort and limit the records; also return whether the limit left any out."""
         op, kvs = self._op, self._kvs
         if self._is_reversed:
             kvs.reverse()
@@ -138,15 +138,15 @@ class Selection:
                 yield
             merged = merge(*runs, key=_SORT_KEYS[op.sort_target], reverse=op.sort_order == _DESCEND)
             kvs = []
-            while not 0 < self._most <= len(kvs) and (portion := list(islice(merged, PORTION))):
-                kvs += portion
+            while not 0 < self._keep_max <= len(kvs) and (chunk := list(islice(merged, PORTION))):
+                kvs += chunk
                 yield
         more = 0 < op.limit < len(kvs)
         if more:
             del kvs[op.limit :]
         if op.keys_only:
             for start in range(0, len(kvs), PORTION):
-                portion = kvs[start : start + PORTION]
-                kvs[start : start + PORTION] = [with_value(kv, b"") for kv in portion]
+                chunk = kvs[start : start + PORTION]
+                kvs[start : start + PORTION] = [with_value(kv, b"") for kv in chunk]
                 yield
         return kvs, more

@@ -1,4 +1,4 @@
-"""One space of keys: live records, their order, and what is remembered of the past.
+"""One space of keys: live records, their order, and their history.
 
 Pure. A point read or write of an existing key touches only dictionaries; the ordered sets change
 only when a key appears or goes. Invariants:
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
     from .records import Version
 
 DIGESTS_MAX: Final = 131_072
-"""Rows whose digest is remembered; forgotten all at once, so that remembering costs nothing."""
+"""Size of the cache of row digests. It is cleared when full, so that it needs no bookkeeping."""
 
 SPARSE_BYTES: Final = 1 << 20
-"""From this size on, and with so few entries, a dictionary is made anew to be smaller."""
+"""A sparse dictionary is rebuilt once it is this much larger than its entries justify."""
 SPARSE_ENTRY_BYTES: Final = 400
-"""What an entry takes of a dictionary that has several times as much room as it needs."""
+"""Bytes per entry in a dictionary that has several times the capacity that it needs."""
 
 _mod_revision = attrgetter("mod_revision")
 
@@ -52,7 +52,7 @@ class Space:
         self.digests: dict[bytes, int] = {}
 
     def give_room_back(self) -> None:
-        """Make dictionaries smaller that most entries have left; by themselves they stay large."""
+        """Shrink dictionaries that have lost most entries; they do not shrink by themselves."""
         tables: tuple[dict[bytes, Any], ...] = (self.live, self.history, self.subs)
         for table in tables:
             if table.__sizeof__() > SPARSE_BYTES + SPARSE_ENTRY_BYTES * len(table):
@@ -79,7 +79,7 @@ class Space:
         return self.keys.count(lower, upper)
 
     def count_all(self, lower: bytes, upper: bytes | None) -> int:
-        """As `count`, with the keys that are gone but remembered."""
+        """Like `count`, including deleted keys that still have history."""
         return self.count(lower, upper) + self.ghosts.count(lower, upper)
 
     def first(self, lower: bytes, upper: bytes | None, count: int) -> list[KeyValue]:
@@ -97,7 +97,7 @@ class Space:
     def live_chunks(self, lower: bytes, upper: bytes | None, size: int) -> Iterator[list[bytes]]:
         """The live keys of a range in order, in lists of at most ``size``; none is empty.
 
-        Keys may come and go between two lists: each key that stays is seen once.
+        The space may change between lists: each key that stays is seen once.
         """
         exclude = False
         while True:
@@ -109,16 +109,17 @@ class Space:
             lower, exclude = names[-1], True
 
     def all_chunks(self, lower: bytes, upper: bytes | None, size: int) -> Iterator[list[bytes]]:
-        """As `live_chunks`, with the keys that are gone but remembered."""
+        """Like `live_chunks`, including deleted keys that still have history."""
         return merged_chunks(self.keys, self.ghosts, lower, upper, size)
 
 
 def merged_chunks(
     keys: OrderedKeys, others: OrderedKeys, lower: bytes, upper: bytes | None, size: int
 ) -> Iterator[list[bytes]]:
-    """The keys of a range that are in one set or the other, in order, as `Space.live_chunks`.
+    """Like `Space.live_chunks`, for the union of two sets of keys.
 
-    What is added behind the last of them is left out, so that writers keep nobody reading.
+    Keys added after the initially last one are left out, so that writers cannot prolong a read for
+    ever.
     """
     last_keys = [key for part in (keys, others) for key in part.last(lower, upper, 1)]
     if not last_keys:
@@ -128,8 +129,8 @@ def merged_chunks(
     while True:
         names = keys.first(lower, upper, size, exclude)
         added = others.first(lower, upper, size, exclude) if others else []
-        # A set that filled its portion may have more keys just behind its last one, so
-        # the order is known only up to there.
+        # A set that filled its chunk may have more keys right after its last one, so the merged
+        # order is known only up to there.
         ends = [part[-1] for part in (names, added) if len(part) == size]
         if added:
             names = sorted({*names, *added})

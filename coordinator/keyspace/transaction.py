@@ -1,12 +1,11 @@
-"""The write view of one log entry.
+"""The transaction in which one log entry changes the keyspace.
 
-Pure. A transaction changes the live state directly and keeps what it needs to take everything
-back. It reads its own writes; everybody else goes on reading the published state, for which the
-`Keyspace` looks at what the transaction replaced. An entry yields at most one revision, and only
-if it changed a key.
+Pure. A transaction changes the live state in place, and keeps what it needs to roll back. It reads
+its own writes. Other readers still see the published state, which `Keyspace` reconstructs from the
+records that the transaction replaced. An entry yields at most one revision, and only if it changed
+a key.
 
-After an error, call `Transaction.rollback`: what the entry had done until then is undone, leases
-included.
+After an error, call `Transaction.rollback` to undo all changes so far, leases included.
 """
 
 from __future__ import annotations
@@ -60,18 +59,18 @@ class Transaction:
 
     Attributes:
         events: The changes so far, in order; the commit keeps this very list.
-        published: The revision that everybody else sees.
+        published: The revision that other readers see.
         revision: The revision this entry will have if it changes a key.
-        pending: Ranges of the past that were executed and need values from the database.
-        reads_history: Whether a range of the past was executed, the same on every member.
+        pending: Historical ranges that were executed and need values from the database.
+        reads_history: Whether a historical range was executed; the same on every member.
     """
 
     __slots__ = (
-        "_aged",
-        "_booked",
+        "_history_bytes",
+        "_prepared",
         "_digest",
         "_digests",
-        "_grown",
+        "_added_bytes",
         "_lease_changes",
         "_leases",
         "_replaced",
@@ -92,13 +91,13 @@ class Transaction:
         self._leases = keyspace.leases
         self.events: Events = []
         self._undo_leases: list[LeaseUndo] = []
-        self._grown = 0
-        self._aged = 0
+        self._added_bytes = 0
+        self._history_bytes = 0
         self._digest = 0
         self._digests: list[int] = []
         self._lease_changes: dict[int, bytes | None] | None = None
         self._replaced: Replaced | None = None
-        self._booked: tuple[list[Row], bytearray] | None = None
+        self._prepared: tuple[list[Row], bytearray] | None = None
         self.clock_ms = clock_ms
         self.published = keyspace.revision
         self.revision = keyspace.revision + 1
@@ -114,7 +113,7 @@ class Transaction:
 
     @property
     def header_revision(self) -> int:
-        """The revision that an answer given now states."""
+        """The revision to put in the header of an answer given now."""
         return self.revision if self.events else self.published
 
     def get(self, space: int, key: bytes) -> KeyValue | None:
@@ -126,7 +125,7 @@ class Transaction:
         return self._leases.by_id.get(lease_id)
 
     def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
-        """The live records of a range in portions."""
+        """The live records of a range, in chunks; keys may be changed between chunks."""
         store = self._stores[space]
         if not range_end:
             record = store.live.get(key)
@@ -164,7 +163,7 @@ class Transaction:
     # -- keys ------------------------------------------------------------------------------
 
     def put(self, space: int, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
-        """Write a key. Without a lease, the key is taken off the lease it had.
+        """Write a key. Without a lease, the key is detached from the lease that it had.
 
         Raises:
             LeaseNotFound: The lease does not exist.
@@ -191,7 +190,7 @@ class Transaction:
         else:
             new = KeyValue(key, old.create_revision, revision, old.version + 1, lease, value)
             digest = row_digest(new)
-            self._aged += self.keyspace.supersede(store, old, revision)
+            self._history_bytes += self.keyspace.supersede(store, old, revision)
             before = digests.get(key)
             if before is None:
                 before = row_digest(old)
@@ -205,13 +204,13 @@ class Transaction:
         digests[key] = digest
         if sub:
             store.subs[key] = sub
-        self._grown += len(key) + len(value) + OVERHEAD_BYTES
+        self._added_bytes += len(key) + len(value) + OVERHEAD_BYTES
         events.append((space, Event(_PUT, new, old)))
         self._digests.append(digest)
         return new
 
     def delete(self, space: int, key: bytes) -> KeyValue | None:
-        """Delete a key; the record it had, or None if there was none."""
+        """Delete a key and return its record; None if there was none."""
         store = self._stores[space]
         old = store.live.get(key)
         if old is not None:
@@ -221,16 +220,16 @@ class Transaction:
     def delete_range_steps(
         self, space: int, key: bytes, range_end: bytes, deleted: list[KeyValue] | None = None
     ) -> Steps[int]:
-        """Delete a range of keys, in order and in slices; how many there were.
+        """Delete a range of keys, in order and in slices.
 
         Args:
             space: The space.
             key: The first key.
             range_end: As in `Range`; must not be empty.
-            deleted: Takes the records that were deleted, if given.
+            deleted: If given, the deleted records are appended to it.
 
         Yields:
-            Nothing, between portions of keys.
+            Nothing, between chunks of keys.
 
         Returns:
             How many keys were deleted.
@@ -246,7 +245,7 @@ class Transaction:
         return count
 
     def _remove_all(self, store: Space, keys: list[bytes]) -> list[KeyValue]:
-        """Delete keys that are there, in order; the records they had."""
+        """Delete existing keys, given in order; return their records."""
         removal = remove_keys(self.keyspace, store, keys, self.revision, len(self.events))
         if removal is None:
             records = list(map(store.live.__getitem__, keys))
@@ -256,8 +255,8 @@ class Transaction:
         self.events += removal.events
         self._digests += removal.digests
         self._digest -= sum(removal.digests) * DIGEST_WEIGHTS[store.number]
-        self._grown += removal.tombstone_bytes
-        self._aged += removal.tombstone_bytes + removal.freed_bytes
+        self._added_bytes += removal.tombstone_bytes
+        self._history_bytes += removal.tombstone_bytes + removal.freed_bytes
         return removal.records
 
     def _remove(self, store: Space, old: KeyValue) -> None:
@@ -265,7 +264,7 @@ class Transaction:
         space = store.number
         sub = len(self.events)
         revision = self.revision
-        self._aged += self.keyspace.supersede(store, old, revision)
+        self._history_bytes += self.keyspace.supersede(store, old, revision)
         size = len(key) + OVERHEAD_BYTES
         tombstone = Version(key, space, revision, sub, 0, 0, 0, size, revision + 1)
         self.keyspace.late.append(tombstone)
@@ -278,8 +277,8 @@ class Transaction:
         digest = store.digests.pop(key, None) or row_digest(old)
         self._digest -= digest * DIGEST_WEIGHTS[space]
         self._digests.append(digest)
-        self._grown += size
-        self._aged += size
+        self._added_bytes += size
+        self._history_bytes += size
         gone = KeyValue(key, 0, revision)
         self.events.append((space, Event(_DELETE, gone, old)))
 
@@ -288,7 +287,7 @@ class Transaction:
     def execute(self, op: Op) -> OpResult:
         """Execute an operation on the user keys, with etcd's semantics.
 
-        The operation must have passed `check.check`; its guard is not looked at.
+        The operation must have passed `check.check`; its guard is not checked here.
 
         Raises:
             InvalidRequest: A key that must exist does not.
@@ -319,7 +318,7 @@ class Transaction:
             kind: Plain or session.
             data: Opaque bytes kept with it.
             ttl_ms_min: A shorter TTL is raised to this one.
-            owner: The user whose it is; empty for nobody's.
+            owner: The user that it belongs to; empty for none.
 
         Returns:
             The lease.
@@ -367,30 +366,30 @@ class Transaction:
     # -- the end ---------------------------------------------------------------------------
 
     def booking_steps(self) -> Steps[None]:
-        """Make ready what is kept of many changes; called again, go on with those since then.
+        """Prepare the rows and digests of the changes in slices; a later call continues.
 
         Yields:
-            Nothing, between portions of changes.
+            Nothing, between chunks of changes.
         """
-        if self._booked is None:
-            self._booked = [], bytearray()
-        rows, digests = self._booked
+        if self._prepared is None:
+            self._prepared = [], bytearray()
+        rows, digests = self._prepared
         events = self.events
         while (start := len(rows)) < len(events):
             end = start + CHUNK_KEYS
             rows += rows_of(events[start:end], start)
-            portion = self._digests[start:end]
-            digests += pack(f">{len(portion)}Q", *portion)
+            chunk = self._digests[start:end]
+            digests += pack(f">{len(chunk)}Q", *chunk)
             yield
 
     def booked(self) -> tuple[list[Row], bytes]:
-        """The rows of all changes for the state database, and their digests as members chain them.
+        """Return the rows of all changes for the state database, and their digests for the chain.
 
-        What `booking_steps` has not made ready yet is done at once.
+        Whatever `booking_steps` has not prepared yet is done at once.
         """
         drain(self.booking_steps())
-        assert self._booked is not None
-        rows, digests = self._booked
+        assert self._prepared is not None
+        rows, digests = self._prepared
         return rows, bytes(digests)
 
     def commit(self) -> Commit:
@@ -399,20 +398,25 @@ class Transaction:
         assert keyspace.open is self, "a transaction ends once"
         keyspace.open = None
         leases = () if self._lease_changes is None else tuple(self._lease_changes.items())
-        revision, events, grown, aged = self.revision, self.events, self._grown, self._aged
+        revision, events, added_bytes, history_bytes = (
+            self.revision,
+            self.events,
+            self._added_bytes,
+            self._history_bytes,
+        )
         if not events:
             return Commit(self.published, events, leases)
         keyspace.revision = revision
-        keyspace.bytes_used += grown
-        keyspace.written_bytes += grown
-        keyspace.history_bytes += aged
+        keyspace.bytes_used += added_bytes
+        keyspace.written_bytes += added_bytes
+        keyspace.history_bytes += history_bytes
         keyspace.digest = (keyspace.digest + self._digest) & DIGEST_MASK
-        keyspace.log.append(revision, events, grown + aged)
+        keyspace.log.append(revision, events, added_bytes + history_bytes)
         keyspace.times.note(self.clock_ms, revision)
         return Commit(revision, events, leases, self._digests)
 
     def rollback(self) -> None:
-        """Take everything back. The transaction must not be used after it."""
+        """Undo all changes. The transaction must not be used after it."""
         assert self.keyspace.open is self, "a transaction ends once"
         roll_back(self.keyspace, self.events, self._undo_leases, self.revision)
         self.keyspace.open = None

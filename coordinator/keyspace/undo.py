@@ -1,7 +1,7 @@
 """Rolls a transaction back, and reads the published state while one is open.
 
-Pure. Every change of a key leaves an event, which tells what the key had before; every change of
-a lease leaves a call that undoes it.
+Pure. Every change of a key leaves an event with the key's previous record; every change of a lease
+leaves a callback that undoes it.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Replaced:
 
 
 def roll_back(keyspace: Keyspace, events: Events, leases: list[LeaseUndo], revision: int) -> None:
-    """Take back everything the transaction of ``revision`` did, last change first."""
+    """Undo everything that the transaction of ``revision`` did, last change first."""
     for count in range(len(events), -1, -1):
         while leases and leases[-1][0] == count:
             leases.pop()[1]()
@@ -78,7 +78,7 @@ def _restore(keyspace: Keyspace, store: Space, event: Event, revision: int) -> N
 
 
 def _forget_newest(keyspace: Keyspace, store: Space, key: bytes, revision: int) -> Version:
-    """Take back the newest version of a key's history, which the transaction put there."""
+    """Pop the newest version from a key's history, where the transaction put it."""
     versions = store.history[key]
     version = versions.pop()
     if not versions:

@@ -3,12 +3,12 @@
 Pure. Contract with its owner:
 
 1. Call `publish` once for every revision, in order, right after it was committed.
-2. Call `catch_up` while `is_lagging`, between other work. It feeds watchers that lag, from the
-   tail of history, and returns what must be read from the state database.
+2. Call `catch_up` while `is_lagging`, between other work. It feeds lagging watchers from the tail
+   of history, and returns what must be read from the state database.
 3. Answer each `Fetch` with `feed`, or `abandon` it if reading failed.
 4. Call `compacted` after a compaction, and `reset` after a snapshot replaced the keyspace.
-5. Call `begin_turn` when others have had their turn: of very many who watch the same, only some
-   are told at once, and the others by `catch_up`.
+5. Call `begin_turn` after yielding to other work. Deliveries per turn are limited: of very many
+   watchers of one span, only some get an event at once, and the rest get it from `catch_up`.
 
 Invariants: a synced watcher has been offered everything up to `revision`; any other one has been
 offered everything below its ``next_revision``, and nothing from there on. A watcher that cannot
@@ -59,13 +59,14 @@ FETCH_REVISIONS_MAX: Final = 1000
 """How many revisions are read from the state database at a time."""
 
 DELIVERIES_MAX: Final = 250
-"""Deliveries to clients in one turn: who is left catches up between other work."""
+"""Limit on deliveries to clients per turn; the remaining watchers catch up between other work."""
 FEW: Final = 5
-"""So many who watch the same are told in a turn in which a crowd was told, too."""
+"""A span with at most this many sink groups has the higher limit `DELIVERIES_TO_FEW`, so that a
+crowd on another span does not delay it."""
 DELIVERIES_TO_FEW: Final = 1000
-"""Unless there were this many deliveries in it."""
+"""Limit on deliveries per turn for such spans."""
 DELIVERY_EVENTS: Final = 20
-"""As how many events a delivery counts while watchers catch up."""
+"""Cost of one delivery in the budget of `WatchHub.catch_up`, in events."""
 
 LOCAL_STREAM: Final = 0
 """The id of the only stream of a `LocalSink`."""
@@ -80,10 +81,11 @@ class WatchHub:
 
     Attributes:
         revision: The last revision that was published here.
-        latest: As `revision`, or the next one while that is published: new watches start after it.
+        latest: Like `revision`, or the next revision while that is being published. New watches
+            start after it.
         compact_revision: Watches cannot start below it.
-        derive: Makes, of the changes of a revision, those of keys that are not stored, for the
-            watches of the space `DERIVED`.
+        derive: Returns, for the events of a revision, the events of derived keys, which are not
+            stored. For watches of the space `DERIVED`.
     """
 
     def __init__(self, log: RevisionLog, compact_revision: int = 0) -> None:
@@ -96,24 +98,24 @@ class WatchHub:
         self._groups: dict[Span, SpanGroup] = {}
         self._sinks: dict[EventSink, dict[int, Watcher]] = {}
         self._waiting: dict[int, dict[Watcher, None]] = {}
-        """Those whose start lies in the future, by their start."""
+        """Watchers that start at a future revision, by that revision."""
         self._feeder = Feeder()
         self._fetch: Fetch | None = None
         self._deliveries = 0
-        """How many there were in this turn."""
+        """Number of deliveries in this turn."""
         self.derive: Callable[[Events], list[Event]] = lambda events: []
         self._deriving = 0
-        """How many watches there are of the space `DERIVED`."""
+        """Number of watches of the space `DERIVED`."""
 
     # -- publishing ------------------------------------------------------------------------
 
     def begin_turn(self) -> None:
-        """Note that others have had their turn since the last delivery."""
+        """Reset the count of deliveries, after other work has had its turn."""
         self._deliveries = 0
 
     @property
     def has_told_many(self) -> bool:
-        """Whether others should have their turn before anybody else is told of something."""
+        """Whether this turn's deliveries are used up, so that other work should run first."""
         return self._deliveries >= DELIVERIES_MAX
 
     def publish(self, revision: int, events: Events) -> None:
@@ -129,14 +131,14 @@ class WatchHub:
             self._wake(self._waiting.pop(revision + 1, ()))
 
     def publish_run(self, first: int, changes: Sequence[Events]) -> None:
-        """Deliver revisions that follow each other: a watcher gets one item for all.
+        """Deliver consecutive revisions; each watcher gets one item for all of them.
 
         Args:
             first: The next revision.
             changes: The events of each revision.
         """
         assert first == self.revision + 1, "every revision is published once, in order"
-        if self._waiting or self._deriving:  # Somebody may begin in the middle, or want more.
+        if self._waiting or self._deriving:  # A watch may start mid-run, or need derived keys.
             for revision, events in enumerate(changes, first):
                 self.publish(revision, events)
             return
@@ -145,7 +147,7 @@ class WatchHub:
             self._deliver_all([event for events in changes for event in events])
 
     def _deliver_all(self, events: Events) -> None:
-        """Deliver events to whoever watches them."""
+        """Deliver events to the synced watchers that match them."""
         hits: dict[SpanGroup, list[int]] = {}
         match = self._matcher.match
         for number, (space, event) in enumerate(events):
@@ -157,14 +159,15 @@ class WatchHub:
     def publish_steps(self, revision: int, events: Events) -> Steps[None]:
         """Deliver a revision to the synced watchers, all events a watcher sees in one item.
 
-        Watchers come and go between slices as if the revision was published already.
+        Watches that are opened or cancelled between slices behave as if the revision were published
+        already.
 
         Args:
             revision: The next revision.
             events: All its events.
 
         Yields:
-            Nothing, between portions of events.
+            Nothing, between chunks of events.
         """
         assert revision == self.revision + 1, "every revision is published once, in order"
         events = self._with_derived(events)
@@ -185,14 +188,14 @@ class WatchHub:
         self._wake(self._waiting.pop(revision + 1, ()))
 
     def _with_derived(self, events: Events) -> Events:
-        """Add what the watches of the space `DERIVED` see of the changes of a revision."""
+        """Append a revision's events for the space `DERIVED`, if anybody watches it."""
         if not self._deriving:
             return events
         seen = [event for space, event in events if space == USER] + self.derive(events)
         return [*events, *((DERIVED, event) for event in seen)]
 
-    def _held(self, revision: int) -> Events | None:
-        """Give the changes of a revision as far as they are in memory."""
+    def _tail_events(self, revision: int) -> Events | None:
+        """Return the events of a revision, derived ones included; None if it is not in memory."""
         events = self._log.events(revision)
         return None if events is None else self._with_derived(events)
 
@@ -210,7 +213,7 @@ class WatchHub:
         self, group: SpanGroup, numbers: tuple[int, ...], events: Events, batches: _Batches
     ) -> None:
         revision = self.revision
-        most = DELIVERIES_MAX if len(group.sink_groups) > FEW else DELIVERIES_TO_FEW
+        deliveries_max = DELIVERIES_MAX if len(group.sink_groups) > FEW else DELIVERIES_TO_FEW
         for sink_group in tuple(group.sink_groups.values()):
             # Groups that hit the same events share what is encoded.
             place = (sink_group.variant, numbers)
@@ -230,8 +233,8 @@ class WatchHub:
             is_too_much = (
                 first < revision and sink_group.spent + len(item.events) > sink_group.ends_at
             )
-            # What the server itself watches is told at once: there is little of it.
-            is_late = self._deliveries >= most and type(sink_group.sink) is not LocalSink
+            # The server's own watches are exempt from the limit: there are few of them.
+            is_late = self._deliveries >= deliveries_max and type(sink_group.sink) is not LocalSink
             if is_too_much or sink_group.sink.is_full or is_late:
                 for watcher in tuple(sink_group.watchers.values()):
                     self._fall_behind(watcher, first)
@@ -255,7 +258,8 @@ class WatchHub:
     ) -> Watcher:
         """Open a watch.
 
-        If its start is compacted, it is told so at once, and the watcher returned is gone.
+        If its start revision is compacted, it gets the error at once, and the returned watcher has
+        already ended.
 
         Args:
             sink: Where it delivers to.
@@ -280,7 +284,7 @@ class WatchHub:
         streams[stream] = watcher
         self._deriving += op.space == DERIVED
         if start < self.compact_revision:
-            self._lose(watcher)
+            self._end_compacted(watcher)
         else:
             self._settle(watcher)
         return watcher
@@ -291,12 +295,12 @@ class WatchHub:
         on_events: Callable[[int, list[Event]], None],
         on_lost: Callable[[int], None] | None = None,
     ) -> Watcher:
-        """Open a watch whose events go to a function of the server; see `watch`.
+        """Open a watch that delivers to a callback inside the server; see `watch`.
 
         Args:
             op: What to watch.
-            on_events: Takes the last revision and the events of one or more whole revisions.
-            on_lost: Takes the compact revision, if history that was not delivered is gone.
+            on_events: Called with the last revision and the events of one or more whole revisions.
+            on_lost: Called with the compact revision, if undelivered history was compacted.
 
         Returns:
             The watcher; end it with ``cancel(watcher.sink, watcher.stream)``.
@@ -304,7 +308,7 @@ class WatchHub:
         return self.watch(LocalSink(on_events, on_lost), LOCAL_STREAM, op)
 
     def cancel(self, sink: EventSink, stream: int) -> bool:
-        """End a watch, without an item about it; whether there was one."""
+        """End a watch without notifying it; return whether it existed."""
         watcher = self._find(sink, stream)
         if watcher is None:
             return False
@@ -317,7 +321,7 @@ class WatchHub:
             self._forget(watcher)
 
     def credit(self, sink: EventSink, stream: int, amount: int) -> None:
-        """Let a watch get that many more events, if it is there and has a limit."""
+        """Add to a watch's credit, if the watch exists and has a limit."""
         watcher = self._find(sink, stream)
         if watcher is None or watcher.credit is None:
             return
@@ -332,7 +336,7 @@ class WatchHub:
         return self._sinks.get(sink, {}).get(stream)
 
     def _settle(self, watcher: Watcher) -> None:
-        """Put a watcher into the set of its state."""
+        """Decide a watcher's state, and add it to the matching collection."""
         if watcher.next_revision > self.latest + 1:
             watcher.state = WatcherState.WAITING
             self._waiting.setdefault(watcher.next_revision, {})[watcher] = None
@@ -369,7 +373,7 @@ class WatchHub:
             self._matcher.remove(group.span)
 
     def _fall_behind(self, watcher: Watcher, next_revision: int) -> None:
-        """Take a watcher off the synced ones, because it cannot take what is published."""
+        """Move a synced watcher to the lagging ones, because it cannot take an item now."""
         self._leave(watcher)
         watcher.next_revision = next_revision
         if not watcher.has_credit:
@@ -396,8 +400,8 @@ class WatchHub:
         if not streams:
             del self._sinks[watcher.sink]
 
-    def _lose(self, watcher: Watcher) -> None:
-        """End a watch because the history it still needs is gone, and say so."""
+    def _end_compacted(self, watcher: Watcher) -> None:
+        """End a watch whose next revision is compacted, and send it the error."""
         self._forget(watcher)
         error = refusals.compacted(self.compact_revision)
         item = WatchCancelled(error.code, error.message, self.compact_revision)
@@ -412,17 +416,17 @@ class WatchHub:
 
     @property
     def has_lagging(self) -> bool:
-        """As `is_lagging`, but for watchers whose sink was full: it costs nothing beside them."""
+        """Like `is_lagging`, but cheaper: it ignores watchers whose sink was full."""
         feeder = self._feeder
         if self._is_publishing:
             return False
         return bool(feeder.deep and self._fetch is None) or feeder.has_ready
 
     def catch_up(self, budget: int) -> list[Fetch]:
-        """Feed watchers that lag from the tail of history.
+        """Feed lagging watchers from the tail of history.
 
         Args:
-            budget: About how many events may be looked at; a delivery counts as several.
+            budget: Approximate limit on the events examined; a delivery counts as several.
 
         Returns:
             What must be read from the state database before others can be fed.
@@ -432,11 +436,11 @@ class WatchHub:
         feeder = self._feeder
         feeder.wake_sinks()
         while budget > 0 and (watchers := feeder.take(self._log.first)):
-            budget -= feeder.feed(watchers, self._held, self.revision, budget)
+            budget -= feeder.feed(watchers, self._tail_events, self.revision, budget)
             budget -= DELIVERY_EVENTS * len(watchers)
             self._deliveries += len(watchers)
             self._settle_fed(watchers)
-        self._lose_compacted()
+        self._end_all_compacted()
         if self._fetch is not None or not feeder.deep:
             return []
         first = min(watcher.next_revision for watcher in feeder.deep)
@@ -454,7 +458,8 @@ class WatchHub:
             fetch: What `catch_up` returned; one that is out of date is ignored.
             revisions: Every revision from ``fetch.first`` to ``last``, in order; those up to the
                 compact revision may be absent.
-            last: Where they end, if that is before ``fetch.last``: the rest is asked for anew.
+            last: The last revision included, if that is before ``fetch.last``; the rest is fetched
+                again.
 
         Raises:
             Internal: A revision is absent: nothing was fed.
@@ -472,13 +477,13 @@ class WatchHub:
         for revision in range(first, last + 1):
             if revision not in events_by_revision:
                 raise refusals.damaged(f"revision {revision} of the history is missing")
-        self._lose_compacted()
+        self._end_all_compacted()
         watchers = self._feeder.take_deep(fetch.first, last, fetch.prev_kv)
         self._feeder.feed(watchers, events_by_revision.get, last, None)
         self._settle_fed(watchers)
 
     def abandon(self, fetch: Fetch) -> None:
-        """Give a fetch up; `catch_up` asks again."""
+        """Give up a fetch; `catch_up` will request it again."""
         if fetch is self._fetch:
             self._fetch = None
 
@@ -496,16 +501,16 @@ class WatchHub:
         """Note a compaction. Watches that need compacted revisions end when they catch up."""
         self.compact_revision = revision
 
-    def _lose_compacted(self) -> None:
-        # What is still in the tail is delivered although it is compacted: only those who need
-        # the state database can have lost anything.
+    def _end_all_compacted(self) -> None:
+        # Revisions still in the tail are delivered even if compacted, so only watchers that need
+        # the state database can have lost events.
         for watcher in tuple(self._feeder.deep):
-            # Whoever is told may end or open others.
+            # A delivery may end or open other watches.
             if watcher.next_revision < self.compact_revision and watcher in self._feeder.deep:
-                self._lose(watcher)
+                self._end_compacted(watcher)
 
     def reset(self, log: RevisionLog, compact_revision: int) -> None:
-        """Go over to a keyspace that replaced this one, at the same or a later revision.
+        """Switch to a keyspace that replaced this one, at the same or a later revision.
 
         Every watcher keeps its position, and catches up from there.
 
@@ -526,10 +531,10 @@ class WatchHub:
             if start <= log.last + 1:
                 self._wake(self._waiting.pop(start))
 
-    # -- progress, and what there is -------------------------------------------------------
+    # -- progress and lag ------------------------------------------------------------------
 
     def request_progress(self, sink: EventSink, stream: int) -> int:
-        """Tell a watch up to where it has got everything; returns that revision."""
+        """Send a watch the revision up to which it is complete; return that revision."""
         watcher = self._find(sink, stream)
         if watcher is None:
             return 0
@@ -540,18 +545,18 @@ class WatchHub:
         return revision
 
     def progress_steps(self) -> Steps[None]:
-        """Tell those that asked for it, are synced and got nothing since the last time.
+        """Notify the synced watchers that want progress and got no event since the last call.
 
         Yields:
-            Nothing, between portions of the watchers; they may come and go meanwhile.
+            Nothing, between chunks of watchers; watches may be opened and cancelled meanwhile.
         """
-        revision, batch, looked_at = self.revision, _progress(self.revision), 0
+        revision, batch, examined = self.revision, _progress(self.revision), 0
         for sink in tuple(self._sinks):
             if revision != self.revision:
                 revision, batch = self.revision, _progress(self.revision)
             due = []
             for watcher in self._sinks.get(sink, {}).values():
-                looked_at += 1
+                examined += 1
                 sink_group = watcher.sink_group
                 if not watcher.wants_progress or sink_group is None:
                     continue
@@ -560,17 +565,17 @@ class WatchHub:
                 watcher.noticed = revision
             if due:
                 sink.deliver(due, revision, batch)
-            if looked_at >= CHUNK_KEYS:
-                looked_at = 0
+            if examined >= CHUNK_KEYS:
+                examined = 0
                 yield
 
     def lags(self) -> list[Lag]:
-        """Where every watcher that is not synced stands."""
+        """The lag of every watcher that is not synced."""
         lags = (self.lag_of(watcher.sink, watcher.stream) for watcher in self._all())
         return [lag for lag in lags if lag is not None]
 
     def lag_of(self, sink: EventSink, stream: int) -> Lag | None:
-        """Where a watcher stands that is not synced; None if it is, or there is none."""
+        """A watcher's lag; None if it is synced, or does not exist."""
         watcher = self._find(sink, stream)
         if watcher is None or watcher.state is WatcherState.SYNCED:
             return None

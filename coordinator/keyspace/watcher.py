@@ -1,8 +1,8 @@
 """A watcher, its filter and its state, and the groups of watchers that share deliveries.
 
-Pure. Watchers of one sink that ask for the same span in the same way form a `SinkGroup` of the
-span's `SpanGroup`: they get one delivery with all their ids. Their credit is counted together: the
-group counts what it has spent, and each watcher knows the count at which its credit ends.
+Pure. Watchers of one sink with the same span and filter form a `SinkGroup` within the span's
+`SpanGroup`: they get one delivery with all their ids. Their credit is counted together: the group
+counts the events delivered, and each watcher knows the count at which its credit ends.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class EncodedBatch:
             encode: Encodes the item, called once for each name.
 
         Returns:
-            What ``encode`` made.
+            The bytes from ``encode``.
         """
         done = self._encoded.get(codec)
         if done is None:
@@ -58,7 +58,7 @@ class EncodedBatch:
 
 
 class EventSink(Protocol):
-    """Where watchers deliver to, such as a connection. Told apart by identity."""
+    """The receiver of watch items, such as a connection. Compared by identity."""
 
     @property
     def is_full(self) -> bool:
@@ -82,7 +82,7 @@ class WatcherState(IntEnum):
     SYNCED = 0
     """It has everything that is published."""
     WAITING = 1
-    """Its start lies in the future."""
+    """It starts at a future revision."""
     READY = 2
     """It lags, and can be fed."""
     BLOCKED = 3
@@ -145,7 +145,7 @@ class Watcher:
 
     @property
     def needs_previous(self) -> bool:
-        """Whether events have to tell what was there before."""
+        """Whether its events need the previous record."""
         return self.variant.prev_kv or self.span.space == DERIVED
 
 
@@ -172,7 +172,7 @@ class SinkGroup:
         return self._ids
 
     def add(self, watcher: Watcher) -> None:
-        """Let a watcher join, with its credit."""
+        """Add a watcher, with its credit."""
         self.watchers[watcher.stream] = watcher
         self._ids = None
         watcher.sink_group = self
@@ -181,7 +181,7 @@ class SinkGroup:
             self.ends_at = min(self.ends_at, watcher.limit_at)
 
     def remove(self, watcher: Watcher) -> None:
-        """Let a watcher leave, with the credit that is left."""
+        """Remove a watcher, which keeps its remaining credit."""
         del self.watchers[watcher.stream]
         self._ids = None
         watcher.sink_group = None
@@ -220,14 +220,14 @@ class Fetch(NamedTuple):
 
 
 class Lag(NamedTuple):
-    """Where one watcher stands."""
+    """How far one watcher is behind."""
 
     stream: int
     span: Span
     state: WatcherState
     next_revision: int
     behind: int
-    """How many published revisions it has not got."""
+    """How many published revisions it has not received."""
     sink: Any = None
 
 

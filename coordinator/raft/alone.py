@@ -1,9 +1,8 @@
-"""What a leader without any other member does in one step: it commits what it has stored.
+"""The fast path of a leader without other members: it commits whatever it has stored.
 
-The general way takes the same entries through a bundle of work for storage, an answer of the
-leader to itself, a commit, and a second bundle. Where nobody else has a say and nothing is under
-way, all of that is known beforehand. Whatever does not fit goes the general way, also half way
-through.
+The general path takes the same entries through a `Ready` for storage, the leader's response to
+itself, a commit, and a second `Ready`. With no other member and nothing in flight, the result is
+known in advance. Any other case falls back to the general path, even halfway through.
 """
 
 from collections.abc import Sequence
@@ -19,7 +18,7 @@ def append(raft: Raft, payloads: Sequence[bytes]) -> list[Entry]:
     """Append commands and hand them out for storage.
 
     Returns:
-        The entries, or none if it takes the general way to append them.
+        The entries; empty if they must be appended by the general path.
     """
     log = raft.log
     last, term = log.last_index, raft.term
@@ -43,8 +42,8 @@ def commit(raft: Raft, entries: list[Entry]) -> bool:
     """Commit entries of `append` that are durable, and hand them out to be applied.
 
     Returns:
-        Whether that is done. If not, the leader has noted that they are durable, and goes on in the
-        general way.
+        Whether they were committed. If not, the leader has noted that they are durable, and
+        continues on the general path.
     """
     log = raft.log
     unstable = log.unstable

@@ -17,28 +17,28 @@ def on_proposal(raft: Raft, _message: Message) -> None:
 
 
 def on_append(raft: Raft, message: Message) -> None:
-    """Give way: someone leads in this term."""
+    """Become a follower, because this term has a leader, and handle its entries."""
     raft.become_follower(message.term, message.from_)
     follower.handle_append(raft, message)
 
 
 def on_heartbeat(raft: Raft, message: Message) -> None:
-    """Give way: someone leads in this term."""
+    """Become a follower, because this term has a leader, and handle its heartbeat."""
     raft.become_follower(message.term, message.from_)
     follower.handle_heartbeat(raft, message)
 
 
 def on_snapshot(raft: Raft, message: Message) -> None:
-    """Give way: someone leads in this term."""
+    """Become a follower, because this term has a leader, and handle its snapshot."""
     raft.become_follower(message.term, message.from_)
     follower.handle_snapshot(raft, message)
 
 
 def on_vote_response(raft: Raft, message: Message) -> None:
-    """Count an answer, and draw the consequence if the election is decided.
+    """Count a vote, and act on the result if the election is decided.
 
-    Only answers to the present question arrive here: a candidate ignores those to its own earlier
-    pre-vote, which may still be on their way in the same term.
+    Only responses of the current phase arrive here: a candidate ignores late responses to its own
+    pre-vote, which may still be in flight in the same term.
     """
     raft.tracker.record_vote(message.from_, not message.reject)
     granted, refused, result = raft.tracker.tally_votes()
@@ -50,5 +50,5 @@ def on_vote_response(raft: Raft, message: Message) -> None:
             raft.become_leader()
             broadcast_append(raft)
     elif result == VoteResult.LOST:
-        # In one's own term: a granted pre-vote carries one that nobody has entered yet.
+        # Keep our own term: a granted pre-vote carries a term that nobody has entered yet.
         raft.become_follower(raft.term, NO_ONE)

@@ -49,7 +49,9 @@ class _Draft:
         self.outgoing = list(config.outgoing)
         self.learners = list(config.learners)
         self.learners_next = list(config.learners_next)
-        self.progress = {member: its.copy() for member, its in membership.progress.items()}
+        self.progress = {
+            member: progress.copy() for member, progress in membership.progress.items()
+        }
 
     def apply(self, changes: Iterable[ConfChangeSingle]) -> None:
         """Make the changes one after the other.
@@ -70,29 +72,29 @@ class _Draft:
             raise ConfChangeRefused("removed all voters")
 
     def _make_voter(self, member: int) -> None:
-        its = self.progress.get(member)
-        if its is None:
+        progress = self.progress.get(member)
+        if progress is None:
             self._add(member, is_learner=False)
             return
-        its.is_learner = False
+        progress.is_learner = False
         _discard(self.learners, member)
         _discard(self.learners_next, member)
         _include(self.incoming, member)
 
     def _make_learner(self, member: int) -> None:
-        its = self.progress.get(member)
-        if its is None:
+        progress = self.progress.get(member)
+        if progress is None:
             self._add(member, is_learner=True)
             return
-        if its.is_learner:
+        if progress.is_learner:
             return
         self._remove(member)
-        self.progress[member] = its
+        self.progress[member] = progress
         # The outgoing half still counts on its vote: it becomes a learner on leaving.
         if member in self.outgoing:
             _include(self.learners_next, member)
         else:
-            its.is_learner = True
+            progress.is_learner = True
             _include(self.learners, member)
 
     def _remove(self, member: int) -> None:

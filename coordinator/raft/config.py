@@ -1,4 +1,4 @@
-"""What the core is told when it is built. Time is counted in ticks, space in bytes."""
+"""The configuration of the consensus core. Time is counted in ticks, space in bytes."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -32,22 +32,22 @@ class Rng(Protocol):
 
 
 class Logger(Protocol):
-    """Where the core tells its story; `logging.Logger` fits. Messages have %-style arguments."""
+    """The core's logger; `logging.Logger` fits. Messages have %-style arguments."""
 
     def debug(self, message: str, /, *args: object) -> None:
-        """Tell about flow control."""
+        """Log flow control."""
         ...
 
     def info(self, message: str, /, *args: object) -> None:
-        """Tell about elections, configurations and snapshots."""
+        """Log elections, configurations and snapshots."""
         ...
 
     def warning(self, message: str, /, *args: object) -> None:
-        """Tell about something refused."""
+        """Log something that was refused."""
         ...
 
     def error(self, message: str, /, *args: object) -> None:
-        """Tell about a caller's mistake."""
+        """Log a caller's mistake."""
         ...
 
 
@@ -102,7 +102,7 @@ class RaftConfig:
     """Bytes of payload in the uncommitted tail of a leader's log, beyond which proposals are
     dropped. A tail that is empty takes a proposal of any size. 0 for no limit."""
     max_inflight_msgs: int = 256
-    """MSG_APPs on their way to one follower; beyond it the leader waits for answers."""
+    """Limit on MSG_APPs in flight to one follower; beyond it the leader waits for responses."""
     max_inflight_bytes: int = 0
     """Bytes of payload on their way to one follower. 0 for no limit, else at least
     `max_size_per_msg`. Bounds the throughput of a link to this many bytes per round trip."""

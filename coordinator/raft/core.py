@@ -1,8 +1,8 @@
-"""The state of one member, its transitions between roles, and the gate every message passes.
+"""The state of one member, its transitions between roles, and `step`, which every message passes.
 
-What a role does with a message stands in the file of that role; `dispatch` puts the handlers into
-one table, by role and message type. Here is what they share: sending, appending, the timers, and
-the rule that a higher term always wins (Raft thesis §3.3).
+Each role's message handlers are in the file of that role; `dispatch` puts them into one table, by
+role and message type. This file has what they share: sending, appending, the timers, and the rule
+that a higher term always wins (Raft thesis §3.3).
 """
 
 from collections.abc import Callable, Sequence
@@ -117,9 +117,9 @@ class Raft:
         self.election_timeout = config.election_tick
         self.randomized_election_timeout = 0
 
-        # What may leave at once, and what has to wait until everything handed out for storage
-        # so far, and everything that will be with it, is durable. Only the latter may be for
-        # this member itself.
+        # `msgs` may be sent at once. `msgs_after_append` must wait until all state handed to
+        # storage so far, or along with them, is durable; only they may be addressed to this member
+        # itself.
         self.msgs: list[Message] = []
         self.msgs_after_append: list[Message] = []
         self.read_states: list[ReadState] = []
@@ -136,20 +136,20 @@ class Raft:
         # Reads that came in before this leader has committed an entry of its term.
         self.pending_reads: list[Message] = []
 
-    # What others may ask.
+    # Queries.
 
     def soft_state(self) -> SoftState:
         """Return role and leader."""
         return SoftState(self.lead, self.state)
 
     def hard_state(self) -> HardState:
-        """Return what must not be forgotten."""
+        """Return the state that must be durable."""
         return HardState(self.term, self.vote, self.log.committed)
 
     def promotable(self) -> bool:
         """Whether this member could lead: it may, it votes, and has no snapshot left to store."""
-        its = self.tracker.progress.get(self.id)
-        if its is None or its.is_learner or self.is_barred:
+        progress = self.tracker.progress.get(self.id)
+        if progress is None or progress.is_learner or self.is_barred:
             return False
         return self.log.unstable.snapshot is None
 
@@ -160,7 +160,7 @@ class Raft:
     # Sending and appending.
 
     def send(self, message: Message) -> None:
-        """Put a message out, now or when what it promises is durable.
+        """Queue a message for sending, now or once what it promises is durable.
 
         The sender is filled in, and so is the term, except where the message brings its own
         (elections) or travels without one (forwarded proposals and reads).
@@ -223,7 +223,7 @@ class Raft:
             self.uncommitted_size = max(self.uncommitted_size - payloads_size(entries), 0)
 
     def maybe_commit(self) -> bool:
-        """Commit what a quorum has, if it is an entry of this term. Returns whether it was news.
+        """Commit what a quorum has, if it is of this term. Returns whether the commit index moved.
 
         Entries of earlier terms are only committed along with one of this term (Raft thesis §3.6.2,
         figure 3.7).
@@ -277,12 +277,12 @@ class Raft:
         self.lead_transferee = NO_ONE
         self.tracker.reset_votes()
         last = self.log.last_index
-        for member, its in self.tracker.progress.items():
+        for member, progress in self.tracker.progress.items():
             self.tracker.progress[member] = FollowerProgress(
                 match=last if member == self.id else 0,
                 next=last + 1,
                 inflights=self.tracker.new_inflights(),
-                is_learner=its.is_learner,
+                is_learner=progress.is_learner,
             )
         self.pending_conf_index = 0
         self.uncommitted_size = 0
@@ -363,10 +363,10 @@ class Raft:
             self.heartbeat_elapsed = 0
             self.step(Message(MessageType.MSG_BEAT, from_=self.id))
 
-    # The gate.
+    # Stepping.
 
     def step(self, message: Message) -> None:
-        """Take in one message.
+        """Handle one message.
 
         Raises:
             ProposalDropped: It was a proposal, and has not been appended.
@@ -376,16 +376,16 @@ class Raft:
         # Term 0: local, or forwarded by someone who did not know the leader's term.
         if term and term != self.term:
             if term > self.term:
-                if not self._meet_higher_term(message):
+                if not self._step_higher_term(message):
                     return
             else:
-                self._meet_lower_term(message)
+                self._step_lower_term(message)
                 return
         handler = self._row[message.type]
         if handler is not None:
             handler(self, message)
 
-    def _meet_higher_term(self, message: Message) -> bool:
+    def _step_higher_term(self, message: Message) -> bool:
         """Move to the message's term, unless it asks for a vote. Returns whether to go on."""
         kind = message.type
         if kind == MessageType.MSG_VOTE or kind == MessageType.MSG_PRE_VOTE:
@@ -403,7 +403,7 @@ class Raft:
                 )
                 return False
             if kind == MessageType.MSG_PRE_VOTE:
-                return True  # a question about the future does not bring it about
+                return True  # a pre-vote does not change the term
         if kind == MessageType.MSG_PRE_VOTE_RESP and not message.reject:
             # The answer carries the term we asked about. We move there when a quorum agrees; a
             # refusal carries the term of a voter that is really ahead.
@@ -411,7 +411,7 @@ class Raft:
         self.become_follower(message.term, message.from_ if IS_FROM_LEADER[kind] else NO_ONE)
         return True
 
-    def _meet_lower_term(self, message: Message) -> None:
+    def _step_lower_term(self, message: Message) -> None:
         kind = message.type
         if kind in (MessageType.MSG_HEARTBEAT, MessageType.MSG_APP) and (
             self.check_quorum or self.config.pre_vote

@@ -1,7 +1,7 @@
-"""The table of all handlers, by role and message type, and the way into it.
+"""The table of all handlers, by role and message type, and the start of a member.
 
-What is not in the table is ignored: a role has no use for it, or it is a late answer to a question
-of an earlier role.
+A message without a handler is ignored: the role has no use for it, or it is a late response to a
+request of an earlier role.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""What a follower does, and a candidate once it has given way (Raft thesis §3.5)."""
+"""What a follower does, and a candidate once it has stepped down (Raft thesis §3.5)."""
 
 from coordinator.raft import membership
 from coordinator.raft.config import ReadOnlyOption
@@ -21,7 +21,7 @@ def on_proposal(raft: Raft, message: Message) -> None:
 
 
 def on_transfer_leader(raft: Raft, message: Message) -> None:
-    """Pass the wish for another leader on to the present one."""
+    """Forward a request for a leadership transfer to the leader."""
     _forward(raft, message)
 
 
@@ -78,13 +78,13 @@ def on_forget_leader(raft: Raft, _message: Message) -> None:
 def on_timeout_now(raft: Raft, _message: Message) -> None:
     """Stand for election because the leader asks for it.
 
-    Nobody is cut off, so no pre-vote is needed.
+    This is no return from a partition, so no pre-vote is needed.
     """
     hup(raft, CampaignType.TRANSFER)
 
 
 def on_read_index_response(raft: Raft, message: Message) -> None:
-    """Hand the answer to a read to whoever asked."""
+    """Pass a read index on to the caller."""
     if len(message.entries) != 1:
         raft.logger.error("%x invalid MSG_READ_INDEX_RESP from %x", raft.id, message.from_)
         return
@@ -92,7 +92,7 @@ def on_read_index_response(raft: Raft, message: Message) -> None:
 
 
 def handle_append(raft: Raft, message: Message) -> None:
-    """Append what fits; otherwise say where it might."""
+    """Append the entries if the logs match; otherwise reject them with a hint where they may."""
     log = raft.log
     if message.index < log.committed:
         # Late: everything up to the commit index agrees by definition.
@@ -100,7 +100,7 @@ def handle_append(raft: Raft, message: Message) -> None:
         return
     last = log.maybe_append(message.index, message.log_term, message.entries, message.commit)
     if last is not None:
-        # What `send` would do, on the way of every entry.
+        # `send`, inlined: this is on the path of every entry.
         raft.msgs_after_append.append(
             Message(MSG_APP_RESP, message.from_, raft.id, raft.term, index=last)
         )
@@ -124,13 +124,13 @@ def handle_append(raft: Raft, message: Message) -> None:
 
 
 def handle_heartbeat(raft: Raft, message: Message) -> None:
-    """Learn the commit index, and send back what the leader wants to recognise."""
+    """Learn the commit index, and echo the heartbeat's context to the leader."""
     raft.log.commit_to(message.commit)
     raft.send(Message(MessageType.MSG_HEARTBEAT_RESP, message.from_, context=message.context))
 
 
 def handle_snapshot(raft: Raft, message: Message) -> None:
-    """Take up a snapshot if it is ahead of this log; say how far the log reaches now."""
+    """Restore a snapshot if it is ahead of this log; respond with how far the log reaches."""
     restored = restore(raft, message.snapshot or Snapshot())
     index = raft.log.last_index if restored else raft.log.committed
     raft.send(Message(MSG_APP_RESP, message.from_, index=index))

@@ -20,14 +20,14 @@ ProgressHandler = Callable[[Raft, Message, FollowerProgress], None]
 
 
 def with_progress(handler: ProgressHandler) -> Handler:
-    """Return a handler that finds the sender's progress, and ignores those who are no members."""
+    """Return a handler that looks up the sender's progress, and ignores non-members."""
 
     def handle(raft: Raft, message: Message) -> None:
-        its = raft.tracker.progress.get(message.from_)
-        if its is None:
+        progress = raft.tracker.progress.get(message.from_)
+        if progress is None:
             raft.logger.debug("%x no progress available for %x", raft.id, message.from_)
             return
-        handler(raft, message, its)
+        handler(raft, message, progress)
 
     return handle
 
@@ -42,9 +42,9 @@ def on_check_quorum(raft: Raft, _message: Message) -> None:
     if not raft.tracker.quorum_active():
         raft.logger.warning("%x stepped down: quorum is not active", raft.id)
         raft.become_follower(raft.term, NO_ONE)
-    for member, its in raft.tracker.progress.items():
+    for member, progress in raft.tracker.progress.items():
         if member != raft.id:
-            its.recent_active = False
+            progress.recent_active = False
 
 
 def on_proposal(raft: Raft, message: Message) -> None:
@@ -94,50 +94,50 @@ def _admit_conf_change(raft: Raft, entry: Entry, index: int) -> Entry:
 
 
 def on_append_response(raft: Raft, message: Message) -> None:
-    """Learn how far a follower's log agrees (or one's own is durable), and what follows from it."""
-    its = raft.tracker.progress.get(message.from_)
-    if its is None:
+    """Update the progress of a follower, or of the leader itself; commit and send what follows."""
+    progress = raft.tracker.progress.get(message.from_)
+    if progress is None:
         raft.logger.debug("%x no progress available for %x", raft.id, message.from_)
         return
-    its.recent_active = True
+    progress.recent_active = True
     if message.reject:
-        _step_back(raft, message, its)
+        _step_back(raft, message, progress)
         return
     index = message.index
-    # An answer without news may still end a probe: after a follower was reported unreachable,
-    # nothing may be left to send but the question whether it is there.
-    if not (its.maybe_update(index) or (its.match == index and its.state == PROBE)):
+    # A response without progress may still end a probe: after a follower was reported unreachable,
+    # there may be nothing to send but an empty message.
+    if not (progress.maybe_update(index) or (progress.match == index and progress.state == PROBE)):
         return
-    state = its.state
+    state = progress.state
     if state == PROBE:
-        its.become_replicate()
-    elif state == SNAPSHOT and its.match + 1 >= raft.log.first_index():
+        progress.become_replicate()
+    elif state == SNAPSHOT and progress.match + 1 >= raft.log.first_index():
         # The log goes on from here, whichever snapshot got the follower this far.
         raft.logger.debug("%x recovered from needing snapshot: %x", raft.id, message.from_)
-        its.become_probe()
-        its.become_replicate()
+        progress.become_probe()
+        progress.become_replicate()
     elif state == REPLICATE:
-        its.inflights.free_to(index)
+        progress.inflights.free_to(index)
 
     sender = message.from_
     # An index that is committed already cannot help to commit a higher one.
     if index > raft.log.committed and raft.maybe_commit():
         release_pending_reads(raft)
         broadcast_append(raft)
-    elif sender != raft.id and its.can_bump_commit(raft.log.committed):
+    elif sender != raft.id and progress.can_bump_commit(raft.log.committed):
         # The next heartbeat would tell it as well, only later.
         send_append(raft, sender)
     if sender != raft.id:
         # There may be room for several messages now.
-        while its.next <= raft.log.last_index:
-            if not maybe_send_append(raft, sender, its, if_empty=False):
+        while progress.next <= raft.log.last_index:
+            if not maybe_send_append(raft, sender, progress, if_empty=False):
                 break
-    if sender == raft.lead_transferee and its.match == raft.log.last_index:
+    if sender == raft.lead_transferee and progress.match == raft.log.last_index:
         raft.logger.info("%x sent MSG_TIMEOUT_NOW to %x", raft.id, sender)
         send_timeout_now(raft, sender)
 
 
-def _step_back(raft: Raft, message: Message, its: FollowerProgress) -> None:
+def _step_back(raft: Raft, message: Message, progress: FollowerProgress) -> None:
     """Try again further back, after a follower did not have the entry before those it was sent.
 
     The hint is the follower's guess where the logs agree, with the term of its entry there. Entries
@@ -148,51 +148,51 @@ def _step_back(raft: Raft, message: Message, its: FollowerProgress) -> None:
     hint = message.reject_hint
     if message.log_term > 0:
         hint, _ = raft.log.find_conflict_by_term(hint, message.log_term)
-    if its.maybe_decrease(message.index, hint):
-        raft.logger.debug("%x decreased progress of %x to [%s]", raft.id, message.from_, its)
-        if its.state == REPLICATE:
-            its.become_probe()
-        maybe_send_append(raft, message.from_, its, if_empty=True)
+    if progress.maybe_decrease(message.index, hint):
+        raft.logger.debug("%x decreased progress of %x to [%s]", raft.id, message.from_, progress)
+        if progress.state == REPLICATE:
+            progress.become_probe()
+        maybe_send_append(raft, message.from_, progress, if_empty=True)
 
 
-def on_heartbeat_response(raft: Raft, message: Message, its: FollowerProgress) -> None:
-    """Note that a follower is there, let it have more, and count it for the reads waiting."""
-    its.recent_active = True
-    its.flow_paused = False
+def on_heartbeat_response(raft: Raft, message: Message, progress: FollowerProgress) -> None:
+    """Mark a follower as active, resume sending to it, and count it for the pending reads."""
+    progress.recent_active = True
+    progress.flow_paused = False
     # Also with a full window: the message will be empty, and its answer shows what was lost. And
     # also when it has everything but is being probed: the answer to an empty message ends that.
-    if its.match < raft.log.last_index or its.state == PROBE:
-        maybe_send_append(raft, message.from_, its, if_empty=True)
+    if progress.match < raft.log.last_index or progress.state == PROBE:
+        maybe_send_append(raft, message.from_, progress, if_empty=True)
     if message.context:
         confirm_reads(raft, message)
 
 
-def on_snapshot_status(_raft: Raft, message: Message, its: FollowerProgress) -> None:
-    """Go on after a snapshot was delivered, or was not."""
-    if its.state != SNAPSHOT:
+def on_snapshot_status(_raft: Raft, message: Message, progress: FollowerProgress) -> None:
+    """Resume probing after a snapshot was delivered, or failed."""
+    if progress.state != SNAPSHOT:
         return
     if message.reject:
         # Before probing, lest it begins behind a snapshot that never arrived.
-        its.pending_snapshot = 0
-    its.become_probe()
+        progress.pending_snapshot = 0
+    progress.become_probe()
     # Delivered: its answer comes before the next message. Failed: not before the next heartbeat.
-    its.flow_paused = True
+    progress.flow_paused = True
 
 
-def on_unreachable(raft: Raft, message: Message, its: FollowerProgress) -> None:
+def on_unreachable(raft: Raft, message: Message, progress: FollowerProgress) -> None:
     """Probe a follower again: some of what was streamed to it is most likely lost."""
-    if its.state == REPLICATE:
-        its.become_probe()
-    raft.logger.debug("%x failed to reach %x [%s]", raft.id, message.from_, its)
+    if progress.state == REPLICATE:
+        progress.become_probe()
+    raft.logger.debug("%x failed to reach %x [%s]", raft.id, message.from_, progress)
 
 
-def on_transfer_leader(raft: Raft, message: Message, its: FollowerProgress) -> None:
+def on_transfer_leader(raft: Raft, message: Message, progress: FollowerProgress) -> None:
     """Begin to hand leadership over: the successor catches up, then stands for election.
 
     Proposals are dropped meanwhile. The attempt ends after an election timeout.
     """
     successor = message.from_
-    if its.is_learner:
+    if progress.is_learner:
         raft.logger.debug("%x is a learner; not transferring leadership", successor)
         return
     if raft.lead_transferee != NO_ONE:
@@ -204,7 +204,7 @@ def on_transfer_leader(raft: Raft, message: Message, its: FollowerProgress) -> N
     raft.logger.info("%x starts to transfer leadership to %x", raft.id, successor)
     raft.election_elapsed = 0
     raft.lead_transferee = successor
-    if its.match == raft.log.last_index:
+    if progress.match == raft.log.last_index:
         send_timeout_now(raft, successor)
     else:
-        maybe_send_append(raft, successor, its, if_empty=True)
+        maybe_send_append(raft, successor, progress, if_empty=True)

@@ -1,4 +1,4 @@
-"""The log as one: what is in storage, and after it what is not durable yet.
+"""The whole log: the entries in storage, followed by those that are not durable yet.
 
 Positions, from the front to the back::
 
@@ -268,7 +268,7 @@ class RaftLog:
             self.committed = index
 
     def maybe_commit(self, index: int, term: int) -> bool:
-        """Commit an index if that is news and the entry has this term (Raft thesis §3.6.2)."""
+        """Advance the commit index to an entry, if it has this term (Raft thesis §3.6.2)."""
         # Term 0 belongs to no entry; a comparison must not succeed because neither side has one.
         if index > self.committed and term and self.match_term(index, term):
             self.commit_to(index)

@@ -1,4 +1,4 @@
-"""Taking up a configuration: at start, from a snapshot, or when a change is applied.
+"""Switches to a configuration: at start, from a snapshot, or when a change is applied.
 
 A change takes effect when its entry is applied, not when it is appended. That is as safe: old and
 new configuration overlap, and at most one change may be pending.
@@ -15,7 +15,7 @@ from coordinator.wire.raft import AnyConfChange, ConfState
 
 
 def apply_conf_change(raft: Raft, change: AnyConfChange) -> ConfState:
-    """Take up the configuration that a committed change leads to, and return it.
+    """Switch to the configuration that a committed change leads to, and return it.
 
     Raises:
         InvariantBroken: It does not fit. Every member finds out alike, and none can go on.

@@ -1,4 +1,4 @@
-"""How messages and entries are sorted and measured.
+"""Classifies messages, and measures entries.
 
 The size of an entry counts its payload and a header of a few bytes (the variable-length form of its
 fields in the protocol-buffer encoding). It does not depend on the codec in use, so limits cut a log

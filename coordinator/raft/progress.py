@@ -37,7 +37,7 @@ SNAPSHOT = ProgressState.SNAPSHOT
 
 
 class Inflights:
-    """The messages on their way to one follower: a window bounded by number and by bytes.
+    """The messages in flight to one follower: a window bounded by count and by bytes.
 
     Each message is remembered by the index of its last entry; an answer for an index frees every
     message up to it.
@@ -189,7 +189,7 @@ class FollowerProgress:
         return commit > self.sent_commit and self.sent_commit < self.next - 1
 
     def maybe_update(self, index: int) -> bool:
-        """Note that its log agrees up to an index. Returns whether that was news."""
+        """Note that its log matches up to an index. Returns whether `match` advanced."""
         if index <= self.match:
             return False
         self.match = index
@@ -199,7 +199,7 @@ class FollowerProgress:
         return True
 
     def maybe_decrease(self, rejected: int, hint: int) -> bool:
-        """Step back after a rejection. Returns whether the rejection was worth anything.
+        """Move `next` back after a rejection. Returns False if the rejection is stale.
 
         Args:
             rejected: Index of the entry it does not have: the one before the entries it was sent.

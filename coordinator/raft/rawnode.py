@@ -1,4 +1,4 @@
-"""The door to the core: what a caller may ask for, and the bundles of work that come out."""
+"""The core's public interface: the calls that a caller makes, and the `Ready` that comes out."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -58,7 +58,7 @@ class RawNode:
     )
 
     raft: Raft
-    """The member itself; only to look at."""
+    """The member itself; read-only."""
 
     def __init__(self, config: RaftConfig) -> None:
         """Bring up a member from its storage, as a follower.
@@ -85,7 +85,7 @@ class RawNode:
         self.raft.tick()
 
     def step(self, message: Message) -> None:
-        """Take in a message from another member, or an answer from the local storage.
+        """Handle a message from another member, or a response from the local storage.
 
         Raises:
             StepLocalMessage: A message only this member may give itself came from somewhere else.
@@ -126,20 +126,20 @@ class RawNode:
         )
 
     def append_alone(self, payloads: Sequence[bytes]) -> list[Entry]:
-        """Propose commands in one step, where no other member has a say and nothing is under way.
+        """Propose commands on the fast path: with no other member, and nothing in flight.
 
         Returns:
-            What to store, before anything that later bundles ask to store; then `commit_alone` is
-            to be called. Empty if this is no such moment: then `propose` them.
+            The entries to store, before anything from a later `Ready`; then call `commit_alone`.
+            Empty if the fast path does not apply: then use `propose`.
         """
         return alone.append(self.raft, payloads)
 
     def commit_alone(self, entries: list[Entry]) -> bool:
-        """Take entries of `append_alone` for durable.
+        """Report that the entries from `append_alone` are durable.
 
         Returns:
-            Whether they are to be applied now, and `applied_alone` called afterwards. If not, a
-            later bundle asks for it.
+            Whether to apply them now, and then call `applied_alone`. If not, a later `Ready` hands
+            them out.
         """
         if not alone.commit(self.raft, entries):
             return False
@@ -147,7 +147,7 @@ class RawNode:
         return True
 
     def applied_alone(self, index: int) -> None:
-        """Tell that entries which `commit_alone` gave out have been applied, up to an index."""
+        """Report that the entries of `commit_alone` have been applied, up to an index."""
         self.raft.applied_to(index)
 
     def propose_conf_change(self, change: AnyConfChange) -> None:
@@ -162,7 +162,7 @@ class RawNode:
         self.raft.step(Message(MSG_PROP, entries=[conf_change_entry(change)]))
 
     def apply_conf_change(self, change: AnyConfChange) -> ConfState:
-        """Take up a committed change. To be called for every one, when its entry is applied.
+        """Apply a committed change. Call this for every one, when its entry is applied.
 
         A caller that does not want the change, for reasons every member shares, sets its `node_id`s
         to 0.
@@ -218,9 +218,9 @@ class RawNode:
             raft.become_follower(raft.term, NO_ONE)
 
     def take_configuration(self, state: ConfState) -> None:
-        """Take up the configuration of a state that takes the place of the applied one.
+        """Switch to the configuration of a state that replaces the applied one.
 
-        To be called on a follower, which then passes over the entries that the state contains.
+        Call this on a follower, which then skips the entries that the state contains.
 
         Raises:
             InvariantBroken: The state contradicts itself.
@@ -229,11 +229,11 @@ class RawNode:
             membership.restore(self.raft, state)
 
     def report_unreachable(self, member: int) -> None:
-        """Tell that the last message to a member did not get through."""
+        """Report that the last message to a member did not get through."""
         self.raft.step(Message(MessageType.MSG_UNREACHABLE, from_=member))
 
     def report_snapshot(self, member: int, *, delivered: bool) -> None:
-        """Tell what became of a snapshot.
+        """Report whether a snapshot was delivered.
 
         Must be called for every MSG_SNAP, else replication to that member stays paused.
         """
@@ -247,7 +247,7 @@ class RawNode:
         log = raft.log
         unstable = log.unstable
         return (
-            # Written out as far as it says no: this is asked several times a turn.
+            # Inlined up to the usual "no": this is called several times a turn.
             bool(raft.read_states or raft.msgs or raft.msgs_after_append)
             or log.committed != self._prev_commit
             or unstable.offset_in_progress <= log.last_index
@@ -257,7 +257,7 @@ class RawNode:
         )
 
     def ready(self) -> Ready:
-        """Take out the work there is. It must be done; see `coordinator.raft`.
+        """Return the pending work, which the caller must do; see `coordinator.raft`.
 
         Without asynchronous storage writes, `advance` must be called before the next one.
 
@@ -300,7 +300,7 @@ class RawNode:
         return rd
 
     def advance(self) -> None:
-        """Tell that the work of the last bundle has been done; not with asynchronous writes.
+        """Report that the last `Ready` has been processed; not with asynchronous writes.
 
         Raises:
             InvariantBroken: Storage is written asynchronously; answers take the place of this call.
@@ -313,7 +313,7 @@ class RawNode:
             self.raft.step(message)
 
     def _note_steps_on_advance(self, rd: Ready) -> None:
-        """Send what waits for storage along, and keep what is for this member itself."""
+        """Add the messages that wait for storage to ``rd``; keep our own for `advance`."""
         if self._steps_on_advance:
             raise InvariantBroken("two Readys without a call to advance in between")
         raft = self.raft
@@ -394,11 +394,11 @@ class RawNode:
         """Return the message that confirms applied entries. It has no term: applied is applied."""
         return Message(MSG_STORAGE_APPLY_RESP, self.raft.id, LOCAL_APPLY, entries=entries)
 
-    # Looking.
+    # Queries.
 
     @property
     def id(self) -> int:
-        """This member."""
+        """This member's id."""
         return self.raft.id
 
     @property
@@ -408,7 +408,7 @@ class RawNode:
 
     @property
     def lead(self) -> int:
-        """The leader, as far as known; 0 if not."""
+        """The leader's id; 0 if unknown."""
         return self.raft.lead
 
     @property
@@ -418,7 +418,7 @@ class RawNode:
 
     @property
     def role(self) -> str:
-        """What people call its part: leader, follower, learner, candidate."""
+        """The role's name: leader, follower, learner or candidate."""
         return "learner" if self.raft.is_learner else self.raft.state.name.lower()
 
     @property
@@ -437,27 +437,27 @@ class RawNode:
         return self.raft.log.applied
 
     def has_taken(self, index: int) -> bool:
-        """Tell whether a snapshot at an index has been accepted and is to be installed."""
+        """Return whether a snapshot at an index has been accepted and is to be installed."""
         snapshot = self.raft.log.unstable.snapshot
         return snapshot is not None and snapshot.metadata.index == index
 
     @property
     def progress(self) -> Mapping[int, FollowerProgress]:
-        """How far the log of each member reaches, as far as a leader knows; only to look at."""
+        """Each member's replication progress, as a leader knows it; read-only."""
         return self.raft.tracker.progress
 
     @property
     def voters(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
-        """Who elects a leader: a majority of these, and of those on their way out, if any."""
+        """The incoming and the outgoing voters; an election needs a majority of each."""
         config = self.raft.tracker.config
         return config.voters, config.outgoing
 
     def basic_status(self) -> BasicStatus:
-        """Return what is cheap to know."""
+        """Return the status without configuration and progress, which is cheap."""
         return status.basic_status(self.raft)
 
     def status(self) -> Status:
-        """Return all there is to know, the progress of every follower included."""
+        """Return the full status, with the progress of every follower."""
         return status.full_status(self.raft)
 
 

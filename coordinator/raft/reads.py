@@ -1,4 +1,4 @@
-"""Reads as a leader handles them: taken in, confirmed, answered (Raft thesis §6.4)."""
+"""How a leader receives, confirms and answers reads (Raft thesis §6.4)."""
 
 from coordinator.raft.config import ReadOnlyOption
 from coordinator.raft.core import Raft
@@ -9,7 +9,7 @@ from coordinator.wire.raft import Message, MessageType
 
 
 def on_read_index(raft: Raft, message: Message) -> None:
-    """Take in a read."""
+    """Handle a request for a read index."""
     if len(message.entries) != 1:
         raft.logger.error("%x invalid MSG_READ_INDEX from %x", raft.id, message.from_)
     elif raft.tracker.decides_alone(raft.id):
@@ -48,7 +48,7 @@ def confirm_reads(raft: Raft, message: Message) -> None:
 
 
 def release_pending_reads(raft: Raft) -> None:
-    """Take in the reads that waited for the first commit of this term."""
+    """Start confirming the reads that waited for the first commit of this term."""
     if not raft.pending_reads or not raft.committed_in_term():
         return
     waiting = raft.pending_reads

@@ -1,4 +1,4 @@
-"""What leaves the core: the work a caller has to do, and the answers it was waiting for."""
+"""The core's output: the work that a caller has to do, and the answers that it waits for."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -20,7 +20,7 @@ class StateType(IntEnum):
 
 
 class SoftState(NamedTuple):
-    """What is worth knowing and not worth storing."""
+    """Volatile state: useful to know, but not stored."""
 
     lead: int
     """The leader, as far as known; 0 if not."""
@@ -34,7 +34,7 @@ class ReadState:
     index: int
     """Once this has been applied, a read of the local state is linearizable."""
     context: bytes
-    """What the request was given to be recognised by."""
+    """The context of the request."""
 
 
 class Ready(msgspec.Struct, gc=False):

@@ -13,19 +13,19 @@ from coordinator.wire.raft import Entry, Message, MessageType
 MSG_APP = MessageType.MSG_APP
 
 
-def maybe_send_append(raft: Raft, to: int, its: FollowerProgress, *, if_empty: bool) -> bool:
+def maybe_send_append(raft: Raft, to: int, progress: FollowerProgress, *, if_empty: bool) -> bool:
     """Send the next entries to a follower, if its window has room. Returns whether a message left.
 
     Args:
         raft: The leader.
         to: The follower.
-        its: The follower's progress.
+        progress: The follower's progress.
         if_empty: Whether to send a message without entries, which conveys the commit index.
     """
-    if its.flow_paused or its.state is SNAPSHOT:
+    if progress.flow_paused or progress.state is SNAPSHOT:
         return False
     log = raft.log
-    prev = its.next - 1
+    prev = progress.next - 1
     if prev == log.last_index and not if_empty:
         return False
     entries: list[Entry] = []
@@ -33,10 +33,12 @@ def maybe_send_append(raft: Raft, to: int, its: FollowerProgress, *, if_empty: b
         prev_term = log.last_term if prev == log.last_index else log.term(prev)
         # While the window is full, only empty messages go out. If everything in it has been lost,
         # one of them gets through in the end, and its answer empties the window.
-        if prev < log.last_index and (its.state is not REPLICATE or not its.inflights.full()):
+        if prev < log.last_index and (
+            progress.state is not REPLICATE or not progress.inflights.full()
+        ):
             entries = log.slice(prev + 1, log.last_index + 1, raft.max_msg_size)
     except RaftStorageError:
-        return _maybe_send_snapshot(raft, to, its)
+        return _maybe_send_snapshot(raft, to, progress)
     if not entries and not if_empty:
         return False
     raft.msgs.append(
@@ -51,15 +53,15 @@ def maybe_send_append(raft: Raft, to: int, its: FollowerProgress, *, if_empty: b
             commit=log.committed,
         )
     )
-    size = payloads_size(entries) if its.inflights.bytes_max and entries else 0
-    its.sent_entries(len(entries), size)
-    its.sent_commit = log.committed
+    size = payloads_size(entries) if progress.inflights.bytes_max and entries else 0
+    progress.sent_entries(len(entries), size)
+    progress.sent_commit = log.committed
     return True
 
 
-def _maybe_send_snapshot(raft: Raft, to: int, its: FollowerProgress) -> bool:
+def _maybe_send_snapshot(raft: Raft, to: int, progress: FollowerProgress) -> bool:
     """Send the latest snapshot to a follower that is there to take it."""
-    if not its.recent_active:
+    if not progress.recent_active:
         raft.logger.debug("%x sends no snapshot to %x: not recently active", raft.id, to)
         return False
     try:
@@ -70,8 +72,8 @@ def _maybe_send_snapshot(raft: Raft, to: int, its: FollowerProgress) -> bool:
     index = snapshot.metadata.index
     if index == 0:
         raise InvariantBroken("need non-empty snapshot")
-    its.become_snapshot(index)
-    raft.logger.debug("%x sent snapshot at %d to %x [%s]", raft.id, index, to, its)
+    progress.become_snapshot(index)
+    raft.logger.debug("%x sent snapshot at %d to %x [%s]", raft.id, index, to, progress)
     raft.send(Message(MessageType.MSG_SNAP, to, snapshot=snapshot))
     return True
 
@@ -84,30 +86,30 @@ def send_append(raft: Raft, to: int) -> None:
 def broadcast_append(raft: Raft) -> None:
     """Send the next entries, or at least the commit index, to everyone else."""
     own = raft.id
-    for member, its in raft.tracker.progress.items():
+    for member, progress in raft.tracker.progress.items():
         if member != own:
-            maybe_send_append(raft, member, its, if_empty=True)
+            maybe_send_append(raft, member, progress, if_empty=True)
 
 
 def broadcast_new_entries(raft: Raft) -> None:
     """Send the next entries to everyone else who lacks any."""
     own = raft.id
-    for member, its in raft.tracker.progress.items():
+    for member, progress in raft.tracker.progress.items():
         if member != own:
-            maybe_send_append(raft, member, its, if_empty=False)
+            maybe_send_append(raft, member, progress, if_empty=False)
 
 
 def broadcast_heartbeat(raft: Raft) -> None:
     """Send a heartbeat to everyone else; it also asks them to confirm the reads waiting."""
     context = raft.read_only.heartbeat_context()
     own = raft.id
-    for member, its in raft.tracker.progress.items():
+    for member, progress in raft.tracker.progress.items():
         if member == own:
             continue
         # A follower must not commit what it may not have: its log is known up to `match` only.
-        commit = min(its.match, raft.log.committed)
+        commit = min(progress.match, raft.log.committed)
         raft.send(Message(MessageType.MSG_HEARTBEAT, member, commit=commit, context=context))
-        its.sent_commit = commit
+        progress.sent_commit = commit
 
 
 def send_timeout_now(raft: Raft, to: int) -> None:

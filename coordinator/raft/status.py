@@ -1,4 +1,4 @@
-"""What can be seen of a member from outside. Copies: nothing here changes later."""
+"""Snapshots of a member's status. They are copies, and do not change later."""
 
 from dataclasses import dataclass, field, fields
 
@@ -11,7 +11,7 @@ from coordinator.wire.raft import HardState
 
 @dataclass(slots=True, frozen=True)
 class BasicStatus:
-    """What is cheap to know."""
+    """The part of the status that is cheap to collect."""
 
     id: int
     hard_state: HardState
@@ -47,7 +47,7 @@ class BasicStatus:
 
 @dataclass(slots=True, frozen=True)
 class Status(BasicStatus):
-    """All there is to know."""
+    """The full status."""
 
     config: TrackerConfig
     progress: dict[int, FollowerProgress] = field(default_factory=dict)
@@ -55,7 +55,7 @@ class Status(BasicStatus):
 
 
 def basic_status(raft: Raft) -> BasicStatus:
-    """Return what is cheap to know."""
+    """Return the part of the status that is cheap to collect."""
     return BasicStatus(
         id=raft.id,
         hard_state=raft.hard_state(),
@@ -68,10 +68,10 @@ def basic_status(raft: Raft) -> BasicStatus:
 
 
 def full_status(raft: Raft) -> Status:
-    """Return all there is to know."""
+    """Return the full status."""
     basic = basic_status(raft)
     progress: dict[int, FollowerProgress] = {}
     if raft.state == LEADER:
-        progress = {member: its.snapshot_copy() for member, its in raft.tracker.progress.items()}
+        progress = {member: each.snapshot_copy() for member, each in raft.tracker.progress.items()}
     facts = {each.name: getattr(basic, each.name) for each in fields(basic)}
     return Status(**facts, config=raft.tracker.config, progress=progress)

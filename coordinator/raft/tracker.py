@@ -105,7 +105,7 @@ class ProgressTracker:
         """Return the highest index that a quorum is known to have."""
         config = self.config
         if config.outgoing:
-            acked = {member: its.match for member, its in self.progress.items()}
+            acked = {member: progress.match for member, progress in self.progress.items()}
             return joint_committed(config.voters, config.outgoing, acked)
         progress = self.progress
         return majority_index([progress[voter].match for voter in config.voters])
@@ -113,7 +113,9 @@ class ProgressTracker:
     def quorum_active(self) -> bool:
         """Whether a quorum has been heard from since the last check."""
         active = {
-            member: its.recent_active for member, its in self.progress.items() if not its.is_learner
+            member: progress.recent_active
+            for member, progress in self.progress.items()
+            if not progress.is_learner
         }
         return joint_vote(self.config.voters, self.config.outgoing, active) == VoteResult.WON
 
@@ -128,8 +130,8 @@ class ProgressTracker:
     def tally_votes(self) -> tuple[int, int, VoteResult]:
         """Return how many granted and refused, and what that means."""
         granted = refused = 0
-        for member, its in self.progress.items():
-            if its.is_learner or member not in self.votes:
+        for member, progress in self.progress.items():
+            if progress.is_learner or member not in self.votes:
                 continue
             if self.votes[member]:
                 granted += 1

@@ -1,8 +1,8 @@
-"""Tells which members have the same state, from the hash chains that they report. Pure.
+"""Finds out which members have the same state, from the hash chains that they report. Pure.
 
-Chains that differ after one entry differ after every later one. So two members are the same up to
-the last entry after which their chains were equal, and differ from the first one after which they
-were not; looking between the two finds the very entry at which they parted.
+Chains that differ after one entry differ after every later one. So two members agree up to the last
+entry with equal chains, and differ from the first entry with unequal ones. Comparing in between
+finds the exact entry at which they diverged.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 ENTRIES_MAX: Final = 32
-"""Entries after which chains are compared at a time; the earliest are given up for later ones."""
+"""Number of entries whose chains are compared at a time; the oldest is evicted first."""
 
 
 class Difference(NamedTuple):
@@ -30,11 +30,11 @@ class Difference(NamedTuple):
 
     @property
     def is_exact(self) -> bool:
-        """Whether it is known which entry parted them."""
+        """Whether the exact entry at which they diverged is known."""
         return self.same + 1 == self.first
 
     def __str__(self) -> str:
-        """Give it in words, to follow "differs"."""
+        """Return the words that follow "differs" in a message."""
         return f"since entry {self.first}{'' if self.is_exact else ' or earlier'}"
 
 
@@ -45,7 +45,7 @@ class Verdict(NamedTuple):
         entry: Its index.
         sound: Members that have the state of the majority; none if no majority is known.
         wrong: Members with any other state, if a majority is known.
-        parted: Whether there are different states, and no majority for any of them so far.
+        parted: Whether states differ and none of them has a majority so far.
     """
 
     entry: int
@@ -58,7 +58,7 @@ class ChainTable:
     """The hash chains that all members have reported, this one included.
 
     Args:
-        own: This member.
+        own: This member's id.
     """
 
     def __init__(self, own: int) -> None:
@@ -68,17 +68,17 @@ class ChainTable:
         self._first: dict[int, int] = {}
 
     def clear(self) -> None:
-        """Forget everything: this member has another state now."""
+        """Forget all chains, because this member's state was replaced."""
         self._chains.clear()
         self._same.clear()
         self._first.clear()
 
     def knows(self, member: int, index: int) -> bool:
-        """Whether a member has told its chain after an entry."""
+        """Whether a member has reported its chain after an entry."""
         return member in self._chains.get(index, ())
 
     def awaited(self, applied: int) -> list[int]:
-        """Give the entries up to ``applied`` after which others have told their chains, not we."""
+        """Return the indexes up to ``applied`` that only other members have reported."""
         return [
             index
             for index, chains in self._chains.items()
@@ -86,7 +86,7 @@ class ChainTable:
         ]
 
     def tell(self, member: int, index: int, chain: bytes) -> None:
-        """Note the chain of a member after an entry."""
+        """Record a member's chain after an entry."""
         chains = self._chains.get(index)
         if chains is None:
             if len(self._chains) >= ENTRIES_MAX:
@@ -110,14 +110,14 @@ class ChainTable:
             return
         self._same[other] = max(self._same.get(other, 0), index)
         if first and first <= index:
-            # It has another state than when they differed: what it told of that one is void.
+            # Its state was replaced after they differed: its reports of the old one are void.
             del self._first[other]
             for chains in self._chains.values():
                 if other in chains and chains[other] != chains.get(self._own):
                     del chains[other]
 
     def judge(self, index: int, voters: Collection[int]) -> Verdict:
-        """Say what the chains after an entry tell; those of learners have no weight."""
+        """Find the majority's state after an entry; learners do not count towards it."""
         chains = self._chains.get(index, {})
         votes = Counter(chain for member, chain in chains.items() if member in voters)
         chain, most = votes.most_common(1)[0] if votes else (b"", 0)
@@ -128,7 +128,7 @@ class ChainTable:
         return Verdict(index, sound, wrong, False)
 
     def difference(self, others: Collection[int]) -> Difference | None:
-        """Say where this member parted from some others; None if it is not known to have."""
+        """Return where this member diverged from some others; None if no difference is known."""
         firsts = [self._first[other] for other in others if other in self._first]
         if not firsts:
             return None
@@ -137,5 +137,5 @@ class ChainTable:
         return Difference(first, same if same < first else 0)
 
     def same_at(self, other: int) -> int:
-        """Give the last entry after which another member was known to have our state; 0: never."""
+        """Return the last index at which a member is known to agree with this one; 0 if none."""
         return 0 if other in self._first else self._same.get(other, 0)

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from coordinator.replica.machine import Machine
 
 LARGE = 1000
-"""Keys from which on an entry is applied in slices."""
+"""An entry that touches at least this many keys is applied in slices."""
 
 
 def apply_put(txn: EntryTxn, command: Put) -> PutResult:
@@ -83,7 +83,7 @@ def _check_txn(txn: EntryTxn, command: Txn) -> None:
 
 
 def apply_compact(txn: EntryTxn, command: Compact) -> CompactResult:
-    """Forget history. No part of a transaction: this entry's own, still empty, makes way."""
+    """Compact the history. This needs no open transaction, so the entry's own is reopened."""
     keyspace = txn.machine.keyspace
     txn.keys.rollback()
     try:
@@ -99,12 +99,12 @@ def apply_lease_grant(txn: EntryTxn, command: LeaseGrant) -> LeaseGrantResult:
 
 
 def apply_lease_revoke(txn: EntryTxn, command: LeaseRevoke) -> LeaseRevokeResult:
-    """End a plain lease; sessions are none of this call's business."""
+    """End a plain lease; a session counts as not found."""
     return txn.end_lease(0 if txn.session_exists(command.lease) else command.lease)
 
 
 def apply_lease_expire(txn: EntryTxn, command: LeaseExpire) -> None:
-    """End a lease whose time has passed, if the leader that saw it still led."""
+    """End an expired lease, unless the term has changed since the leader saw it expire."""
     if _is_due(txn, command):
         txn.end_lease(command.lease)
         txn.machine.leases_expired += 1
@@ -123,14 +123,14 @@ def apply_lease_continue(txn: EntryTxn, command: LeaseContinue) -> None:
 
 
 def apply_timer_fire(txn: EntryTxn, command: TimerFire) -> None:
-    """Run a timer, unless it has been changed since the leader saw it run out."""
+    """Run a timer, unless it was restarted or cancelled after the leader saw it expire."""
     record = txn.machine.timers.records.get(command.key)
     if record is not None and record.generation == command.generation:
         txn.machine.fire_timer(txn, command.key, record)
 
 
 def apply_client_register(txn: EntryTxn, command: ClientRegister) -> ClientRegister:
-    """Give a client its id; known ones stay known."""
+    """Register a client id; an id that is registered already keeps its outcomes."""
     check_id(command.client, "client")
     requests = txn.machine.requests
     is_known = not requests.register(command.client, txn.meta.index, txn.meta.actor, txn.format)
@@ -138,7 +138,7 @@ def apply_client_register(txn: EntryTxn, command: ClientRegister) -> ClientRegis
 
 
 def apply_clients_seen(txn: EntryTxn, command: ClientsSeen) -> None:
-    """Keep those who live, and forget those who are gone."""
+    """Mark connected clients as alive, and forget those that have closed."""
     requests = txn.machine.requests
     for client, index in command.gone:
         if requests.last_use(client) <= index:
@@ -147,11 +147,11 @@ def apply_clients_seen(txn: EntryTxn, command: ClientsSeen) -> None:
 
 
 def apply_sweep(txn: EntryTxn, command: Sweep) -> None:
-    """Nothing of its own: every entry sweeps a share."""
+    """Do nothing: every entry sweeps some compacted history, and this one is only for that."""
 
 
 def apply_member_publish(txn: EntryTxn, command: MemberPublish) -> None:
-    """Take note of a member's name, addresses and data directory, to which it is bound now."""
+    """Record a member's name and addresses, and bind it to its data directory."""
     check_id(command.member, "member")
     machine = txn.machine
     if command.member in machine.removed:
@@ -181,7 +181,7 @@ def apply_member_update(txn: EntryTxn, command: MemberUpdate) -> MemberChangeRes
 
 
 def apply_replicas_change(txn: EntryTxn, command: ReplicasChange) -> None:
-    """Take note of who reads the shared log."""
+    """Record which replicas of a shared log have joined or left."""
     membership.take_attendance(txn.machine, command.here, command.gone)
 
 
@@ -244,14 +244,14 @@ CORE: dict[type[Any], Callable[[EntryTxn, Any], Any]] = {
 MAY_BE_LARGE: frozenset[type[Any]] = frozenset(
     (Delete, Txn, LeaseRevoke, LeaseExpire, SessionClose)
 )
-"""Commands that `is_large` has to look at."""
+"""Commands for which `is_large` can be true."""
 
 CONSUMING: tuple[type[Any], ...] = (Put,)
-"""Commands refused while the quota is used up. A `Txn` is looked at closer."""
+"""Commands refused while the quota is used up. A `Txn` is refused only if it contains a put."""
 
 
 def is_large(machine: Machine, body: Any) -> bool:
-    """Tell whether a command must be applied in slices."""
+    """Return whether a command must be applied in slices."""
     kind = type(body)
     if kind is Delete:
         store = machine.keyspace.stores[USER]
@@ -268,7 +268,7 @@ def is_large(machine: Machine, body: Any) -> bool:
 
 
 def _txn_is_large(machine: Machine, txn: Txn) -> bool:
-    """Count the keys of all its ranges, compared, read or deleted, up to the limit."""
+    """Return whether the ranges that it compares, reads or deletes have `LARGE` keys in all."""
     left = LARGE
     for op in execute.walk(txn):
         if isinstance(op, Put):
@@ -291,10 +291,10 @@ def _lease_is_large(machine: Machine, lease: int) -> bool:
 
 
 def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
-    """Apply a large command slice by slice; same results as the ordinary way.
+    """Apply a large command in slices, with the same result as in one step.
 
-    Between two slices the state may be saved, without the entry: until the last one only keys and
-    leases change, which a transaction keeps apart, and no hooks and timers.
+    The state may be saved between slices, without this entry. That is safe because until the last
+    slice only keys and leases change, which the transaction isolates; hooks and timers do not.
     """
     kind = type(body)
     if kind is Delete or kind is Txn:

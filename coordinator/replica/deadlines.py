@@ -1,17 +1,15 @@
 """The leader's deadlines of leases and timers, and the commands to propose when they pass.
 
-Durations are replicated, deadlines are not. A leader that takes office gives every lease its
-full TTL and every timer its full duration from then on, so nothing ever ends early because
-leadership moved.
+Durations are replicated, deadlines are not. A new leader gives every lease its full TTL and every
+timer its full duration again, so nothing ends early because leadership moved.
 
-Nor does anything end because the leader did not listen. A process that was stopped, or was busy
-with something else for long, finds in its sockets what it was told meanwhile, and connections that
-others have given up. So the time in which it stood still does not count, and what it was told is
-read before anything ends. The first `LOOK_MS` of every pause do count: otherwise a member that
-pauses again and again would never end anything.
+Nor does anything end because the leader was stalled. A process that was stopped, or busy for long,
+has unread renewals in its sockets, and clients may have given up their connections. So stalled time
+does not count, and pending input is read before anything ends. The first `LOOK_MS` of every pause
+do count: otherwise a member that pauses again and again would never end anything.
 
-However much ends together, others get on with their work: one batch is proposed, of about
-`WORK_MAX` records, and the next one when that is applied, `BUSY_LOOK_MS` later at the earliest.
+Mass expiry does not block other writes: one batch of about `WORK_MAX` records is proposed, and the
+next one after that is applied, `BUSY_LOOK_MS` later at the earliest.
 """
 
 from __future__ import annotations
@@ -29,26 +27,27 @@ if TYPE_CHECKING:
     from coordinator.replica.machine import Machine
 
 WORK_MAX: Final = 100
-"""Records that leases which end together may have, and as many that timers may change; a single
-lease or timer may have more."""
+"""Records per batch, counted separately for leases and for timers. A single lease or timer may
+exceed it."""
 BUSY_LOOK_MS: Final = 10
-"""So soon the leader looks at its clocks again while there is something to end."""
+"""Interval at which the leader checks deadlines while something is due."""
 BUSY_MS: Final = 50
-"""For how long after that: what has run may be due again in a few milliseconds."""
+"""How long it keeps that interval after a batch: a timer may be due again in a few milliseconds."""
 RETRY_MS: Final = 5000
-"""When to propose again what may have been dropped on its way into the log."""
+"""Delay before a command is proposed again, in case it was dropped on its way into the log."""
 SWEEPS_MAX: Final = 4
-"""Entries of one batch that do nothing but sweep compacted history."""
+"""Number of `Sweep` entries per batch while there is compacted history to drop."""
 LOOK_MS: Final = 200
-"""The leader looks at its clocks at least so often, unless it stands still."""
+"""Longest interval at which a leader that is not stalled checks deadlines."""
 LATE_MS: Final = 50
-"""So much later than that it may be without having stood still."""
+"""A check may be this much later without counting as a stall."""
 READS_MAX: Final = 5
-"""For how many ticks in a row nothing ends, so that renewals that came meanwhile are read first."""
+"""Most consecutive ticks in which expiry is put off after a stall, to read pending renewals
+first."""
 
 
 class ProposeOwn(Protocol):
-    """Proposes a command of the member's own."""
+    """Proposes a command that originates in this member."""
 
     def __call__(self, body: Any, cause: str, done: Callable[[Any], None] | None = None) -> None:
         """Propose it; ``done`` is called when it is decided."""
@@ -66,17 +65,17 @@ class LeaderClock:
         self._told_ms = 0
         self._now_ms = 0
         self._missed_ms = 0
-        """Time that does not count: `_told_ms` is ahead of `_now_ms` by it."""
+        """Total stalled time, which does not count: `_told_ms` minus `_now_ms`."""
         self._is_reading = False
         self._reads = 0
         self._batch = 0
         """The number of the last batch that was proposed."""
         self._is_under_way = False
-        """Whether that is still to be applied."""
+        """Whether that batch is still to be applied."""
         self._proposed_ms = -BUSY_MS
 
     def anew(self, machine: Machine) -> LeaderClock:
-        """Give such a clock for another machine."""
+        """Return a new clock of the same kind for another machine."""
         return LeaderClock(machine)
 
     @property
@@ -87,7 +86,7 @@ class LeaderClock:
         )
 
     def set_time(self, now_ms: int) -> None:
-        """Tell the time, often; what starts from now on is measured from it."""
+        """Set the current time, from which new leases and timers are measured; call it often."""
         missed_ms = now_ms - self._told_ms - LOOK_MS
         if missed_ms > LATE_MS:
             self._missed_ms += missed_ms
@@ -96,7 +95,7 @@ class LeaderClock:
         self._now_ms = now_ms - self._missed_ms
 
     def take_office(self, now_ms: int) -> None:
-        """Give every lease and timer its full time from now on."""
+        """Start the clock: give every lease and timer its full time from now on."""
         self.leave_office()
         self.is_running = True
         self._told_ms = self._now_ms = now_ms
@@ -109,7 +108,7 @@ class LeaderClock:
         self.machine.lease_listener = self
 
     def leave_office(self) -> None:
-        """Stop all clocks."""
+        """Stop the clock, and forget all deadlines."""
         self.is_running = False
         self._leases.clear()
         self._timers.clear()
@@ -119,27 +118,27 @@ class LeaderClock:
         self.machine.lease_listener = None
 
     def started(self, key: bytes, record: TimerRecord) -> None:
-        """A timer has been started by an entry."""
+        """Set the deadline of a timer that an entry has started."""
         self._timers.set((key, record.generation), self._now_ms + record.duration_ms)
 
     def stopped(self, key: bytes, record: TimerRecord) -> None:
-        """A timer has been cancelled, or has run, by an entry."""
+        """Forget the deadline of a timer that an entry has cancelled or run."""
         self._timers.discard((key, record.generation))
 
     def granted(self, lease: int, ttl_ms: int) -> None:
-        """A lease has been granted by an entry."""
+        """Set the deadline of a lease that an entry has granted."""
         self._leases.set(lease, self._now_ms + ttl_ms)
 
     def ended(self, lease: int) -> None:
-        """A lease has ended by an entry."""
+        """Forget the deadline of a lease that an entry has ended."""
         self._leases.discard(lease)
         self._expiring.pop(lease, None)
 
     def renew(self, lease: int, now_ms: int) -> int:
-        """Give a lease its full TTL again.
+        """Return a lease its full TTL again.
 
         Returns:
-            The TTL in milliseconds; 0 if there is no such lease or its end is on its way.
+            The TTL in milliseconds; 0 if there is no such lease, or its expiry has been proposed.
         """
         record = self.machine.keyspace.leases.get(lease)
         if record is None or lease in self._expiring or not self.is_running:
@@ -148,14 +147,14 @@ class LeaderClock:
         return record.ttl_ms
 
     def remaining_ms(self, lease: int, now_ms: int) -> int:
-        """Give how long a lease lives on; 0 if its end is on its way, -1 if unknown here."""
+        """Return a lease's remaining TTL; 0 if its expiry was proposed, -1 if it is unknown."""
         if lease in self._expiring:
             return 0
         deadline = self._leases.get(lease)
         return -1 if deadline is None else max(0, deadline + self._missed_ms - now_ms)
 
     def collect(self, now_ms: int, term: int, propose: ProposeOwn) -> None:
-        """Propose what is due, as much as may be under way at a time."""
+        """Propose one batch of what is due, unless a batch is still in flight."""
         if self._is_reading and self._reads < READS_MAX:
             self._is_reading = False
             self._reads += 1
@@ -177,7 +176,7 @@ class LeaderClock:
         propose(last, last_cause, partial(self._decided, self._batch))
 
     def _upkeep(self) -> list[tuple[Any, str]]:
-        """Give what is left to do of large changes, a little at a time."""
+        """Return the next commands that continue deferred lease hooks and compaction."""
         upkeep: list[tuple[Any, str]] = []
         if self.machine.hooks:
             upkeep.append((LeaseContinue(), "hooks"))
@@ -186,7 +185,7 @@ class LeaderClock:
         return upkeep
 
     def _decided(self, batch: int, _: object) -> None:
-        """The last command of a batch, and so all before it, has been applied or refused."""
+        """Note that a batch's last command, and so the whole batch, has been applied or refused."""
         if batch == self._batch:
             self._is_under_way = False
 

@@ -1,21 +1,22 @@
-"""Deadlocks: refuses to let somebody wait who would close a circle of waiters. Pure.
+"""Deadlock detection: refuses a wait that would close a cycle of waiters. Pure.
 
-An owner is too small to find a circle by, and a session too large: a task holds one lock as one
-owner, and asks for the next as another. So whoever asks may say what it holds meanwhile. For as
-long as it waits, each of these grants has a record beside it:
+Neither owners nor sessions identify a task: a task holds one lock as one owner and asks for the
+next as another, and a session has many tasks. So a request may list the grants that its caller
+holds meanwhile. While it waits, each of these grants has an extra record:
 
 ========================================  ====================================================
-``(ns, domain, blocked, name, s, owner)``  that who holds this waits, and with which ticket
+``(ns, domain, blocked, name, s, owner)``  this holder waits, and with which ticket
 ========================================  ====================================================
 
-They hang on the waiter's session, and the waiter's ``owner`` record names them. Who holds nothing
-has none. Who waits for several locks at once holds none of them, but stands in the way of all who
-come after it in their queues, and goes on once it can have all.
+These records are attached to the waiter's session, and the waiter's ``owner`` record lists them. A
+waiter for a lock set holds none of its locks, but blocks all later waiters in their queues until it
+can have them all.
 
-A circle is refused only if nobody in it could ever go on. A waiter can go on if there is enough for
-it, and for those before it in the queue, once everybody who can go on has given back what it holds.
-A wait with a deadline ends by itself, so there is no circle through it. What a search does not
-reach counts as what can go on; it reads a bounded number of records, as it runs in an entry.
+A wait is refused only if nobody in the cycle could ever proceed. A waiter can proceed if there is
+enough for it, and for the waiters ahead of it, once all who can proceed have released what they
+hold. A wait with a timeout ends by itself, so no cycle passes through it. The search runs inside an
+entry, so it reads a bounded number of records; it assumes that waiters it does not reach can
+proceed.
 """
 
 from __future__ import annotations
@@ -52,19 +53,19 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 LOOKED_AT_MAX = 100
-"""How many waiters a search looks at, and how many records it reads of one queue."""
+"""Limit on the waiters that a search examines, and on the records that it reads of one range."""
 READ_MAX = 1000
-"""How many records a search reads of all queues together."""
+"""Limit on the records that a search reads of all queues together."""
 WHOLE = 1 << 31
-"""What a lock is for whoever holds it alone; who shares it has 1 of it."""
+"""A lock's capacity in the search: an exclusive holder takes all of it, a shared holder takes 1."""
 WAITS_SHOWN_MAX = 1000
-"""How many holders of a semaphore are shown with what they wait for."""
+"""Limit on the holders of a grant that are shown with what they wait for."""
 SHOWN_MAX = 8
-"""How many waiters of a circle an error names."""
+"""Limit on the waiters of a cycle that an error names."""
 
 
 class Wait(Struct, array_like=True, frozen=True):
-    """A ticket that waits in the queue of a grant, or in ``also`` those of others, too."""
+    """Identifies a queued ticket; ``also`` names the other locks of a lock set."""
 
     domain: str
     namespace: str
@@ -74,7 +75,7 @@ class Wait(Struct, array_like=True, frozen=True):
 
 
 class Blocked(Struct, array_like=True):
-    """The record beside a grant whose holder waits: the grant's token, and for what it waits."""
+    """The record of a grant whose holder waits: the grant's token, and what the holder awaits."""
 
     token: int
     wait: Wait
@@ -89,19 +90,19 @@ _decode_keys = msgspec.msgpack.Decoder(list[bytes]).decode
 
 
 def note_holds(txn: DomainTxn, wait: Wait, request: Any) -> bytes:
-    """Write down what a new waiter holds, and refuse it if it closes a circle.
+    """Record the grants that a new waiter holds, and refuse it if it closes a cycle.
 
     Args:
-        txn: The entry that has put it into the queue.
+        txn: The transaction that has queued it.
         wait: What it waits for.
-        request: What it asked; ``holds`` are guards. What does not live, or is another user's,
-            does not count.
+        request: Its request, with guards in ``holds``. Grants that have ended, or belong to another
+            user, are ignored.
 
     Returns:
-        What its ``owner`` record has to hold for `forget_holds`.
+        The value for its ``owner`` record, which `forget_holds` needs later.
 
     Raises:
-        WouldDeadlock: Neither it nor those it waits for could ever go on.
+        WouldDeadlock: Neither it nor the holders that it waits for could ever proceed.
     """
     actor = session_record(txn, request.session).actor
     keys = []
@@ -114,38 +115,38 @@ def note_holds(txn: DomainTxn, wait: Wait, request: Any) -> bytes:
             is_awaited = is_awaited or _is_awaited(txn, held)
     if not keys:
         return b""
-    if request.timeout_ms is None and is_awaited:  # Else no circle leads back to it.
+    if request.timeout_ms is None and is_awaited:  # Otherwise no cycle leads back to it.
         circle = Search(txn).circle(wait)
         if circle:
             wanted = circle[0].place.queue.title
             raise WouldDeadlock(
-                f"waiting for {wanted} would never end: {_spelled_out(circle)}", name=request.name
+                f"waiting for {wanted} would never end: {_describe(circle)}", name=request.name
             )
     return encode(keys)
 
 
-def forget_holds(txn: DomainTxn, noted: bytes, wait: Wait) -> None:
-    """Forget what a waiter held: it waits no more.
+def forget_holds(txn: DomainTxn, holds: bytes, wait: Wait) -> None:
+    """Delete the records that `note_holds` wrote for a wait that has ended.
 
-    Its holder may wait for something else by now, if this wait was given up and ended late: then
-    the record stays.
+    A record stays if it names another wait by now. That happens when the client abandoned this wait
+    and began the next before this one ended here.
     """
-    for key in _decode_keys(noted):
+    for key in _decode_keys(holds):
         record = txn.get(key)
         if record is not None and decode_blocked(record.value).wait == wait:
             txn.delete(key)
 
 
 def keep_holds(txn: DomainTxn, held: Guard, token: int) -> None:
-    """Go on knowing what a holder waits for, now that its grant has another token."""
+    """Update a grant's `Blocked` record after the grant got a new token."""
     record = txn.get(_blocked_key(held))
     if record is not None and (entry := decode_blocked(record.value)).token == held.token:
         txn.put(record.key, encode(Blocked(token, entry.wait)), record.lease)
 
 
 def live_holder(records: Records, claim: Guard) -> KeyValue | None:
-    """Give the record of a grant that a guard names; None if it does not live."""
-    if not 0 < claim.session < 1 << 63:  # Keys hold no other numbers.
+    """Return the holder record that a guard names; None if that grant has ended."""
+    if not 0 < claim.session < 1 << 63:  # Only such session ids fit in a key.
         return None
     keys = holder_key(claim.kind, claim.namespace, claim.name), permit_key(claim.kind, claim)
     for record in map(records.get, keys):
@@ -155,17 +156,17 @@ def live_holder(records: Records, claim: Guard) -> KeyValue | None:
 
 
 def blocked(domain: str, namespace: str, name: str) -> tuple[bytes, bytes]:
-    """Give the range of the records beside a grant whose holders wait."""
+    """Return the key range of a grant's `Blocked` records."""
     return systemkey.children(namespace, domain, "blocked", name)
 
 
 def tell_waits(
     records: Records, domain: str, namespace: str, name: str, holders: Iterable[Any]
 ) -> None:
-    """Fill in what the holders of a grant wait for, in the structs that clients get of them."""
+    """Set ``waits_for`` in the client structs of a grant's holders."""
     place = domain, namespace, name
-    beside = records.scan(*blocked(*place), limit=WAITS_SHOWN_MAX)
-    entries = {record.key: decode_blocked(record.value) for record in beside}
+    blocked_records = records.scan(*blocked(*place), limit=WAITS_SHOWN_MAX)
+    entries = {record.key: decode_blocked(record.value) for record in blocked_records}
     for holder in holders if entries else ():
         held = Guard(*place, holder.token, holder.session, holder.owner)
         entry = entries.get(_blocked_key(held))
@@ -188,15 +189,15 @@ def _blocked_key(held: Guard) -> bytes:
 
 
 class _Queue:
-    """What there is of something, who of its holders waits for something else, and who wants it.
+    """One grant as the search sees it: its capacity, blocked holders and waiters.
 
     Attributes:
-        limit: How much there is.
-        blocked: How much each of these holders has, and for what it waits.
-        kept: How much of it will never come back.
-        stuck: Who waits for it and can't go on, the most modest last.
-        sets: Who wants others with it, in the order of the queue.
-        passed: How many of these the way round a circle has met.
+        limit: Its capacity.
+        blocked: For each holder that waits for something else: how much it holds, and its wait.
+        kept: How much is held by holders that cannot proceed.
+        stuck: The waiters that cannot proceed, with what each needs; the smallest need last.
+        sets: The waiters for lock sets, in queue order.
+        passed: How many of ``sets`` the walk along the cycle has visited.
     """
 
     def __init__(
@@ -222,27 +223,27 @@ class _Queue:
             if holder is not None:
                 if limit is not None:
                     permits = decode_permit_holder(holder.value).permits
-                else:  # Those who share a lock have keys of their own.
+                else:  # Shared holders have keys of their own.
                     permits = WHOLE if holder.key == holder_key(*place) else 1
                 self.blocked.append((permits, entry.wait))
         self._largest: list[tuple[bytes, PermitWaiter]] = []
-        """Who wants more than everybody before it, in the order of the queue."""
+        """The waiters that need more than every waiter ahead of them, in queue order."""
         sets = systemkey.children(namespace, domain, "set", name)
         self.sets = [(order_of(record.key), _decode_wait(record.value)) for record in scan(*sets)]
         self.passed = 0
         waiters = systemkey.children(namespace, domain, "waiter", name)
         first = records.scan(*waiters, limit=1)
-        # Nobody wants more than who wants it all: then the others need not be read.
-        is_enough = bool(first) and _wants_all(decode_waiter(first[0].value))
+        # If the first waiter needs everything, the others need not be read.
+        first_wants_all = bool(first) and _wants_all(decode_waiter(first[0].value))
         most = 0
-        for record in first if is_enough else scan(*waiters):
+        for record in first if first_wants_all else scan(*waiters):
             waiter = decode_waiter(record.value)
             if _needs(waiter) > most and waiter.timeout_ms is None:
                 most = _needs(waiter)
                 self._largest.append((record.key, waiter))
 
     def largest_before(self, key: bytes) -> PermitWaiter | None:
-        """Give who wants the most of those before a waiter."""
+        """Return the waiter with the largest need of those ahead of ``key``."""
         place = bisect_left(self._largest, key, key=itemgetter(0))
         return self._largest[place - 1][1] if place else None
 
@@ -256,13 +257,13 @@ def _wants_all(waiter: PermitWaiter) -> bool:
 
 
 class _Place:
-    """Somebody's place in a queue.
+    """A waiter's place in one queue.
 
     Attributes:
         queue: The queue.
-        needs: How much must be free until it is served, for itself or for somebody before it.
-        behind: Who needs that much, if it is somebody else.
-        sets: How many of those are before it who want others, too.
+        needs: How much must be free before it is served: its own need, or a larger one ahead of it.
+        behind: The waiter ahead with that larger need, if any.
+        sets: How many waiters for lock sets are ahead of it.
     """
 
     def __init__(self, queue: _Queue, record: KeyValue) -> None:
@@ -276,11 +277,11 @@ class _Place:
 
 
 class _Waiting(NamedTuple):
-    """Somebody who waits for ever, unless others go on.
+    """A waiter without a timeout.
 
     Attributes:
         waiter: Its record.
-        places: Where it waits; more than one if it wants several locks at once.
+        places: Its place in each queue; more than one for a lock set.
     """
 
     waiter: Waiter
@@ -288,12 +289,12 @@ class _Waiting(NamedTuple):
 
 
 class Step(NamedTuple):
-    """One of those who wait for each other in a circle.
+    """One edge of a cycle: a waiter, and where the next waiter blocks it.
 
     Attributes:
-        waiter: Who it is.
-        place: Where it waits for the next one.
-        is_held: Whether the next one holds what it waits for; else it only comes first.
+        waiter: The waiter's record.
+        place: The place at which it waits for the next one.
+        is_held: Whether the next one holds the grant; otherwise it is only ahead in the queue.
     """
 
     waiter: Waiter
@@ -302,7 +303,7 @@ class Step(NamedTuple):
 
 
 class Search:
-    """Looks for waiters who can never go on."""
+    """One search for waiters that can never proceed."""
 
     def __init__(self, records: Records) -> None:
         self._records = records
@@ -311,12 +312,12 @@ class Search:
         self._left_to_read = READ_MAX
 
     def circle(self, start: Wait) -> list[Step]:
-        """Give those who wait for each other in a circle, from ``start`` on; none if it has none.
+        """Return the cycle of waiters that begins with ``start``; empty if there is none.
 
-        Each waits for the one behind it in the list, and the last one for the first.
+        Each waits for the next in the list, and the last one for the first.
         """
         self._collect(start)
-        self._let_go_on()
+        self._drop_unblocked()
         if start not in self._stuck:
             return []
         before: dict[Wait, tuple[Wait, Step]] = {}
@@ -326,11 +327,11 @@ class Search:
             waiting = self._stuck[wait]
             for place in waiting.places:
                 queue = place.queue
-                in_the_way = [] if id(queue) in seen else [(w, True) for _, w in queue.blocked]
+                blockers = [] if id(queue) in seen else [(w, True) for _, w in queue.blocked]
                 seen.add(id(queue))
-                in_the_way += [(w, False) for _, w in queue.sets[queue.passed : place.sets]]
+                blockers += [(w, False) for _, w in queue.sets[queue.passed : place.sets]]
                 queue.passed = max(queue.passed, place.sets)
-                for blocker, is_held in in_the_way:
+                for blocker, is_held in blockers:
                     if blocker in self._stuck and blocker not in before:
                         before[blocker] = wait, Step(waiting.waiter, place, is_held)
                         pending.append(blocker)
@@ -346,7 +347,7 @@ class Search:
         return path[::-1]
 
     def _collect(self, start: Wait) -> None:
-        """Find whoever may stand in the way of a waiter, the nearest first."""
+        """Collect the waiters that may block ``start``, breadth first."""
         pending = {start: None}
         while pending and len(self._stuck) < LOOKED_AT_MAX:
             wait = next(iter(pending))
@@ -355,12 +356,14 @@ class Search:
             waiting = self._waiting(wait)
             if waiting is not None:
                 self._stuck[wait] = waiting
-            for queue in list(self._queues.values())[queues:]:  # The first that is seen to wait.
+            for queue in list(self._queues.values())[
+                queues:
+            ]:  # Only queues that this waiter added.
                 others = [other for _, other in (*queue.blocked, *queue.sets)]
                 pending |= {other: None for other in others if other not in self._stuck}
 
     def _waiting(self, wait: Wait) -> _Waiting | None:
-        """Look at a waiter; None if it waits no more, or not for ever."""
+        """Read a waiter; None if it no longer waits, or has a timeout."""
         records, place = self._records, (wait.namespace, wait.domain)
         ticket = records.get(systemkey.pack(*place, "ticket", wait.name, wait.ticket))
         if ticket is None or (entry := decode_ticket(ticket.value)).state != QUEUED:
@@ -371,12 +374,12 @@ class Search:
         places = [self._place(wait.domain, wait.namespace, wait.name, record)]
         for name in wait.also:
             record = records.get(systemkey.pack(*place, "waiter", name, entry.order))
-            assert record is not None, "who wants several locks waits in the queues of all"
+            assert record is not None, "a lock set waits in the queues of all its locks"
             places.append(self._place(wait.domain, wait.namespace, name, record))
         return _Waiting(waiter, places)
 
     def _place(self, domain: str, namespace: str, name: str, record: KeyValue) -> _Place:
-        """Look at the queue in which a waiter has its record."""
+        """Return a waiter's place in a queue, which is read on first use."""
         key = domain, namespace, name
         queue = self._queues.get(key)
         if queue is None:
@@ -384,14 +387,14 @@ class Search:
         return _Place(queue, record)
 
     def _scan(self, start: bytes, end: bytes) -> list[KeyValue]:
-        """Read the first records of a range, as many as the search may still read."""
+        """Read the first records of a range, within the search's budget."""
         limit = min(self._left_to_read, LOOKED_AT_MAX)
         records = self._records.scan(start, end, limit=limit) if limit else []
         self._left_to_read -= len(records)
         return records
 
-    def _let_go_on(self) -> None:
-        """Leave only those in `_stuck` for whom there will never be enough."""
+    def _drop_unblocked(self) -> None:
+        """Remove from `_stuck` every waiter that can eventually proceed."""
         holds: dict[Wait, list[tuple[int, _Queue]]] = {}
         for queue in self._queues.values():
             for permits, wait in queue.blocked:
@@ -399,14 +402,14 @@ class Search:
                     queue.kept += permits
                     holds.setdefault(wait, []).append((permits, queue))
         missing: dict[Wait, int] = {}
-        """How many queues of a waiter have not enough for it, or somebody first who is stuck."""
+        """Per waiter, its obstacles: queues with too little free, and stuck lock sets ahead."""
         followers: dict[Wait, list[Wait]] = {}
         for wait, waiting in self._stuck.items():
             missing[wait] = len(waiting.places)
             for place in waiting.places:
                 place.queue.stuck.append((place.needs, wait))
                 for _, first in reversed(place.queue.sets[: place.sets]):
-                    if first in self._stuck:  # Those before it are in its way, too.
+                    if first in self._stuck:  # The sets ahead of it block it in turn.
                         missing[wait] += 1
                         followers.setdefault(first, []).append(wait)
                         break
@@ -416,24 +419,24 @@ class Search:
         while pending:
             queue = pending.pop()
             while queue.stuck and queue.limit - queue.kept >= queue.stuck[-1][0]:
-                nearer = [queue.stuck.pop()[1]]
-                while nearer:
-                    wait = nearer.pop()
+                unblocked = [queue.stuck.pop()[1]]
+                while unblocked:
+                    wait = unblocked.pop()
                     missing[wait] -= 1
                     if missing[wait]:
                         continue
                     del self._stuck[wait]
-                    nearer += followers.get(wait, ())
+                    unblocked += followers.get(wait, ())
                     for permits, other in holds.get(wait, ()):
                         other.kept -= permits
                         pending.append(other)
 
 
-# ----------------------------------------------------------------- words
+# ----------------------------------------------------------------- messages
 
 
-def _spelled_out(circle: list[Step]) -> str:
-    """Say who holds and awaits what: "you hold lock 'a' and want lock 'b'; ..."."""
+def _describe(circle: list[Step]) -> str:
+    """Describe a cycle: "you hold lock 'a' and want lock 'b'; ..."."""
     first, last = circle[0].place, circle[-1].place
     parts = [f"you hold {last.queue.title} and want {first.queue.title}{_behind(first)}"]
     for before, (waiter, place, _) in zip(circle, circle[1:SHOWN_MAX], strict=False):

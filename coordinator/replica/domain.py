@@ -1,4 +1,4 @@
-"""What a domain is to the replica, and the view of one log entry that its commands get."""
+"""The interface between the replica and a domain: its declaration, and what its commands see."""
 
 from __future__ import annotations
 
@@ -18,16 +18,17 @@ if TYPE_CHECKING:
 
 
 class Meta(Struct, gc=False):
-    """Facts about the entry that is being applied.
+    """Metadata of the entry that is being applied.
 
     Attributes:
         index: Position in the log.
         term: Term of the entry.
         client: Client id of the request, 0 if none.
-        sequence: Number of the request.
-        actor: Who asked.
-        origin: From where.
-        clock_ms: The cluster's clock, for timestamps only; it may come back after an error.
+        sequence: Sequence number of the request.
+        actor: The user who sent it.
+        origin: The address that it came from.
+        clock_ms: The cluster's clock, for timestamps only: it goes backwards when a jump is
+            corrected.
     """
 
     index: int
@@ -48,24 +49,24 @@ class Records(Protocol):
     def scan(
         self, start: bytes, end: bytes, limit: int = 0, reverse: bool = False
     ) -> list[KeyValue]:
-        """Read the records with start <= key < end; ``limit`` 0 means all, if they are few."""
+        """Read the records with start <= key < end; ``limit`` 0 reads all of a small range."""
 
     def count(self, start: bytes, end: bytes) -> int:
         """Count the records with start <= key < end."""
 
 
 class ListableRecords(Records, Protocol):
-    """As `Records`, for what may be long lists."""
+    """`Records` that can also read long lists."""
 
     def chunks(self, start: bytes, end: bytes) -> Iterator[list[KeyValue]]:
-        """Read the records with start <= key < end in portions, however many there are.
+        """Read all records with start <= key < end, in chunks.
 
-        Between two portions one may pause, where the reader allows it.
+        The caller may pause between chunks, if the implementation allows it.
         """
 
 
 class DomainTxn(Protocol):
-    """The system keyspace, the timers and the sessions, as one entry may change them.
+    """The transaction in which one entry changes system records, timers and sessions.
 
     Every change lands in the one revision of the entry. Reads see the entry's own writes.
     A command reads a bounded number of keys and touches nothing but this.
@@ -75,13 +76,14 @@ class DomainTxn(Protocol):
     revision: int
     """The revision that this entry makes, if it changes a key."""
     format: int
-    """What all members understand here: behave as later releases do only from theirs on."""
+    """The cluster's format at this entry. New behaviour applies only from the format that
+    introduced it."""
 
     @property
     def life(self) -> int:
-        """The revision at which a restored cluster began; 0 for one that never was.
+        """The revision at which a restored cluster began; 0 if it was never restored.
 
-        Numbers that others keep, and that begin anew with a backup, go on from here.
+        Counters that clients remember, and that a restore would rewind, continue from here.
         """
 
     def get(self, key: bytes) -> KeyValue | None:
@@ -91,7 +93,7 @@ class DomainTxn(Protocol):
         """Write one record; ``lease`` ties its life to a lease or session."""
 
     def delete(self, key: bytes) -> KeyValue | None:
-        """Delete one record; gives what was there."""
+        """Delete one record and return it; None if there was none."""
 
     def scan(
         self, start: bytes, end: bytes, limit: int = 1000, reverse: bool = False
@@ -99,7 +101,7 @@ class DomainTxn(Protocol):
         """Read up to ``limit`` records with start <= key < end, in (reverse) key order."""
 
     def count(self, start: bytes, end: bytes, limit: int = 1000) -> int:
-        """Count records in the range, giving up at ``limit``."""
+        """Count the records in the range, up to ``limit``."""
 
     def set_timer(self, key: bytes, duration_ms: int) -> None:
         """Call the domain's ``on_timer`` with ``key`` after that long; replaces a former timer.
@@ -108,15 +110,15 @@ class DomainTxn(Protocol):
         """
 
     def cancel_timer(self, key: bytes) -> None:
-        """Forget a timer, if there is one."""
+        """Cancel a timer, if there is one."""
 
     def lease_exists(self, lease: int) -> bool:
-        """Tell whether a lease (or session) lives."""
+        """Return whether a lease or session exists."""
 
     def perform(self, command: Any) -> Any:
         """Apply another command as a part of this entry, such as a put of a user's key.
 
-        Whether its sender may give it is for the rule of the command that brings it.
+        It is not authorized separately: the rule of the enclosing command must cover it.
         """
 
 
@@ -141,29 +143,31 @@ class PlainView(Protocol):
 
 
 PlainWrite = tuple[bytes, bytes, Any, Sequence[bytes]]
-"""All that a plain command does: the key and the value that it writes, its result, and the keys
-that it deletes. Those were there before the run."""
+"""The whole effect of a plain command: the key and value that it writes, its result, and the keys
+that it deletes, which existed before the run."""
 
 PlainWriter = Callable[[Any, int], PlainWrite | None]
-"""Gives what a command writes that makes a revision; None if it is not plain, and the run ends.
+"""Returns the write of a command at a revision; None if the command is not plain, which ends the
+run.
 
-What it has given counts as written when it is asked for the next one."""
+Each call must treat the writes returned earlier as applied.
+"""
 
 
 @dataclass(frozen=True)
 class DomainCommand:
-    """A command of a domain: what it does, and who may give it.
+    """A command of a domain: how to apply it, and who may send it.
 
     Attributes:
         apply: Applies it. Returns a result struct, or raises a `NotApplied` error, after which
             nothing is changed.
-        rule: What it needs of whoever gives it; None for what only members propose.
-        is_consuming: Whether to refuse it while the quota is used up. Not for what gives something
-            back, or must work in an emergency.
-        since: The format of the cluster from which on it may be used; that of its later fields
-            stands in the request, in ``fields_since``.
-        plain: Begins a run of commands of which each writes one record, which may take the place of
-            others: quicker than to ``apply`` them one by one, and to the same effect.
+        rule: The permission that it needs; None for commands that only members propose.
+        is_consuming: Whether to refuse it while the quota is used up. False for commands that
+            release something, or must work in an emergency.
+        since: The cluster format that it needs. The request declares the formats of its later
+            fields, in ``fields_since``.
+        plain: Begins a run of commands that each write one record, and may delete others. A run has
+            the same effect as calling ``apply`` for each, but is faster.
     """
 
     apply: Callable[[DomainTxn, Any], Any]
@@ -179,15 +183,15 @@ class Domain:
 
     Attributes:
         name: Second element of the domain's system keys.
-        commands: What changes its records, by type of request.
-        queries: What its other requests need of whoever asks. What has no rule is denied to
-            everybody while authentication is on.
-        on_lease_end: Called for each of the domain's records that a lease took along.
-        on_timer: Called with the key of a timer that has run out.
+        commands: Its commands, by request type.
+        queries: The permission rules of its other requests. While authentication is on, a request
+            without a rule is denied.
+        on_lease_end: Called for each of the domain's records that was deleted with its lease.
+        on_timer: Called with the key of a timer that is due.
         on_return: Called for each of the domain's records that a restore has brought back from an
             earlier revision, to start its timers: those are not part of the history.
         timer_work: How many records a timer may change, by its kind (the third part of its key), if
-            that is more than a few: the leader lets fewer of these run at a time.
+            more than a few. The leader fires fewer such timers at a time.
     """
 
     name: str
@@ -200,7 +204,7 @@ class Domain:
 
     @property
     def rules(self) -> dict[type[Any], Rule]:
-        """What each request needs of whoever makes it."""
+        """The permission rule of each request type."""
         rules = dict(self.queries)
         for kind, command in self.commands.items():
             if command.rule is not None:

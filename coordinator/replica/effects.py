@@ -1,4 +1,4 @@
-"""What goes into a replica and comes out of it: proposals, reads, appends, what was applied."""
+"""The inputs and outputs of a replica: proposals, reads, appends and results of applying."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from coordinator_sdk.errors import (
 )
 
 VALID_MS: Final = 8000
-"""For how long after it was sent a command is passed on and proposed.
+"""How long after it was sent a command may still be forwarded and proposed.
 
-Whoever is told that the outcome is unknown hears that after the last try was sent, so nothing that
-was given up is proposed later than this. What is missing to ten seconds is room for clocks.
+A caller learns that an outcome is unknown only after the last try was sent, so an abandoned command
+is proposed at most this much later. The gap to the promised ten seconds allows for clock error.
 """
 
 Done = Callable[[Outcome], None]
@@ -50,27 +50,27 @@ class Proposal(Struct, gc=False):
     term: int = 0
     since_ms: int = 0
     placed: Placing | None = None
-    """For one that another member waits for: told (index, term, None) once it is proposed, else
-    (0, 0, error), with None for the error if another leader may have it."""
+    """Callback of a proposal that another member forwarded. It gets (index, term, None) once the
+    command is proposed; otherwise (0, 0, error), with None as the error if another leader may
+    accept it."""
     auth_revision: int = 0
     scope: str = ""
     in_doubt: bool = False
     """Whether an earlier try may be in the log. It has a request id, so it can be tried again."""
     until_ms: int = 0
-    """Until when it may be passed on and proposed, on this member's clock; 0 for ever."""
+    """Deadline for forwarding and proposing it, on this member's clock; 0 for none."""
     answer_all: AnswerAll | None = None
-    """For a plain command of a client that sends many at once: may be told in place of ``done``
-    what has become of several, as (sequence, revision, result). Those who share it stand next to
-    each other."""
+    """Batch callback, for plain commands that a client sent together. It may be called instead of
+    ``done``, with (sequence, revision, result) of each. Proposals that share it are adjacent."""
 
 
 def envelope_of(proposal: Proposal, clock_ms: int) -> Envelope[Any]:
-    """Give what a proposal's entry holds, stamped with the time in Unix milliseconds."""
+    """Return the envelope of a proposal, stamped with the time in Unix milliseconds."""
     return envelopes_of([proposal], clock_ms)[0]
 
 
 def envelopes_of(proposals: list[Proposal], clock_ms: int) -> list[Envelope[Any]]:
-    """Do what `envelope_of` does, for several proposals."""
+    """Like `envelope_of`, for several proposals."""
     return [
         Envelope(
             FORMAT,
@@ -91,7 +91,7 @@ def envelopes_of(proposals: list[Proposal], clock_ms: int) -> list[Envelope[Any]
 
 
 class Append(Struct):
-    """Something to make durable, and what to do once it is."""
+    """Entries and state to make durable, and the messages to deliver afterwards."""
 
     entries: list[Entry]
     hard_state: HardState | None
@@ -103,7 +103,7 @@ class Append(Struct):
 
 
 class Read(Struct, gc=False):
-    """A read that waits: for the applied state too, or only for the leader's answer."""
+    """A waiting read. Unless ``applied`` is set, it waits only for the leader's confirmation."""
 
     applied: bool
     since_ms: int
@@ -122,7 +122,7 @@ class Applied(Struct, gc=False):
 
     Attributes:
         index: Position of the entry.
-        outcome: What the proposer is told; None for an entry that nobody proposed.
+        outcome: The answer to the proposer; None for an entry that nobody proposed.
         events: The key changes, as (space, event), all of one revision.
     """
 
@@ -132,16 +132,16 @@ class Applied(Struct, gc=False):
 
 
 class AppliedRun(Struct, gc=False):
-    """Entries that were applied at once, each of which made a revision."""
+    """The result of applying a run of entries, each of which made one revision."""
 
     changes: list[Events]
-    """What each of them changed."""
+    """The events of each entry."""
     results: list[Any]
-    """What the sender of each is told."""
+    """The result of each entry, for its sender."""
 
 
 def superseded() -> Unavailable:
-    """Give the refusal of what another leader's entry has taken the place of."""
+    """Return the error for a proposal whose entry was overwritten by another leader."""
     return Unavailable("leadership changed before the commit; try again")
 
 
@@ -149,7 +149,7 @@ _until_ms_of = attrgetter("until_ms")
 
 
 def refuse_late(proposals: list[Proposal], now_ms: int, refuse: Callable[..., None]) -> None:
-    """Take out of a list, and refuse, what may not be passed on or proposed any more."""
+    """Refuse the proposals whose deadline has passed, and remove them from the list."""
     if min(map(_until_ms_of, proposals)) >= now_ms:
         return
     late = [proposal for proposal in proposals if 0 < proposal.until_ms < now_ms]
@@ -160,7 +160,7 @@ def refuse_late(proposals: list[Proposal], now_ms: int, refuse: Callable[..., No
 
 
 def too_late(proposal: Proposal) -> CoordinatorError:
-    """Give the refusal of what has been on its way for too long; its sender may ask again."""
+    """Return the error for a proposal whose deadline has passed; its sender may retry."""
     if proposal.in_doubt:
         return OutcomeUnknown(
             "the cluster did not tell in time what became of the change: it may have been applied",
@@ -170,7 +170,7 @@ def too_late(proposal: Proposal) -> CoordinatorError:
 
 
 def refused_retry(error: NotApplied) -> OutcomeUnknown:
-    """Give what a retry is told that is refused before the log: its first try may be there."""
+    """Return the error for a retry refused before the log: its first try may have been applied."""
     return OutcomeUnknown(
         f"an earlier try may have been applied; this one was refused: {error.message}",
         refused=error.code,
@@ -179,10 +179,10 @@ def refused_retry(error: NotApplied) -> OutcomeUnknown:
 
 
 def dropped() -> Unavailable:
-    """Give the refusal of what the consensus core would not take."""
+    """Return the error for a proposal that the consensus core dropped."""
     return Unavailable("the member can't take proposals at the moment; try again")
 
 
 def no_leader() -> NoLeader:
-    """Give the refusal of what only a leader can do."""
+    """Return the error for a request that needs a leader while there is none."""
     return NoLeader("the cluster has no leader at the moment")

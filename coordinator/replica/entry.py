@@ -1,4 +1,4 @@
-"""The view of one log entry: what commands read and change while it is applied."""
+"""The transaction through which a command reads and changes the state."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 LEASE_TTL_MS_MIN: Final = 500
-"""Shorter lives are raised to this: a lease must outlive a few missed heartbeats."""
+"""Shorter TTLs are raised to this: a lease must outlive a few missed heartbeats."""
 
 
 class EntryTxn:
@@ -53,7 +53,7 @@ class EntryTxn:
 
     @property
     def life(self) -> int:
-        """The revision at which a restored cluster began; 0 for one that never was."""
+        """The revision at which a restored cluster began; 0 if it was never restored."""
         return self.machine.life
 
     def commit(self) -> Commit:
@@ -62,14 +62,14 @@ class EntryTxn:
         if commit.leases:
             self.machine.changes.leases.update(commit.leases)
             self.machine.note_effect(commit.leases)
-            self._tell_leases()
+            self._report_leases()
         if self._timers_undo:
             records = self.machine.timers.records
             self.machine.note_effect([(key, records.get(key)) for key, _ in self._timers_undo])
-            self._tell_timers()
+            self._report_timers()
         return commit
 
-    def _tell_leases(self) -> None:
+    def _report_leases(self) -> None:
         listener = self.machine.lease_listener
         if listener is None:
             return
@@ -78,7 +78,7 @@ class EntryTxn:
         for lease, ttl_ms in self._granted.items():
             listener.granted(lease, ttl_ms)
 
-    def _tell_timers(self) -> None:
+    def _report_timers(self) -> None:
         timers = self.machine.timers
         if timers.listener is None:
             return
@@ -120,7 +120,7 @@ class EntryTxn:
         return store.last(start, end, limit) if reverse else store.first(start, end, limit)
 
     def count(self, start: bytes, end: bytes, limit: int = 1000) -> int:
-        """Count system records, giving up at ``limit``."""
+        """Count system records, up to ``limit``."""
         return min(limit, self.machine.keyspace.stores[SYSTEM].count(start, end))
 
     def set_timer(self, key: bytes, duration_ms: int) -> None:
@@ -131,7 +131,7 @@ class EntryTxn:
         timers.start(key, TimerRecord(domain, self.meta.index, duration_ms))
 
     def cancel_timer(self, key: bytes) -> None:
-        """Forget a timer, if there is one."""
+        """Cancel a timer, if there is one."""
         timers = self.machine.timers
         record = timers.records.get(key)
         if record is not None:
@@ -139,35 +139,35 @@ class EntryTxn:
             timers.cancel(key)
 
     def granted_at(self, lease: int) -> int:
-        """Give the index of the entry that granted a lease; 0 if it does not exist."""
+        """Return the index of the entry that granted a lease; 0 if it does not exist."""
         return granted_at(self.machine.keyspace.leases.get(lease))
 
     def lease_exists(self, lease: int) -> bool:
-        """Tell whether a lease or session lives."""
+        """Return whether a lease or session exists."""
         return self.machine.keyspace.leases.get(lease) is not None
 
     def session_exists(self, session: int) -> bool:
-        """Tell whether a lease of kind session lives."""
+        """Return whether a lease exists and is a session."""
         lease = self.machine.keyspace.leases.get(session)
         return lease is not None and lease.kind == "session"
 
     def grant_lease(self, lease: int, ttl_ms: int, kind: str) -> int:
-        """Create a lease.
+        """Create a lease; return its TTL in milliseconds.
 
         Raises:
-            InvalidRequest: The id is none.
+            InvalidRequest: The id is out of range.
             AlreadyExists: The id is taken.
         """
         check_id(lease, "lease")
-        born = self.meta.index.to_bytes(8, "big")
+        index = self.meta.index.to_bytes(8, "big")
         granted = self.keys.grant_lease(
-            lease, ttl_ms, kind, born, LEASE_TTL_MS_MIN, self.meta.actor
+            lease, ttl_ms, kind, index, LEASE_TTL_MS_MIN, self.meta.actor
         )
         self._granted[lease] = granted.ttl_ms
         return granted.ttl_ms
 
     def end_lease(self, lease: int) -> LeaseRevokeResult:
-        """End a lease: delete its keys in this revision, tell the domains."""
+        """End a lease: delete its keys in this revision, and call the domains' hooks."""
         if self.machine.keyspace.leases.get(lease) is None:
             raise LeaseNotFound(LEASE_NOT_FOUND, lease=f"{lease:016x}")
         first = len(self.keys.events)
@@ -175,12 +175,12 @@ class EntryTxn:
         return self.lease_ended(lease, first)
 
     def lease_ended(self, lease: int, first: int) -> LeaseRevokeResult:
-        """Tell the domains of a lease whose keys were deleted by the events from ``first`` on."""
+        """Call the hooks for a lease whose keys were deleted by the events from ``first`` on."""
         self._granted.pop(lease, None)
         self._ended.append(lease)
         events = self.keys.events
         count = len(events) - first
-        # Those of the system come last, and users may have very many before them.
+        # System records come last; very many user keys may precede them.
         start = len(events)
         while start > first and events[start - 1][0] == SYSTEM:
             start -= 1
@@ -193,10 +193,10 @@ class EntryTxn:
         return self.machine.applies[type(command)](self, command)
 
     def asked_by(self) -> tuple[str, str, int]:
-        """Give actor, origin and clock of the entry."""
+        """Return the entry's actor, origin and clock."""
         return self.meta.actor, self.meta.origin, self.meta.clock_ms
 
 
 def granted_at(lease: StoredLease | None) -> int:
-    """Give the index of the entry that granted a lease; 0 for none."""
+    """Return the index of the entry that granted a lease; 0 for none."""
     return 0 if lease is None else int.from_bytes(lease.data, "big")

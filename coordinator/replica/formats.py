@@ -1,9 +1,9 @@
 """The cluster's format: what every member understands while releases are mixed.
 
-Each member makes known the newest format that it reads. The format of the cluster is the least of
-these; it is worked out from the log alone, so every member changes over at the same entry, and it
-never falls. `apply` behaves by ``txn.format``. What came after format 1 is refused before it
-reaches the log as long as a member would not understand it.
+Each member publishes the newest format that it reads. The cluster's format is the lowest of these,
+and never falls. It is derived from the log alone, so all members switch at the same entry. `apply`
+chooses its behaviour by ``txn.format``. A command or field that came after format 1 is refused
+before it reaches the log while any member would not understand it.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
     from coordinator.replica.machine import Machine
 
 OLDEST: Final = 1
-"""What a member reads that says nothing of it."""
+"""The format assumed for a member that has not published one."""
 
 Since = type[Any] | tuple[type[Any], str]
 """A command, or a command and the name of one of its fields."""
 
 CORE: Final[dict[Since, int]] = {ClientsSeen: 2, ReplicasChange: 5}
-"""The format from which on a command of the core may be used.
+"""The format that each command of the core needs.
 
-Domains declare it with each command (`DomainCommand.since`), and commands declare it of their later
-fields (`BaseRequest.fields_since`). What is not listed has been there from the first format on.
+Domains declare it per command (`DomainCommand.since`), and commands declare it for their later
+fields (`BaseRequest.fields_since`). Anything not listed is part of the first format.
 """
 
 
 def fields_since(kinds: Iterable[type[Any]]) -> dict[Since, int]:
-    """Give the format from which on later fields of commands may be used.
+    """Return the format that each later field of these commands needs.
 
     A field counts as used if it has another value than its default.
     """
@@ -48,7 +48,7 @@ def fields_since(kinds: Iterable[type[Any]]) -> dict[Since, int]:
 
 
 def raised(machine: Machine) -> int:
-    """Give the format of the cluster, now that members came, went or were upgraded."""
+    """Return the cluster's format for its current members; never lower than before."""
     configured = machine.conf_state
     ids = {*configured.voters, *configured.learners, *configured.voters_outgoing}
     least = min((_format_of(machine, member) for member in ids), default=OLDEST)
@@ -61,7 +61,7 @@ def _format_of(machine: Machine, member: int) -> int:
 
 
 def refusal(machine: Machine, body: Any) -> UpgradeNeeded | None:
-    """Say why a command must wait until all members are upgraded; None if it need not."""
+    """Return the error for a command that needs a newer format than the cluster's, or None."""
     since = machine.since
     if not since:
         return None

@@ -1,26 +1,26 @@
-"""The records of grants: who holds, who waits, and what became of tickets. Pure.
+"""The records of grants: holders, waiters and tickets. Pure.
 
-They are system keys. They hang on the session of their owner, so they end with it, and have a
-history and watches like all others:
+They are system keys, so they have history and watches like all others. They are attached to their
+owner's session, and end with it:
 
 =====================================  =====================================================
-``(ns, domain, holder, name)``          who holds; its create revision is the fencing token
-``(ns, domain, waiter, name, order)``   who waits; ``order`` is the revision of its arrival
-``(ns, domain, ticket, name, ticket)``  how to find a waiter by ticket; later, how it ended
-``(ns, domain, owner, name, s, owner)`` that an owner of session ``s`` waits already
+``(ns, domain, holder, name)``          the holder; its create revision is the fencing token
+``(ns, domain, waiter, name, order)``   a waiter; ``order`` is the revision of its arrival
+``(ns, domain, ticket, name, ticket)``  the waiter's ``order``; later, how the ticket ended
+``(ns, domain, owner, name, s, owner)`` marks that an owner of session ``s`` is waiting
 =====================================  =====================================================
 
-Where several may hold at once, what differs is this:
+A grant with several holders differs in these records:
 
 =========================================  ==================================================
 ``(ns, domain, limit, name)``               how many permits there are, and how many are taken
 ``(ns, locks, holder, name)``               without a session: the lock is shared
-``(ns, domain, holder, name, s, owner)``    what an owner of session ``s`` has
-``(ns, domain, ticket, name, ticket)``      also there while a ticket is granted
+``(ns, domain, holder, name, s, owner)``    one co-holder: an owner of session ``s``
+``(ns, domain, ticket, name, ticket)``      also exists while the ticket is granted
 =========================================  ==================================================
 
-Who takes several locks at once has the records of each, all with the same ticket, and beside its
-place in each queue ``(ns, locks, set, name, order)``, which holds its `Wait`.
+A lock set has these records for each of its locks, all with the same ticket. While it waits, it
+also has ``(ns, locks, set, name, order)`` in each queue, which holds its `Wait`.
 """
 
 from __future__ import annotations
@@ -53,11 +53,11 @@ class Holder(Struct, array_like=True):
 
 
 class SoleHolder(Holder):
-    """The record of who holds alone; longer than others while its owner is asked to leave.
+    """A `Holder` with two optional fields, which are stored only while they are in use.
 
     Attributes:
-        asked_to_leave: Why.
-        also: What it holds together with this, and gives back with it.
+        asked_to_leave: Why the holder is asked to leave; empty if it is not.
+        also: The other locks of its lock set, which are released together with this one.
     """
 
     asked_to_leave: str = ""
@@ -65,7 +65,7 @@ class SoleHolder(Holder):
 
 
 class Waiter(Struct, array_like=True):
-    """The record of a waiter: what the holder's will be, and its deadline."""
+    """The record of a waiter: the fields of its future `Holder`, and its timeout."""
 
     owner: str
     ticket: str
@@ -79,11 +79,11 @@ class Waiter(Struct, array_like=True):
 
 
 class TicketRecord(Struct, array_like=True):
-    """Where a ticket's waiter is, or how the ticket ended.
+    """The record of a ticket: where its waiter is, or how it ended.
 
     Attributes:
-        state: One of those of `TicketState`.
-        order: That of the waiter; the token of a grant that others may have, too; else 0.
+        state: A state of `TicketState`.
+        order: While queued, the waiter's order; for a co-holder, its token; else 0.
         reason: Why it ended.
     """
 
@@ -93,13 +93,13 @@ class TicketRecord(Struct, array_like=True):
 
 
 class PermitHolder(Holder):
-    """The record of who has permits."""
+    """The record of a holder of permits."""
 
     permits: int
 
 
 class PermitWaiter(Waiter):
-    """The record of who leaves room for others; the shorter record wants all there is."""
+    """A waiter for permits or for a shared lock. With 0 permits, it wants the grant exclusively."""
 
     permits: int = 0
 
@@ -110,24 +110,25 @@ class PermitWaiter(Waiter):
 
 
 class SetWaiter(PermitWaiter):
-    """The record of who wants several locks at once; ``also`` are the others."""
+    """A waiter for a lock set; ``also`` names the set's other locks."""
 
     also: list[str] = []
 
 
 class PermitTicket(TicketRecord):
-    """The record of a ticket that is there while it is granted, too; ``owner`` is whose it is."""
+    """A ticket record that stays while it is granted; ``owner`` finds its holder record."""
 
     owner: str = ""
 
 
 class Limit(Struct, array_like=True):
-    """How many permits there are.
+    """The permit count of a semaphore.
 
     Attributes:
-        named: The limit that clients have to name; 0 once an operator has set it, for any.
+        named: The limit that clients must name; 0 once an operator has set the limit, and any is
+            accepted.
         limit: The limit in force.
-        taken: How many permits somebody has.
+        taken: How many permits are held.
     """
 
     named: int
@@ -136,12 +137,13 @@ class Limit(Struct, array_like=True):
 
     @property
     def most(self) -> int:
-        """How many permits somebody can get at a time, if all come back."""
+        """The largest number of permits that one request can ever be granted."""
         return self.limit
 
 
 OF_SET = 0x90 + SoleHolder.__struct_fields__.index("also") + 1
-"""How the record begins of who holds something together with others: `also` is its last field."""
+"""First byte of a lock set's holder record: the MessagePack header of an array that includes
+`also`."""
 
 encode = msgspec.msgpack.Encoder().encode
 decode_holder = msgspec.msgpack.Decoder(Holder).decode
@@ -176,7 +178,7 @@ def waiter_fields(request: Any, session: SessionRecord, since_ms: int) -> Waiter
 
 
 def holder_of(waiter: Waiter, since_ms: int) -> Holder:
-    """Make the record of a holder that has waited."""
+    """Return the holder record for a waiter that is granted."""
     return Holder(
         waiter.owner,
         waiter.ticket,
@@ -190,17 +192,17 @@ def holder_of(waiter: Waiter, since_ms: int) -> Holder:
 
 
 COUNTED_MAX = 1000
-"""Up to here an explanation counts those who hold or wait."""
+"""Explanations count holders and waiters up to this number."""
 
 
 def in_the_way(holder: Holder, others: int, before: int, clock_ms: int) -> str:
-    """Say to people who has what a waiter was not granted.
+    """Explain in words who holds a grant that a waiter did not get.
 
     Args:
-        holder: Who has it, or some of it.
-        others: How many have some of it besides.
-        before: How many waited before this one.
-        clock_ms: The time.
+        holder: The holder, or the first of several.
+        others: How many other holders there are.
+        before: How many waiters were ahead.
+        clock_ms: The cluster's clock.
     """
     program = f" of {holder.application}" if holder.application else ""
     place = f" on {holder.host}" if holder.host else ""
@@ -217,7 +219,7 @@ def _counted(number: int) -> str:
 
 @lru_cache(maxsize=4096)
 def holder_key(domain: str, namespace: str, name: str) -> bytes:
-    """Give the key of the record of who holds, where one does at a time."""
+    """Return the key of a sole holder's record."""
     return systemkey.pack(namespace, domain, "holder", name)
 
 
@@ -227,7 +229,7 @@ def order_of(waiter_key: bytes) -> int:
 
 
 def permit_key(domain: str, claim: Any) -> bytes:
-    """Give the key of one owner's holder record, where several may hold at once.
+    """Return the key of one owner's holder record, where several may hold at once.
 
     Args:
         domain: The domain of the grant.
@@ -237,7 +239,7 @@ def permit_key(domain: str, claim: Any) -> bytes:
 
 
 def is_held_by(held: KeyValue | None, claim: Any) -> TypeGuard[KeyValue]:
-    """Tell whether a grant is the one that a guard or request claims: token, session and owner."""
+    """Return whether a holder record has the token, session and owner of a guard or request."""
     return (
         held is not None
         and held.create_revision == claim.token

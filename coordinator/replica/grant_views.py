@@ -1,4 +1,4 @@
-"""Shows grants as clients know them: a lock with its waiters, an election with candidates. Pure."""
+"""Builds the client's view of a grant, such as a lock with its waiters. Pure."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ InfoT = TypeVar("InfoT")
 HolderT = TypeVar("HolderT")
 
 WAITERS_SHOWN_MAX = 1000
-"""How many of those who wait a view lists; it counts them all."""
+"""Limit on the waiters that a view lists; it counts all of them."""
 
 
 class GrantView(Generic[InfoT, HolderT]):
-    """Makes the structs that clients get of the grants of one domain.
+    """Builds the structs that clients receive for the grants of one domain.
 
     Args:
         queue: The grants.
-        info: Makes the view of one of namespace, name, holder, waiters, and how many wait.
+        info: Builds a grant's view from namespace, name, holder, listed waiters and waiter count.
         holder: The struct of a holder; its fields are ``token``, ``session`` and some of `Holder`.
         waiter: The struct of a waiter; its fields are ``session`` and some of `Waiter`.
 
     Attributes:
-        listed: The kind of the records that `held` finds the grants by.
+        listed: The kind of record that `held` scans to find the grants.
     """
 
     listed = "holder"
@@ -51,13 +51,13 @@ class GrantView(Generic[InfoT, HolderT]):
         self._waiter = waiter
 
     def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
-        """Give the ranges of the records that `show` reads."""
+        """Return the ranges of the records that `show` reads."""
         key = self.queue.holder_key(namespace, name)
-        beside = blocked(self.queue.domain, namespace, name)
-        return [(key, key + b"\0"), self.queue.waiters(namespace, name), beside]
+        blocked_records = blocked(self.queue.domain, namespace, name)
+        return [(key, key + b"\0"), self.queue.waiters(namespace, name), blocked_records]
 
     def show(self, records: Records, namespace: str, name: str) -> InfoT:
-        """Show one grant with its queue. A name that nobody holds or awaits is free."""
+        """Return the view of one grant with its queue; a name without records is free."""
         held = records.get(self.queue.holder_key(namespace, name))
         waiters = self.queue.waiters(namespace, name)
         first = [
@@ -72,31 +72,33 @@ class GrantView(Generic[InfoT, HolderT]):
     def held(
         self, records: ListableRecords, namespace: str, prefix: str, after: str = ""
     ) -> Iterator[list[InfoT]]:
-        """Show what is held, by name, with the length of each queue but not the waiters.
+        """List the grants that are held, by name, with their queue lengths but without waiters.
 
         Args:
             records: Where to read.
             namespace: The namespace.
             prefix: Only names that begin with it.
-            after: Only names that come later than this one.
+            after: Only names that sort after this one.
         """
         for chunk in records.chunks(*self.queue.all_of(self.listed, namespace, prefix, after)):
             yield [self.summary(records, namespace, held) for held in chunk]
 
     def summary(self, records: Records, namespace: str, held: KeyValue) -> InfoT:
-        """Show what one record of the kind `listed` stands for."""
+        """Return the view, without waiters, of the grant that a `listed` record belongs to."""
         name = str(systemkey.unpack(held.key)[3])
         waiting = records.count(*self.queue.waiters(namespace, name))
         return self._info(namespace, name, self.holder(held), [], waiting)
 
     def holder(self, record: KeyValue) -> HolderT:
-        """Show who holds."""
+        """Return the view of a holder record."""
         holder: HolderT = shown(self._holder, record, decode_sole_holder(record.value))
         return holder
 
 
 def shown(kind: Any, record: KeyValue, details: Holder | Waiter) -> Any:
-    """Make a struct of what a record says, its token and its session."""
-    facts = {"token": record.create_revision, "session": record.lease, "waits_for": None}
+    """Build a client struct of type ``kind`` from a record's details, token and session."""
+    from_record = {"token": record.create_revision, "session": record.lease, "waits_for": None}
     names = kind.__struct_fields__
-    return kind(*[facts[name] if name in facts else getattr(details, name) for name in names])
+    return kind(
+        *[from_record[name] if name in from_record else getattr(details, name) for name in names]
+    )

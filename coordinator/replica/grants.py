@@ -1,17 +1,17 @@
-"""Grants: what one owner has at a time, and the queue of those who want it next. Pure.
+"""The grant queue: one holder at a time, and a fair queue of waiters. Pure.
 
-A lock is a grant, and so is the leadership of an election. Whoever asks for one has a *ticket*:
+A lock is a grant, and so is the leadership of an election. Every request for one has a *ticket*:
 
-* What is free is granted at once. Otherwise the ticket waits, in the order of the log.
-* When the holder gives it back, ends with its session, or has it taken away by an operator, the
-  first waiter is granted in the same entry and revision. Only after a session with very many
-  records it may be some entries later. So nobody polls and nobody overtakes.
-* A waiter leaves at its deadline, with its session, or when its ticket is cancelled.
-* The reason why a ticket was not granted, or a grant was taken away, can be read for a minute.
+* A free grant is given at once. Otherwise the ticket is queued, in log order.
+* When the holder releases, loses its session, or is forced out by an operator, the first waiter is
+  granted in the same entry and revision. Only after a session with very many records can that be
+  some entries later. So nobody polls and nobody overtakes.
+* A waiter leaves the queue when it times out, its session ends, or its ticket is cancelled.
+* The reason why a ticket was not granted, or a grant was taken away, stays readable for a minute.
 
-An owner is a name within a session; it holds or awaits a grant once. However long a queue is, a
-grant reads the holder and the first waiter only: `coordinator.replica.grant_records` has the
-records. What several can hold at a time is `coordinator.replica.permits` and `lock_queue`.
+An owner is a name within a session; it can hold or await a grant only once. However long the queue,
+granting reads only the holder and the first waiter. `coordinator.replica.grant_records` lists the
+records. `coordinator.replica.permits` and `lock_queue` extend this queue to several holders.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Guard, KeyValue
 
 ENDED_TICKET_KEPT_MS = 60_000
-"""How long the end of a ticket that was not granted, or was broken, stays readable."""
+"""How long a ticket stays readable after it was not granted, or its grant was taken away."""
 POSITION_MAX = 1001
 """Positions beyond this are reported as this."""
 
@@ -82,17 +82,17 @@ def _waiters(domain: str, namespace: str, name: str) -> tuple[bytes, bytes]:
 
 
 def check_guard(txn: DomainTxn, guard: Guard) -> None:
-    """Let a guarded write pass only while its grant lives.
+    """Reject a guarded write unless the guard's grant is still held.
 
     Raises:
         GuardFailed: The token is not the live one, or belongs to somebody else.
     """
     held = txn.get(holder_key(guard.kind, guard.namespace, guard.name))
     if (held is None or not held.lease) and 0 < guard.session < 1 << 63:
-        # Several may hold it, each with a record of its own. Keys hold no other numbers.
+        # It may have co-holders, each with its own record. Only such session ids fit in a key.
         held = txn.get(permit_key(guard.kind, guard)) or held
-    is_nobodys = txn.format >= 3 and not guard.session  # A record may be there without a session.
-    if is_nobodys or not is_held_by(held, guard):
+    has_no_session = txn.format >= 3 and not guard.session  # A holder record can have no session.
+    if has_no_session or not is_held_by(held, guard):
         raise GuardFailed(
             f"the fencing token {guard.token} of {guard.kind}/{guard.namespace}/{guard.name} "
             "is not the live one; nothing was written",
@@ -103,7 +103,7 @@ def check_guard(txn: DomainTxn, guard: Guard) -> None:
 
 
 def not_held(claim: Any, held: KeyValue | None) -> NotHeld:
-    """Make the error for a request whose grant is not the live one, which is ``held``."""
+    """Return the error for a request that names another grant than the live one, ``held``."""
     return NotHeld(
         f"{claim.name!r} is not held with token {claim.token} by this session and owner",
         name=claim.name,
@@ -120,12 +120,12 @@ class GrantQueue:
 
     Args:
         domain: The domain's name.
-        result: Makes the answer to a change, of the revision and whether it did anything.
+        result: Builds the result of a command from the revision and whether anything changed.
 
     Attributes:
-        may_share: Whether requests say if others may hold the same at the same time.
-        holder_key: Gives the key of the record of who holds, by namespace and name.
-        waiters: Gives the range of those who wait in a queue, in the order of service.
+        may_share: Whether requests have the fields ``shared`` and ``also``; only those of locks do.
+        holder_key: Returns the key of the holder record, for a namespace and a name.
+        waiters: Returns the key range of the waiters, which sort in queue order.
     """
 
     may_share = False
@@ -139,15 +139,15 @@ class GrantQueue:
         self._result = result
 
     def grant_key(self, claim: Any) -> bytes:
-        """Give the key of the record that lives as long as the grant that a request is about."""
+        """Return the key of the record that exists as long as a request's grant is held."""
         return self.holder_key(claim.namespace, claim.name)
 
     def followed_key(self, records: Records, request: Any) -> bytes:
-        """Give the key that changes when a granted ticket, which a request names, has ended."""
+        """Return the key to watch for the end of the granted ticket that a request names."""
         return self.holder_key(request.namespace, request.name)
 
     def ticket_key(self, namespace: str, name: str, ticket: str) -> bytes:
-        """Give the key of the record of a ticket that waits, or has ended."""
+        """Return the key of a ticket's record; a sole holder's ticket has none while it holds."""
         return systemkey.pack(namespace, self.domain, "ticket", name, ticket)
 
     def waiter_key(self, namespace: str, name: str, order: int) -> bytes:
@@ -164,9 +164,9 @@ class GrantQueue:
     def all_of(
         self, kind: str, namespace: str, prefix: str, after: str = ""
     ) -> tuple[bytes, bytes]:
-        """Give the range of every ``holder`` or ``waiter`` whose grant's name has a prefix.
+        """Return the range of all ``holder`` or ``waiter`` records of names with a prefix.
 
-        With ``after``, only of names that come later than that one.
+        With ``after``, only of the names that sort after it.
         """
         return systemkey.text_prefix(namespace, self.domain, kind, prefix=prefix, after=after)
 
@@ -180,7 +180,7 @@ class GrantQueue:
         return first[0] if first else None
 
     def ticket(self, records: Records, namespace: str, name: str, ticket: str) -> TicketState:
-        """Tell where a ticket stands."""
+        """Return the state of a ticket."""
         record = records.get(self.ticket_key(namespace, name, ticket))
         if record is None:
             held = records.get(self.holder_key(namespace, name))
@@ -197,14 +197,14 @@ class GrantQueue:
     def queued(
         self, records: Records, namespace: str, name: str, ticket: str, order: int
     ) -> TicketState:
-        """Tell the place of a ticket that waits; ``order`` is that of its waiter."""
+        """Return the state of a queued ticket, with its position; ``order`` is its waiter's."""
         start, _ = self.waiters(namespace, name)
         end = start + systemkey.number(order)
         position = min(records.count(start, end) + 1, POSITION_MAX)
         return TicketState(ticket, QUEUED, position=position)
 
     def sessions(self, records: Any, request: Any) -> list[int]:
-        """Give the sessions that a request is about: its own, or those that its ticket hangs on."""
+        """Return the sessions that a request concerns: its own, or those of its ticket."""
         if hasattr(request, "session"):
             return [request.session]
         held = records.get(self.holder_key(request.namespace, request.name))
@@ -214,22 +214,22 @@ class GrantQueue:
             sessions.append(held.lease)
         return sessions
 
-    # ------------------------------------------------------------- what requests do
+    # ------------------------------------------------------------- commands
 
     def acquire(self, txn: DomainTxn, request: Any) -> TicketState:
-        """Grant at once or join the queue; with a ticket that exists, tell its state.
+        """Grant at once or join the queue; for an existing ticket, return its state.
 
         Raises:
             SessionNotFound: The session has ended.
             AlreadyExists: The ticket belongs to another session.
-            WouldDeadlock: This owner already holds or awaits it, alone or with others, or could
-                never be granted it.
+            WouldDeadlock: This owner already holds or awaits the grant, or waiting would close a
+                cycle of waiters.
         """
         namespace, name, session = request.namespace, request.name, request.session
         owner, ticket, timeout_ms = request.owner, request.ticket, request.timeout_ms
         if self.may_share and request.also:
             return self._acquire_set(txn, request)
-        opener = session_record(txn, session)
+        client = session_record(txn, session)
         held_key = self.holder_key(namespace, name)
         held = txn.get(held_key)
         holder = NOBODY if held is None else decode_holder(held.value)
@@ -248,7 +248,7 @@ class GrantQueue:
         if is_holder or txn.get(owner_key):
             raise WouldDeadlock(f"owner {owner!r} already holds or awaits {name!r}", name=name)
         if held is None:
-            # The holder's session has ended, but its hook is still to run: who waits is first.
+            # The holder's session may have ended with its hook still to run: waiters come first.
             held = self._grant_next(txn, namespace, name)
         elif not held.lease and self.may_share:
             # Likewise, if the session of the last shared holder has ended.
@@ -258,7 +258,7 @@ class GrantQueue:
             since_ms, reason = txn.meta.clock_ms, getattr(request, "reason", "")
             value = getattr(request, "value", b"")
             holder = Holder(
-                owner, ticket, since_ms, reason, opener.application, opener.host, opener.pid, value
+                owner, ticket, since_ms, reason, client.application, client.host, client.pid, value
             )
             if not is_shared:
                 held = txn.put(held_key, encode(holder), session)
@@ -268,7 +268,7 @@ class GrantQueue:
         if timeout_ms is not None and timeout_ms <= 0:
             reason = self._why_not(txn, namespace, name) or "held by another owner"
             return TicketState(ticket, EXPIRED, reason=reason)
-        fields = waiter_fields(request, opener, txn.meta.clock_ms)
+        fields = waiter_fields(request, client, txn.meta.clock_ms)
         waiter = PermitWaiter(*fields, 1) if is_shared else Waiter(*fields)
         return self._enqueue(txn, request, waiter, ticket_key, owner_key)
 
@@ -296,10 +296,10 @@ class GrantQueue:
         return TicketState(waiter.ticket, QUEUED, position=position)
 
     def _asked_again(self, txn: DomainTxn, request: Any, session: int) -> TicketState:
-        """Tell the state of a ticket that exists, if its session is the one that asks.
+        """Return the state of an existing ticket, which belongs to ``session``.
 
         Raises:
-            AlreadyExists: It belongs to another session.
+            AlreadyExists: The request comes from another session.
         """
         name, ticket = request.name, request.ticket
         if session != request.session:
@@ -309,7 +309,7 @@ class GrantQueue:
         return self.ticket(txn, request.namespace, name, ticket)
 
     def release(self, txn: DomainTxn, request: Any) -> Struct:
-        """Give a grant back, and grant the next waiter.
+        """Release a grant, and grant the next waiter.
 
         Raises:
             NotHeld: The caller does not hold it with this token.
@@ -330,7 +330,7 @@ class GrantQueue:
         return self._result(txn.revision, True)
 
     def force_release(self, txn: DomainTxn, request: Any) -> Struct:
-        """Take a grant from its holder, whose ticket then tells the reason.
+        """Take a grant from its holder, whose ticket then reports the reason.
 
         Raises:
             NotFound: Nobody holds it.
@@ -340,7 +340,7 @@ class GrantQueue:
         return self.take_back(txn, request.namespace, request.name, held, request.reason)
 
     def held_now(self, txn: DomainTxn, request: Any) -> KeyValue:
-        """Give the holder's record to an operator, who may name the token that it must have.
+        """Return the holder record for an operator's request, which may name the expected token.
 
         Raises:
             NotFound: Nobody holds it.
@@ -357,7 +357,7 @@ class GrantQueue:
     def take_back(
         self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str
     ) -> Struct:
-        """End a grant against its holder's will, whose ticket then tells the reason."""
+        """Take a grant from its holder, put the reason in its ticket, and grant the next waiter."""
         holder = decode_sole_holder(held.value)
         for each in (name, *holder.also):
             self._end_ticket(txn, namespace, each, holder.ticket, RELEASED, reason, held.lease)
@@ -366,15 +366,15 @@ class GrantQueue:
     def take_from(
         self, txn: DomainTxn, namespace: str, name: str, session: int, owners: str, reason: str
     ) -> None:
-        """Take a grant that is held alone, and places in its queue, from some owners of a session.
+        """Remove some owners of a session from a grant, as its sole holder and as waiters.
 
         Args:
-            txn: The entry.
-            namespace: Where the grant is.
-            name: Its name.
+            txn: The entry's transaction.
+            namespace: The grant's namespace.
+            name: The grant's name.
             session: The session.
-            owners: What the names of the owners begin with.
-            reason: What their tickets tell then.
+            owners: The prefix of the owners' names.
+            reason: The reason that their tickets report.
         """
         for record in txn.scan(*self.waiters(namespace, name)):
             if record.lease == session and decode_waiter(record.value).owner.startswith(owners):
@@ -385,7 +385,7 @@ class GrantQueue:
                 self.take_back(txn, namespace, name, held, reason)
 
     def cancel(self, txn: DomainTxn, request: Any) -> Struct:
-        """Withdraw a ticket: leave the queue, or give the grant back if there is one already."""
+        """Cancel a ticket: leave the queue, or release the grant if it was granted already."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
         held = txn.get(self.holder_key(namespace, name))
         if held is not None and decode_holder(held.value).ticket == ticket:
@@ -397,20 +397,20 @@ class GrantQueue:
         return self._result(txn.revision, True)
 
     def can_follow(self, txn: DomainTxn, held: KeyValue, waiter: KeyValue) -> bool:
-        """Tell whether a waiter can have the grant of a holder in the moment in which that ends."""
+        """Return whether a waiter can be granted as soon as a holder's grant ends."""
         return True
 
     def _held_by(self, txn: DomainTxn, request: Any) -> KeyValue:
-        """Give the holder's record, if it is that of the request's session, owner and token."""
+        """Return the holder record if it matches the request's session, owner and token."""
         held = txn.get(self.holder_key(request.namespace, request.name))
         if is_held_by(held, request):
             return held
         raise not_held(request, held)
 
-    # ------------------------------------------------------------- what time and sessions do
+    # ------------------------------------------------------------- timers and ended sessions
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
-        """End a wait whose deadline has passed, or forget a ticket that ended a while ago."""
+        """Expire a waiter that has timed out, or delete a ticket that ended a while ago."""
         namespace, _, kind, name, last = systemkey.unpack(key)
         if kind == "waiter":
             reason = self._why_not(txn, str(namespace), str(name), key) or "timeout"
@@ -424,7 +424,7 @@ class GrantQueue:
         if kind == "holder" and txn.get(record.key) is None:
             self._grant_next(txn, str(namespace), str(name))
         elif kind == "ticket" or (kind == "waiter" and txn.get(record.key) is None):
-            # Else a hand-over has put somebody else in this place before this hook has run.
+            # If the waiter's key exists again, a hand-over has reused it before this hook ran.
             txn.cancel_timer(record.key)
 
     # ------------------------------------------------------------- the queue
@@ -436,9 +436,9 @@ class GrantQueue:
         return self._result(txn.revision, True)
 
     def _grant_next(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
-        """Grant what nobody holds to the first waiter; gives the record of who comes first now.
+        """Give a free grant to the first waiter; return the new holder record, None if none waits.
 
-        That is the holder, or a waiter who can't have it yet, as it wants others with it.
+        If the first waiter wants a lock set that is not free yet, return its waiter record instead.
         """
         first = txn.scan(*self.waiters(namespace, name), limit=1)
         if not first:
@@ -472,15 +472,14 @@ class GrantQueue:
         assert held is not None, "a granted ticket has a holder record"
         return held
 
-    # What only locks do, which several may share, and of which one can take several at once:
-    # `coordinator.replica.lock_queue`.
+    # Hooks for shared locks and lock sets, implemented in `coordinator.replica.lock_queue`.
 
     def _acquire_set(self, txn: DomainTxn, request: Any) -> TicketState:
-        """Take several at once, or join the queues of all."""
+        """Acquire several locks at once, or join the queues of all."""
         raise NotImplementedError
 
     def _shares(self, txn: DomainTxn, request: Any) -> bool:
-        """Tell whether the owner that asks shares it already."""
+        """Return whether the request's owner is a shared holder already."""
         return False
 
     def _stop_sharing(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
@@ -492,26 +491,22 @@ class GrantQueue:
         raise NotImplementedError
 
     def _join(self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int) -> int:
-        """Grant at once to somebody who shares; gives the token, 0 if that has to wait."""
+        """Add a shared holder at once and return its token; 0 if it has to queue."""
         raise NotImplementedError
 
     def _admit(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
-        """Grant the first waiters, who share or want several; gives the record of who is first."""
+        """Grant the leading waiters that share or want a lock set; return as `_grant_next` does."""
         raise NotImplementedError
 
     def _why_not(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes = b"") -> str:
-        """Say who has what somebody is not granted, and how many are to have it before.
+        """Explain why a waiter was not granted: who holds, and how many waiters are ahead.
 
-        Args:
-            txn: The entry.
-            namespace: Where it is.
-            name: What it is called.
-            waiter_key: Where that one stands in the queue; behind its end unless given.
+        ``waiter_key`` is its place in the queue; by default it is behind the last waiter.
         """
         if txn.format < 3:
             return ""
         holders = self.holders(namespace, name)
-        # The record of a shared lock itself has no session; those who share it follow.
+        # A shared lock's own record has no session; its holders' records follow it.
         held = [record for record in txn.scan(*holders, limit=2) if record.lease]
         if not held:
             return ""
@@ -524,7 +519,7 @@ class GrantQueue:
     def _leave(
         self, txn: DomainTxn, namespace: str, name: str, order: int, state: str, reason: str
     ) -> None:
-        """Take a waiter out of the queue that will not be granted."""
+        """Remove a waiter from the queue without granting it, and end its ticket."""
         record = txn.get(self.waiter_key(namespace, name, order))
         if record is None:
             return
@@ -556,7 +551,7 @@ class GrantQueue:
         reason: str,
         session: int,
     ) -> None:
-        """Keep the end readable for a while; it still goes with its session."""
+        """Record how a ticket ended, until `ENDED_TICKET_KEPT_MS` pass or its session ends."""
         key = self.ticket_key(namespace, name, ticket)
         txn.put(key, encode(TicketRecord(state, 0, reason)), session)
         txn.set_timer(key, ENDED_TICKET_KEPT_MS)

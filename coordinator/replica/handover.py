@@ -1,16 +1,15 @@
-"""Planned hand-over: a holder is asked to leave, and who follows is settled before. Pure.
+"""Planned hand-over: a holder is asked to leave, and its successor is chosen in advance. Pure.
 
-How a grant passes to the next waiter whenever a holder ends is `GrantQueue` in
-`coordinator.replica.grants`.
+The ordinary passing of a grant to the next waiter is in `coordinator.replica.grants`.
 
-Whoever is to follow goes to the head of the queue at once. So every way in which the holder can end
-grants it, in the same revision, and if it has gone by then, the next one in the queue. The holder
-reads in its ticket why it is asked. If it is still there when its time has passed, it is replaced;
-unless nobody waits any more: then it may stay.
+The successor moves to the head of the queue at once. So however the holder's grant ends, the
+successor is granted in the same revision; if it has left by then, the next waiter is. The holder
+reads the reason in its ticket. If it has not left when its time is up, it is replaced, unless
+nobody waits any more.
 
 =====================================  =====================================================
-``(ns, domain, holder, name)``          is longer while the holder is asked to leave
-``(ns, domain, leave, name, token)``    names the timer of that grant; there is no such record
+``(ns, domain, holder, name)``          has the reason while the holder is asked to leave
+``(ns, domain, leave, name, token)``    the key of the grant's timer; it has no record
 =====================================  =====================================================
 """
 
@@ -36,17 +35,17 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 SUCCESSORS_SEEN_MAX = 1000
-"""So many waiters are looked at for one on the host that is to follow."""
+"""Limit on the waiters scanned for a successor on the requested host."""
 
 NOT_LEFT = "it did not leave in time when asked to"
-"""Why a grant ended whose holder was replaced; followed by why it was asked."""
+"""The reason in a replaced holder's ticket; the reason for the hand-over is appended."""
 
 
 class HandOver:
     """Hands over the grants of one domain, such as all leaderships.
 
     Args:
-        queue: The grants, and who waits for them.
+        queue: The domain's grant queue.
     """
 
     def __init__(self, queue: GrantQueue) -> None:
@@ -56,9 +55,9 @@ class HandOver:
         """Ask a holder to leave, and put its successor at the head of the queue.
 
         Raises:
-            NotFound: Nobody holds it, or nobody waits who could follow.
+            NotFound: Nobody holds it, or no waiter can be the successor.
             NotHeld: Somebody holds it, but not with the token of the request (0 means any).
-            Conflict: Several share it, and nobody could follow them all.
+            Conflict: It is shared, and no one successor can replace all its holders.
         """
         namespace, name = request.namespace, request.name
         held = txn.get(self._queue.holder_key(namespace, name))
@@ -70,7 +69,7 @@ class HandOver:
         held = self._queue.held_now(txn, request)
         successor = self._successor(txn, request, held)
         self._put_first(txn, namespace, name, successor)
-        self._tell(txn, held, request.reason or "hand-over")
+        self._mark_holder(txn, held, request.reason or "hand-over")
         token = held.create_revision
         timer = systemkey.pack(namespace, self._queue.domain, "leave", name, token)
         txn.set_timer(timer, request.within_ms)
@@ -78,7 +77,7 @@ class HandOver:
         return HandOverResult(txn.revision, token, waiter.owner, waiter.host)
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
-        """Replace a holder that was asked to leave and has not; other timers are the queue's."""
+        """Replace a holder that has not left in time; pass other timers on to the queue."""
         namespace, _, kind, name, *token = systemkey.unpack(key)
         if kind == "leave":
             self._replace(txn, str(namespace), str(name), int(token[0]))
@@ -95,9 +94,9 @@ class HandOver:
             reason = decode_sole_holder(held.value).asked_to_leave
             self._queue.take_back(txn, namespace, name, held, f"{NOT_LEFT}: {reason}")
         else:
-            self._tell(txn, held, "")
+            self._mark_holder(txn, held, "")
 
-    def _tell(self, txn: DomainTxn, held: KeyValue, reason: str) -> None:
+    def _mark_holder(self, txn: DomainTxn, held: KeyValue, reason: str) -> None:
         """Record why a holder is asked to leave; an empty reason lets it stay. The token stays.
 
         The holder of a lock set watches only one of its locks, so all of them are marked.
@@ -111,10 +110,10 @@ class HandOver:
             txn.put(record.key, encode_sole_holder(holder), held.lease)
 
     def _successor(self, txn: DomainTxn, request: Any, held: KeyValue) -> KeyValue:
-        """Give the first waiter that can follow, on the host that a request names, if it does.
+        """Return the first waiter that can follow the holder, on the requested host if any.
 
-        Whoever waits for several locks at once keeps its place in the queues of all: if it passed
-        others in one of them, they might wait for each other for ever.
+        A waiter for a lock set keeps its place in all its queues: if it overtook others in one of
+        them, they might deadlock.
         """
         waiters = self._queue.waiters(request.namespace, request.name)
         why = ""
@@ -127,7 +126,7 @@ class HandOver:
         raise NotFound(f"nobody{where} waits for {request.name!r}{why}", name=request.name)
 
     def _put_first(self, txn: DomainTxn, namespace: str, name: str, record: KeyValue) -> None:
-        """Move a waiter to the head of its queue; the time that it waits at most begins anew."""
+        """Move a waiter to the head of its queue; its timeout restarts."""
         queue = self._queue
         first = txn.scan(*queue.waiters(namespace, name), limit=1)[0]
         if first.key == record.key:

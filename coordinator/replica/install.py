@@ -1,16 +1,16 @@
 """Switches a replica to the state machine of a snapshot. Pure.
 
-The order, as the caller keeps it:
+The caller keeps this order:
 
-1. The consensus core is given the snapshot; if it takes it, `stop_applying` at once.
-2. The snapshot is noted in the log, durably, and put in the place of the state database.
-3. `take_over`, and only then `Order.persisted` for the append that carried the snapshot.
+1. Offer the snapshot to the consensus core. If it accepts, call `stop_applying` at once.
+2. Record the snapshot durably in the log, and replace the state database with it.
+3. Call `take_over`, and only then `Order.persisted` for the append that carried the snapshot.
 
-Between 1 and 3 the replica answers from the old state, which is a state the group has had.
+Between 1 and 3 the replica answers from the old state, which is a valid past state.
 
-A state that has turned out to be wrong is replaced without the consensus core: the log beneath it
-is sound, other members count on what it holds, and it stays. From `freeze` on nothing is applied;
-`rebuild` goes over to the state of another member, and entries that it contains are passed over.
+A state that differs from the majority's is replaced without the consensus core. The log stays,
+because it is intact and other members rely on it. `freeze` stops applying; `rebuild` switches to
+another member's state, and skips the entries that this state contains.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ if TYPE_CHECKING:
 
 
 REBUILD: Final = b"rebuild"
-"""Context of a MSG_SNAP that brings a state which was asked for: nothing for the core."""
+"""Context of a MSG_SNAP that carries a state requested for a rebuild; the core must not see it."""
 
 
 def stop_applying(replica: Replica) -> None:
     """Drop what is committed but not applied: the snapshot contains it.
 
-    To be called in the same step in which the core took the snapshot. It has the configuration of
-    the snapshot by then, so a change of the configuration from before must not reach it any more;
-    and it commits nothing further before the snapshot is in place.
+    Call this in the same step in which the core accepted the snapshot. The core then has the
+    snapshot's configuration, so no older configuration change may reach it; and it commits nothing
+    more until the snapshot is installed.
     """
-    # A large entry half way through is given up: the old state is not read past its revision.
+    # A half-applied large entry is abandoned: reads of the old state do not see it.
     replica.drop_slices()
     receipts = [replica._receipt] if replica._entries else []
     receipts += [receipt for _, receipt in replica._committed]
@@ -50,27 +50,27 @@ def stop_applying(replica: Replica) -> None:
 
 
 def take_over(replica: Replica, machine: Machine) -> None:
-    """Go over to a machine that stands at the snapshot which the core has taken.
+    """Switch to the machine built from the snapshot that the core has accepted.
 
-    Proposals that wait for an entry which the snapshot contains are answered by the machine's
-    request table, or with `OutcomeUnknown` if they have no request id; reads that waited for it
-    are answered. The caller tells whoever watches.
+    Proposals whose entries the snapshot contains are answered from the machine's request table, or
+    with `OutcomeUnknown` if they have no request id. Reads that waited for those entries are
+    answered too. Notifying watchers is left to the caller.
 
     Args:
         replica: The replica; it does not lead.
-        machine: Takes the place of the replica's, at a later index.
+        machine: Replaces the replica's machine; it is at a later index.
     """
     assert machine.index > replica.machine.index, (machine.index, replica.machine.index)
     assert not replica.has_committed, "nothing is applied once a snapshot was taken"
-    _go_over(replica, machine)
+    _switch_to(replica, machine)
 
 
 def freeze(replica: Replica, refusal: CoordinatorError) -> None:
-    """Apply nothing any more; a large entry half way through is given up.
+    """Stop applying, and abandon a half-applied large entry.
 
     Args:
         replica: The replica.
-        refusal: What those are told who wait to read.
+        refusal: The error for the reads that are waiting.
     """
     replica.is_frozen = True
     replica.drop_slices()
@@ -83,11 +83,11 @@ def freeze(replica: Replica, refusal: CoordinatorError) -> None:
 
 
 def rebuild(replica: Replica, machine: Machine) -> None:
-    """Go over from a wrong state to that of another member; the log stays as it is.
+    """Replace a diverged state with that of another member; the log stays as it is.
 
     Args:
         replica: The replica, frozen; it does not lead.
-        machine: Takes the place of the replica's, at the same index or a later one that is
+        machine: Replaces the replica's machine. It is at the same index, or at a later one that is
             committed here too.
     """
     index = machine.index
@@ -95,10 +95,10 @@ def rebuild(replica: Replica, machine: Machine) -> None:
     assert replica.machine.index <= index <= replica.standing.committed, index
     if replica._entries:
         replica._position = max(0, index + 1 - replica._entries[0].index)
-    _go_over(replica, machine)
+    _switch_to(replica, machine)
 
 
-def _go_over(replica: Replica, machine: Machine) -> None:
+def _switch_to(replica: Replica, machine: Machine) -> None:
     replica.is_frozen = False
     machine.on_fault = replica.machine.on_fault
     replica.machine = machine
@@ -113,7 +113,7 @@ def _go_over(replica: Replica, machine: Machine) -> None:
 
 
 def _outcome(machine: Machine, proposal: Proposal) -> Outcome:
-    """Tell what became of a proposal whose entry, or another in its place, was not seen here."""
+    """Return the outcome of a proposal whose index was skipped by a snapshot."""
     if not proposal.client:
         return machine.refusal(
             OutcomeUnknown(
@@ -124,5 +124,5 @@ def _outcome(machine: Machine, proposal: Proposal) -> Outcome:
     outcome = machine.earlier_outcome(envelope_of(proposal, machine.clock_ms))
     if outcome is not None:
         return outcome
-    # The table keeps every outcome that its client may still ask for: there was none.
+    # The table keeps every outcome that a client may still ask for, so it was not applied.
     return machine.refusal(superseded())

@@ -1,17 +1,17 @@
-"""Locks: one owner holds one alone, or several share it; an owner can take several at once. Pure.
+"""The grant queue for locks, which adds shared locks and lock sets. Pure.
 
-All stand in one queue, that of `coordinator.replica.grants`. Whoever wants a lock alone has it as
-any other grant. Those who share it have records of their own, as holders of permits have, and the
-lock's own record is there without a session as long as they do.
+All waiters for a lock stand in the one queue of `coordinator.replica.grants`, and an exclusive lock
+is an ordinary grant. Shared holders have a record each, like holders of permits; while there are
+any, the lock's own record exists without a session.
 
-Those who share and stand at the head of the queue are granted in one revision. Who comes later and
-wants to share waits behind whoever wants the lock alone, so nobody waits for ever. A lock is shared
-until the last of them has gone; if it went with its session, until the hook for its record has run.
+Shared waiters at the head of the queue are granted in one revision. A later shared request queues
+behind an exclusive waiter, so nobody starves. A lock stays shared until its last holder has
+released it or, if that holder's session ended, until the hook for its record has run.
 
-Whoever wants several locks at once enters all their queues in one revision. It is granted all of
-them in one revision, as soon as it is the first in each queue and all are free; until then it has
-none, and nobody overtakes it. They end together, too, however one of them ends. So the guard of one
-proves that all are held, and two who want the same locks never wait for each other.
+A lock set joins the queues of all its locks in one revision. It is granted all of them in one
+revision, once it is first in every queue and all are free. Until then it holds none, and nobody
+overtakes it. The locks also end together, however one of them ends. So a guard for one proves that
+all are held, and two sets of the same locks cannot deadlock.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
 
 
 class LockQueue(GrantQueue):
-    """The locks of a domain, and the queues for them; takes requests as `GrantQueue` does."""
+    """The locks of a domain and their queues; takes requests as `GrantQueue` does."""
 
     may_share = True
 
@@ -66,14 +66,14 @@ class LockQueue(GrantQueue):
         return start + b"\0", end
 
     def followed_key(self, records: Records, request: Any) -> bytes:
-        """Give the key of whoever holds a lock alone, or of the ticket of one who shares it."""
+        """Return the key to watch: a shared holder's ticket, or an exclusive holder's record."""
         key = self.ticket_key(request.namespace, request.name, request.ticket)
         return key if records.get(key) else self.holder_key(request.namespace, request.name)
 
-    # ------------------------------------------------------------- what requests do
+    # ------------------------------------------------------------- commands
 
     def share(self, txn: DomainTxn, request: Any) -> TicketState:
-        """Let others in who share a lock that its holder had alone; it gets another token.
+        """Downgrade an exclusive lock to shared; its holder gets a new token.
 
         Raises:
             NotHeld: The caller does not hold it with this token.
@@ -82,10 +82,12 @@ class LockQueue(GrantQueue):
         held = self._held_by(txn, request)
         holder, token = decode_holder(held.value), held.create_revision
         if held.key == self.holder_key(namespace, request.name):
-            names = _names(request.name, held)
+            names = _held_locks(request.name, held)
             for name in names:
                 txn.delete(self.holder_key(namespace, name))
-                token = self._let_in(txn, namespace, name, _within(holder, names, name), held.lease)
+                token = self._let_in(
+                    txn, namespace, name, _set_holder(holder, names, name), held.lease
+                )
                 place = namespace, name, request.token, held.lease, holder.owner
                 keep_holds(txn, Guard(self.domain, *place), token)
             for name in names:
@@ -93,7 +95,7 @@ class LockQueue(GrantQueue):
         return TicketState(holder.ticket, GRANTED, token=token)
 
     def force_release(self, txn: DomainTxn, request: Any) -> Struct:
-        """Take a lock from its holder, or from those who share it, whose tickets tell the reason.
+        """Take a lock from its holder or shared holders, whose tickets then report the reason.
 
         Raises:
             NotFound: Nobody holds it.
@@ -103,7 +105,7 @@ class LockQueue(GrantQueue):
         held = txn.get(self.holder_key(namespace, name))
         is_shared = held is not None and not held.lease
         holders = txn.scan(*self.sharers(namespace, name)) if is_shared else [held] if held else []
-        if sharer := self._sharer(txn, request):  # It may stand behind those that a scan reads.
+        if sharer := self._sharer(txn, request):  # It may lie beyond the limit of the scan.
             holders = [sharer]
         chosen = [
             holder
@@ -121,12 +123,12 @@ class LockQueue(GrantQueue):
         for holder in chosen:
             ticket, reason = decode_holder(holder.value).ticket, request.reason
             self._hand_over(txn, namespace, name, holder)
-            for each in _names(name, holder):
+            for each in _held_locks(name, holder):
                 self._end_ticket(txn, namespace, each, ticket, RELEASED, reason, holder.lease)
         return self._result(txn.revision, True)
 
     def cancel(self, txn: DomainTxn, request: Any) -> Struct:
-        """Withdraw a ticket: leave the queue, or give the lock back if there is one already."""
+        """Cancel a ticket: leave the queue, or release the lock if it was granted already."""
         sharer = self._sharer(txn, request)
         if sharer is not None:
             return self._hand_over(txn, request.namespace, request.name, sharer)
@@ -140,7 +142,7 @@ class LockQueue(GrantQueue):
         return self._co_holder(txn, request.namespace, request.name, record)
 
     def _held_by(self, txn: DomainTxn, request: Any) -> KeyValue:
-        """Give the record of the request's owner, who holds the lock alone or shares it."""
+        """Return the holder record of the request's owner, exclusive or shared."""
         held = txn.get(self.holder_key(request.namespace, request.name))
         if is_held_by(held, request):
             return held
@@ -151,10 +153,10 @@ class LockQueue(GrantQueue):
         raise not_held(request, held)
 
     def _shares(self, txn: DomainTxn, request: Any) -> bool:
-        """Refuse an owner that shares it already and asks again.
+        """Return whether the request's owner is a shared holder already.
 
         Raises:
-            WouldDeadlock: It wants the lock alone now.
+            WouldDeadlock: It is, and now asks for the lock exclusively.
         """
         if txn.get(permit_key(self.domain, request)) is None:
             return False
@@ -167,10 +169,10 @@ class LockQueue(GrantQueue):
             name=name,
         )
 
-    # ------------------------------------------------------------- what time and sessions do
+    # ------------------------------------------------------------- timers and ended sessions
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
-        """End a wait or forget a ticket, as for any grant, or go on admitting those who share."""
+        """Continue admitting shared waiters, or handle a timer as `GrantQueue` does."""
         namespace, _, kind, name, *_ = systemkey.unpack(key)
         if kind == "holder":
             self._let_others_join(txn, str(namespace), str(name))
@@ -178,7 +180,7 @@ class LockQueue(GrantQueue):
             super().on_timer(txn, key)
 
     def on_lease_end(self, txn: DomainTxn, record: KeyValue) -> None:
-        """Grant whoever can go on now that a holder or waiter has ended with its session."""
+        """Grant the waiters that can proceed now that a holder's or waiter's session has ended."""
         namespace, _, kind, name, *sharer = systemkey.unpack(record.key)
         if kind == "holder" and sharer:
             self._stop_sharing(txn, str(namespace), str(name))
@@ -187,7 +189,7 @@ class LockQueue(GrantQueue):
         if kind == "waiter":
             self._let_others_join(txn, str(namespace), str(name))
 
-    # ------------------------------------------------------------- several locks at once
+    # ------------------------------------------------------------- lock sets
 
     def queued(
         self, records: Records, namespace: str, name: str, ticket: str, order: int
@@ -205,31 +207,32 @@ class LockQueue(GrantQueue):
         return [name, *decode_waiter(record.value).also]
 
     def _acquire_set(self, txn: DomainTxn, request: Any) -> TicketState:
-        """Take several locks, or join the queues of all.
+        """Acquire a lock set, or join the queues of all its locks.
 
         Raises:
             SessionNotFound: The session has ended.
             AlreadyExists: The ticket belongs to another session, or to another request.
-            WouldDeadlock: This owner already holds or awaits one of them, or would wait for ever.
+            WouldDeadlock: This owner already holds or awaits one of the locks, or waiting would
+                close a cycle of waiters.
         """
         namespace, session, ticket = request.namespace, request.session, request.ticket
-        opener = session_record(txn, session)
+        client = session_record(txn, session)
         names = [request.name, *request.also]
         for name in names:
-            earlier = self._record_of(txn, namespace, name, ticket)
+            earlier = self._find_ticket(txn, namespace, name, ticket)
             if earlier is not None and name == request.name:
                 ticket_state = self._asked_again(txn, request, earlier.lease)
-                if self._is_for(txn, request, earlier):
+                if self._is_same_set(txn, request, earlier):
                     return ticket_state
             if earlier is not None:
                 raise AlreadyExists(
                     f"ticket {ticket!r} of {name!r} is another request's", name=name
                 )
-            self._refuse_again(txn, request, name)
-        for name in names:  # The hooks for what has ended with its session may be still to run.
+            self._check_not_owned(txn, request, name)
+        for name in names:  # Hooks for ended sessions may still be pending.
             self._stop_sharing(txn, namespace, name)
             self._let_others_join(txn, namespace, name)
-        waiter = SetWaiter(*waiter_fields(request, opener, txn.meta.clock_ms), int(request.shared))
+        waiter = SetWaiter(*waiter_fields(request, client, txn.meta.clock_ms), int(request.shared))
         order = txn.revision
         if self._can_have(txn, namespace, names, order, is_shared=request.shared):
             token = self._grant_set(txn, namespace, names, waiter, session)
@@ -252,31 +255,29 @@ class LockQueue(GrantQueue):
             txn.set_timer(self.waiter_key(namespace, request.name, order), waiter.timeout_ms)
         return self.queued(txn, namespace, request.name, ticket, order)
 
-    def _record_of(self, txn: DomainTxn, namespace: str, name: str, ticket: str) -> KeyValue | None:
-        """Give the record of a ticket, or of the holder that has it."""
+    def _find_ticket(
+        self, txn: DomainTxn, namespace: str, name: str, ticket: str
+    ) -> KeyValue | None:
+        """Return the holder record that has a ticket, or else the ticket's own record."""
         held = txn.get(self.holder_key(namespace, name))
         is_granted = held is not None and decode_holder(held.value).ticket == ticket
         return held if is_granted else txn.get(self.ticket_key(namespace, name, ticket))
 
-    def _is_for(self, txn: DomainTxn, request: Any, earlier: KeyValue) -> bool:
-        """Tell whether a ticket has or awaits the locks of a request; one that ended has none."""
+    def _is_same_set(self, txn: DomainTxn, request: Any, earlier: KeyValue) -> bool:
+        """Return whether a ticket is for exactly the request's locks; True if it has ended."""
         namespace, name = request.namespace, request.name
         if earlier.key == self.holder_key(namespace, name):
-            names = _names(name, earlier)
+            names = _held_locks(name, earlier)
         elif (ticket := decode_ticket(earlier.value)).state == QUEUED:
             names = self._awaited_locks(txn, namespace, name, ticket.order)
         elif (sharer := self._sharer(txn, request)) is not None:
-            names = _names(name, sharer)
+            names = _held_locks(name, sharer)
         else:
             return True
         return set(names) == {name, *request.also}
 
-    def _refuse_again(self, txn: DomainTxn, request: Any, name: str) -> None:
-        """Refuse an owner that holds or awaits a lock already.
-
-        Raises:
-            WouldDeadlock: It does.
-        """
+    def _check_not_owned(self, txn: DomainTxn, request: Any, name: str) -> None:
+        """Raise `WouldDeadlock` if the request's owner already holds or awaits a lock."""
         namespace, owner = request.namespace, (request.session, request.owner)
         held = txn.get(self.holder_key(namespace, name))
         if (
@@ -289,10 +290,10 @@ class LockQueue(GrantQueue):
             )
 
     def can_follow(self, txn: DomainTxn, held: KeyValue, waiter: KeyValue) -> bool:
-        """Tell whether a waiter can have the lock of a holder in the moment in which that ends.
+        """Return whether a waiter can be granted as soon as a holder's grant ends.
 
-        Whoever waits for several has to be the first for all, and the others have to be free, or
-        the same holder's.
+        A lock set must be first in all its queues, and its other locks must be free or belong to
+        the same holder.
         """
         record = decode_waiter(waiter.value)
         if not record.also:
@@ -313,9 +314,9 @@ class LockQueue(GrantQueue):
         is_shared: bool,
         after: str = "",
     ) -> bool:
-        """Tell whether all of some locks are free for whoever has this place in their queues.
+        """Return whether all these locks are available to the waiter with this ``order``.
 
-        What somebody holds with the ticket ``after`` counts as free.
+        Locks held with the ticket ``after`` count as free.
         """
         for name in names:
             held = txn.get(self.holder_key(namespace, name))
@@ -330,10 +331,10 @@ class LockQueue(GrantQueue):
     def _grant_set(
         self, txn: DomainTxn, namespace: str, names: list[str], waiter: SetWaiter, session: int
     ) -> int:
-        """Grant several locks; returns the token, which is that of each."""
+        """Grant all locks of a set; return the token, which is the same for each."""
         token = 0
         for name in names:
-            holder = _within(holder_of(waiter, txn.meta.clock_ms), names, name)
+            holder = _set_holder(holder_of(waiter, txn.meta.clock_ms), names, name)
             if waiter.shared:
                 token = self._let_in(txn, namespace, name, holder, session)
             else:
@@ -346,18 +347,18 @@ class LockQueue(GrantQueue):
         also = [] if record is None else decode_waiter(record.value).also
         if also:
             return self._why_not_all(txn, namespace, [name, *also], order_of(waiter_key))
-        return self._why_not_this(txn, namespace, name, waiter_key)
+        return self._why_not_one(txn, namespace, name, waiter_key)
 
     def _why_not_all(self, txn: DomainTxn, namespace: str, names: list[str], order: int) -> str:
-        """Say which of several locks somebody can't have yet at its place, and who has it."""
+        """Explain which lock of a set is not available to its waiter, and why."""
         for name in names:
             key = self.waiter_key(namespace, name, order)
-            if why := self._why_not_this(txn, namespace, name, key):
+            if why := self._why_not_one(txn, namespace, name, key):
                 return f"{name!r} is {why}"
         return ""
 
-    def _why_not_this(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes) -> str:
-        """Say who has a lock, or for whom it is kept: who comes first and waits for others, too."""
+    def _why_not_one(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes) -> str:
+        """Explain who holds a lock, or which lock set at the head of its queue reserves it."""
         why = super()._why_not(txn, namespace, name, waiter_key)
         first = self.first_waiter(txn, namespace, name)
         if why or first is None or first.key == waiter_key:
@@ -370,7 +371,7 @@ class LockQueue(GrantQueue):
     # ------------------------------------------------------------- the queue
 
     def _hand_over(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> Struct:
-        """End a grant, and grant whoever can go on in the same revision."""
+        """End a grant, and grant the waiters that can proceed, in the same revision."""
         if held.value[0] == OF_SET:
             self._end_set(txn, namespace, name, held)
         elif held.key == self.holder_key(namespace, name):
@@ -383,8 +384,8 @@ class LockQueue(GrantQueue):
         return self._result(txn.revision, True)
 
     def _end_set(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> None:
-        """End the grants of all locks that somebody took at once."""
-        names, holder = _names(name, held), decode_holder(held.value)
+        """End the grants of all locks of a set."""
+        names, holder = _held_locks(name, held), decode_holder(held.value)
         is_shared = held.key != self.holder_key(namespace, name)
         for each in names:
             if is_shared:
@@ -415,7 +416,7 @@ class LockQueue(GrantQueue):
             self._let_others_join(txn, namespace, each)
 
     def _let_others_join(self, txn: DomainTxn, namespace: str, name: str) -> None:
-        """Grant the first waiters, if the lock is shared by such as them, or nobody holds it."""
+        """Grant the leading waiters if the lock is free, or if it is shared and they share too."""
         held = txn.get(self.holder_key(namespace, name))
         if held is None and txn.format >= 3:
             self._grant_next(txn, namespace, name)
@@ -443,10 +444,9 @@ class LockQueue(GrantQueue):
         return txn.get(self.holder_key(namespace, name)) or self.first_waiter(txn, namespace, name)
 
     def _admit_first(self, txn: DomainTxn, namespace: str, name: str) -> list[str]:
-        """Grant the first waiter of a queue, if it can join those who share the lock.
+        """Grant the first waiter if it shares, or if it wants a lock set that is available.
 
-        Or if it wants several locks and can have them all now. Gives the names of the locks that
-        the next in their queues may share with it.
+        Return the names of the locks that it now shares, whose next waiters may join it.
         """
         record = self.first_waiter(txn, namespace, name)
         if record is None:
@@ -465,7 +465,7 @@ class LockQueue(GrantQueue):
             return []
         for each in names:
             place = txn.get(self.waiter_key(namespace, each, order))
-            assert place is not None, "who wants several locks waits in the queues of all"
+            assert place is not None, "a lock set waits in the queues of all its locks"
             self._dequeue(txn, namespace, each, place, decode_waiter(place.value))
             txn.delete(self.ticket_key(namespace, each, waiter.ticket))
         self._grant_set(txn, namespace, names, waiter, record.lease)
@@ -474,20 +474,20 @@ class LockQueue(GrantQueue):
     def _let_in(
         self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int
     ) -> int:
-        """Let an owner share a lock that is free or shared; returns the token."""
+        """Add a shared holder to a lock that is free or shared; return its token."""
         key = self.holder_key(namespace, name)
         if txn.get(key) is None:
             txn.put(key, encode(NOBODY))
         return self._add_co_holder(txn, namespace, name, holder, session)
 
 
-def _names(name: str, held: KeyValue) -> list[str]:
-    """Name a lock that somebody holds, and those that it has taken together with it."""
+def _held_locks(name: str, held: KeyValue) -> list[str]:
+    """Return a held lock's name, followed by the other locks of its set."""
     return [name, *decode_sole_holder(held.value).also] if held.value[0] == OF_SET else [name]
 
 
-def _within(holder: Holder, names: list[str], name: str) -> Holder:
-    """Make the record of a holder for one of the locks that it takes at once."""
+def _set_holder(holder: Holder, names: list[str], name: str) -> Holder:
+    """Return the holder record for one lock of a set."""
     if len(names) == 1:
         return holder
     record = SoleHolder(*astuple(holder))

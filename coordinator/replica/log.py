@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class ReplicaLog(MemoryStorage):
-    """The log of a replica, whose snapshot is whatever the state machine holds by now.
+    """A replica's log. Its snapshot is always the current state of the state machine.
 
     Attributes:
         machine: The state machine, as soon as there is one.
@@ -23,6 +23,6 @@ class ReplicaLog(MemoryStorage):
     machine: Machine
 
     def snapshot(self) -> Snapshot:
-        """Return a reference to the applied state; the state itself travels by another way."""
+        """Return the metadata of the applied state; the state itself is transferred separately."""
         machine = self.machine
         return Snapshot(b"", SnapshotMetadata(machine.conf_state, machine.index, machine.term))

@@ -1,13 +1,13 @@
-"""The replicated state machine: applies committed entries, one after the other.
+"""The replicated state machine: applies committed entries in order.
 
-`Machine.apply` is a function of the state and the entry alone, so every member that applies
-the same log has the same state, which the hash chain proves. An entry never fails half way:
-a command that is refused changes nothing, and its refusal is its outcome. So it is with a
-command over which a mistake in the code stumbles: an entry that stopped a member would stop
-it again at every start, and all the others with it.
+`Machine.apply` depends only on the state and the entry, so all members that apply the same log have
+the same state; the hash chain verifies this. An entry never fails halfway: a refused command
+changes nothing, and the refusal is its outcome. A command that hits a bug is treated the same way,
+because an entry that crashed one member would crash it again at every start, and all other members
+too.
 
-Entries that touch very many keys are applied in slices: `apply` then returns a generator
-that the caller drives, and nothing outside sees the entry before it is complete.
+Entries that touch very many keys are applied in slices: `apply` then returns a generator for the
+caller to drive, and the entry stays invisible until it is complete.
 """
 
 from __future__ import annotations
@@ -52,11 +52,11 @@ if TYPE_CHECKING:
     from coordinator.replica.membership import Decision
 
 HOOKS_PER_ENTRY: Final = 1000
-"""Records whose ``on_lease_end`` runs in one entry; the rest wait for continuation entries."""
+"""Limit on ``on_lease_end`` calls per entry; the rest wait for `LeaseContinue` entries."""
 SWEEP_PER_ENTRY: Final = 256
 """Superseded versions that every entry drops, while there are any below the compact revision."""
 CHAINS_KEPT: Final = 8192
-"""Entries whose hash chain is kept at least, to be compared with what other members have."""
+"""Minimum number of recent entries whose hash chain is kept, for comparison with other members."""
 CHAIN_BYTES: Final = 16
 _KEPT_BYTES: Final = CHAINS_KEPT * CHAIN_BYTES
 NOSPACE: Final = "NOSPACE"
@@ -93,7 +93,7 @@ class Machine:
     """The replicated state and the rules by which entries change it.
 
     Args:
-        domains: The domains on top; their commands and hooks become part of the machine.
+        domains: The domains whose commands and hooks become part of the machine.
         keyspace: The keyspace as loaded; a new one by default.
     """
 
@@ -102,18 +102,20 @@ class Machine:
         self.applies: dict[type[Any], Any] = dict(commands.CORE)
         self.consuming: frozenset[type[Any]] = frozenset(commands.CONSUMING)
         self.rules = dict(CORE_RULES)
-        """What each command and query needs of whoever asks."""
+        """The permission rule of each command and query."""
         self.plain: dict[type[Any], tuple[int, Any]] = {Put: (USER, plain_puts)}
-        """What is applied in runs: the space that it writes to, and what begins a run."""
+        """For commands that can be applied in runs: the space they write to, and the function that
+        begins a run."""
         self.since = dict(formats.CORE)
-        """What came after the first format of commands, and with which one."""
+        """The format that introduced each command or field, unless that was the first format."""
         for domain in domains:
-            self._take_in(domain)
+            self._add_domain(domain)
         kinds = (*self.applies, *membership.CHANGES)
         self.since |= formats.fields_since(kinds)
         self._operations = {kind: str(kind.__struct_config__.tag) for kind in kinds}
         self.plain_tags = [_encode(self._operations[kind]) for kind in self.plain]
-        """How their commands begin in the log."""
+        """The encoded tags of the commands in `plain`, to recognize their entries without
+        decoding."""
         self.codec = CommandCodec(kinds)
         self.keyspace = keyspace or Keyspace()
         self.auth = AuthStore()
@@ -128,45 +130,47 @@ class Machine:
         self.timers = TimerTable()
         self.members: dict[int, Member] = {}
         self.members_version = 0
-        """Counts the changes of the members and the configuration that this process has seen."""
+        """Number of changes to members and configuration that this process has seen."""
         self.removed: dict[int, None] = {}
-        """Members that are gone for good."""
+        """Members that were removed permanently."""
         self.alarms: dict[tuple[int, str], None] = {}
         self.hooks: deque[KeyValue] = deque()
-        """Records of ended leases whose domain has not been told yet."""
+        """Records of ended leases whose ``on_lease_end`` has not run yet."""
         self.lease_listener: LeaderClock | None = None
         self.on_fault: Callable[[Entry, Exception], None] | None = None
-        """Told of an entry over which the code stumbled, and of the exception."""
+        """Called with the entry and the exception when applying hits a bug."""
         self.conf_state = ConfState()
         self.has_shared_log = False
         """Whether another system keeps the log, so that replicas come and go without a vote."""
         self.life = 0
-        """The revision at which a restored cluster began; 0 for one that never was."""
+        """The revision at which a restored cluster began; 0 if it was never restored."""
         self.is_reborn = False
         """Whether the state was restored, and no command has been applied since."""
         self.on_life: Callable[[], None] | None = None
-        """Told when revisions have gone on at another place, before any is made there."""
+        """Called after a restored cluster has jumped to its new revision, before it writes anything
+        there."""
         self.index = 0
         self.term = 0
         self.clock_ms = 0
         self.leap = ClockJump()
         self.quota_bytes = DEFAULT_QUOTA_BYTES
         self.format = formats.OLDEST
-        """The cluster's format: what every member understands."""
+        """The cluster's format: the newest that every member understands."""
         self.chain = bytes(CHAIN_BYTES)
         self._chains = bytearray()
-        """What `chain` was after the last entries, one behind the other: small objects of their own
-        would keep the memory around them from being given back."""
+        """The values of `chain` after recent entries, concatenated: separate small objects would
+        keep the memory around them from being freed."""
         self.effects: list[bytes] = []
-        """What an entry has changed beside the keyspace, for the chain; see `note_effect`."""
+        """The current entry's changes outside the keyspace, for the hash chain; see
+        `note_effect`."""
         self.differs_from = 0
-        """The entry from which on this state is known to differ from that of the majority."""
+        """The index from which this state is known to differ from the majority's; 0 if none."""
         self.changes = Changes(self.keyspace.written_bytes)
         self.leases_expired = 0
-        """How many leases this process has seen expire; no part of the state."""
+        """Number of leases that this process has seen expire; not replicated."""
 
-    def _take_in(self, domain: Domain) -> None:
-        """Make the commands of a domain part of the machine."""
+    def _add_domain(self, domain: Domain) -> None:
+        """Register a domain's commands and rules."""
         self.rules |= domain.rules
         for kind, command in domain.commands.items():
             self.applies[kind] = command.apply
@@ -187,18 +191,18 @@ class Machine:
 
     @property
     def refuses_growth(self) -> bool:
-        """Whether what needs room is refused: the quota is used up, or its alarm is raised."""
+        """Whether commands that use space are refused: the quota is used up, or NOSPACE is set."""
         if self.alarms and self.format >= 5 and any(name == NOSPACE for _, name in self.alarms):
             return True
         return self.keyspace.bytes_used >= self.quota_bytes
 
     def begin(self, index: int, term: int, conf_state: ConfState) -> None:
-        """Start a new group behind its first snapshot."""
+        """Initialize the machine of a new cluster at its first snapshot."""
         self.index, self.term, self.conf_state = index, term, conf_state
         self._chains += self.chain
 
     def meta(self) -> dict[str, object]:
-        """Give the single facts that the state database keeps beside rows and records."""
+        """Return the metadata that the state database keeps beside rows and records."""
         return {
             "applied_index": self.index,
             "applied_term": self.term,
@@ -220,7 +224,7 @@ class Machine:
         }
 
     def load_meta(self, meta: dict[str, Any]) -> None:
-        """Take in the facts that `meta` gave; the keyspace has been loaded before."""
+        """Load what `meta` returned; the keyspace must be loaded already."""
         self.index = meta["applied_index"]
         self.term = meta["applied_term"]
         self.clock_ms = meta["clock_ms"]
@@ -244,8 +248,8 @@ class Machine:
             entry: A committed normal entry; its index follows the last one applied.
 
         Returns:
-            What it did; or, for an entry with very much to do, a generator to be driven to
-            its end, whose value tells it. No other entry may be applied meanwhile.
+            The result; or, for a large entry, a generator that returns it once driven to its end.
+            No other entry may be applied meanwhile.
 
         Raises:
             UnknownCommand: This program is too old for the log.
@@ -289,16 +293,16 @@ class Machine:
         return self._finish(entry, envelope, self._outcome(txn, result), commit)
 
     def stamp_of(self, wall_ms: int) -> int:
-        """Give the time to stamp on a command: the leader's, once all members let it come back."""
+        """Return the timestamp for a new command. Before format 2 it never goes backwards."""
         return wall_ms if self.format >= 2 else max(wall_ms, self.clock_ms)
 
-    def take_time(self, told_ms: int) -> None:
-        """Let the cluster's clock go on to what an entry says, or come back to it."""
+    def take_time(self, stamp_ms: int) -> None:
+        """Move the cluster's clock to an entry's timestamp; backwards only to correct a jump."""
         clock_ms = self.clock_ms
         if self.format < 2:
-            self.clock_ms = max(clock_ms, told_ms)
+            self.clock_ms = max(clock_ms, stamp_ms)
             return
-        self.clock_ms = self.leap.follow(clock_ms, told_ms)
+        self.clock_ms = self.leap.follow(clock_ms, stamp_ms)
         if self.clock_ms < clock_ms:
             self.keyspace.times.come_back(self.clock_ms)
             if self.auth.correct_key_times(self.clock_ms):
@@ -335,7 +339,7 @@ class Machine:
         return self._finish(entry, envelope, self.refusal(error))
 
     def earlier_outcome(self, envelope: Envelope[Any]) -> Outcome | None:
-        """Give the outcome of an earlier try, or the refusal to try, or None for a first try."""
+        """Return the outcome of an earlier try, or a refusal; None for a first try."""
         if self.auth.enabled and not envelope.actor:
             if self.format >= 2 and self.requests.has(envelope.client, envelope.sequence):
                 return self.refusal(OutcomeUnknown("only its user is told what became of a change"))
@@ -353,20 +357,20 @@ class Machine:
         return None if stored is None else _outcome_of(stored)
 
     def refused(self, envelope: Envelope[Any]) -> Outcome | None:
-        """Give the refusal of a command that its sender may not give; None if it may."""
+        """Authorize a command: return the refusal if its sender lacks permission, else None."""
         try:
             authorize_command(self, envelope)
         except NotApplied as error:
             return self.refusal(error)
         except Exception as error:
-            # What can't be judged is denied; it must not stop the member.
+            # A bug in a rule denies the command; it must not stop the member.
             if self.on_fault is not None:
                 self.on_fault(Entry(self.term, self.index + 1), error)
             return self.refusal(Internal("judging the command failed by a mistake of ours"))
         return None
 
     def refusal(self, error: Any) -> Outcome:
-        """Give the outcome of a command that was refused."""
+        """Return the outcome of a command that was refused."""
         return Outcome(self.keyspace.revision, None, (error.code, error.message, error.details))
 
     def _finish(
@@ -378,9 +382,9 @@ class Machine:
         rows: list[Row] | None = None,
         digests: bytes = b"",
     ) -> Applied:
-        """Book the entry: request table, chain, compaction's share, rows for the database.
+        """Finish an entry: update request table, database rows, audit log and chain, and sweep.
 
-        Of a large entry ``rows`` and ``digests`` have been made ready in slices.
+        For a large entry, ``rows`` and ``digests`` have been prepared in slices.
         """
         self.index = entry.index
         self.term = entry.term
@@ -420,11 +424,11 @@ class Machine:
     ) -> None:
         """chain(i) = H(chain(i-1), i, live rows, effects, result code); members compare it.
 
-        From format 2 on it tells of clock, leases, timers, clients and everything else too.
+        From format 2 on it also covers the clock, leases, timers, clients and all other state.
         """
         keyspace = self.keyspace
-        place = _position(self.index, keyspace.revision, keyspace.digest, len(digests))
-        parts = [self.chain, place]
+        position = _position(self.index, keyspace.revision, keyspace.digest, len(digests))
+        parts = [self.chain, position]
         parts += (encoded,) if encoded else map(_digest_bytes, digests)
         if outcome is not None and outcome.error is not None:
             parts.append(outcome.error[0].encode())
@@ -433,7 +437,7 @@ class Machine:
             if self.effects:
                 parts += self.effects
                 self.effects = []
-        # One call over the whole: several of them cost more than the hashing.
+        # Hash in one call: several calls cost more than the hashing itself.
         self.chain = chain = blake2b(b"".join(parts), digest_size=CHAIN_BYTES).digest()
         self._keep_chains(chain)
 
@@ -443,19 +447,19 @@ class Machine:
             del self._chains[:_KEPT_BYTES]
 
     def counts(self) -> bytes:
-        """Give what the hash chain tells of all that is no row: clock, leases, timers, clients."""
+        """Return the clock and the numbers of leases, timers and clients, for the hash chain."""
         if self.format < 2:
             return b""
         leases, timers = self.keyspace.leases.by_id, self.timers.records
         return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
 
     def applied_run(self, last: Entry, chains: list[bytes]) -> None:
-        """Book entries that were applied at once, up to the last one; see `apply_run`."""
+        """Advance index, term and hash chain past a run; see `apply_run`."""
         self.index, self.term, self.chain = last.index, last.term, chains[-1]
         self._keep_chains(b"".join(chains))
 
     def note_effect(self, *facts: object) -> None:
-        """Include a change in the hash chain that is in no row of the keyspace."""
+        """Include a change outside the keyspace in the hash chain."""
         if self.format >= 2:
             self.effects.append(_encode(facts))
 
@@ -467,7 +471,7 @@ class Machine:
         self._chains += self.chain
 
     def chain_at(self, index: int) -> bytes | None:
-        """Give the hash chain after an entry; None if it is not applied, or too long ago."""
+        """Return the hash chain after an entry; None if it is not applied yet, or is too old."""
         end = len(self._chains) - (self.index - index) * CHAIN_BYTES
         return (
             bytes(self._chains[end - CHAIN_BYTES : end]) if 0 < end <= len(self._chains) else None
@@ -485,12 +489,12 @@ class Machine:
         ).digest()
 
     def apply_conf_change(self, entry: Entry, decision: Decision, conf_state: ConfState) -> Applied:
-        """Book an entry that changed the configuration of the group, or was refused to.
+        """Apply a configuration change, or record that it was refused.
 
         Args:
             entry: The entry.
-            decision: What `membership.decide` said of it.
-            conf_state: The configuration that the consensus core has taken up.
+            decision: The result of `membership.decide` for it.
+            conf_state: The configuration that the consensus core now uses.
         """
         assert entry.index == self.index + 1, (entry.index, self.index)
         former = self.conf_state
@@ -507,21 +511,22 @@ class Machine:
         return self._finish(entry, envelope, outcome)
 
     def raise_format(self) -> None:
-        """Use the newest format that every member knows, now that members came, went or changed."""
+        """Raise the cluster's format to the newest that all members know now."""
         former, self.format = self.format, formats.raised(self)
         if former < 5 <= self.format:
-            # It refused nothing so far: who raised it, and forgot it, must not lose all writes now.
+            # NOSPACE had no effect before format 5: a forgotten alarm must not suddenly block all
+            # writes.
             for alarm in [alarm for alarm in self.alarms if alarm[1] == NOSPACE]:
                 del self.alarms[alarm]
 
     def note_member(self, member: int) -> None:
-        """Note that a member of the table changed, or is gone."""
+        """Record that a member changed or was removed, for the database and the hash chain."""
         self.changes.members[member] = None
         self.note_effect(member, self.members.get(member))
         self.members_version += 1
 
     def end_lease_hooks(self, txn: EntryTxn, records: Iterator[KeyValue]) -> None:
-        """Tell the domains of records that went with a lease, as many as one entry may."""
+        """Call ``on_lease_end`` for an ended lease's records; defer those over the limit."""
         budget = HOOKS_PER_ENTRY
         for record in records:
             domain = self.domains.get(str(systemkey.unpack(record.key)[1]))
@@ -541,7 +546,7 @@ class Machine:
             domain.on_timer(txn, key)
 
     def timer_work(self, key: bytes, record: TimerRecord) -> int:
-        """Give how many records a timer may change, if that is more than a few; else 1."""
+        """Return how many records a timer may change; 1 unless its domain declares more."""
         domain = self.domains.get(record.domain)
         if domain is None or not domain.timer_work:
             return 1

@@ -1,4 +1,4 @@
-"""The members of the group, as they made themselves known through the log."""
+"""The record of a member, as published through the log."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ class Member(Struct, array_like=True):
 
     Attributes:
         member: Its id.
-        name: What people call it.
+        name: Its human-readable name.
         client_urls: Where it serves clients.
-        data_directory: Id of the directory it is bound to;
-            0 as long as it has not made itself known.
+        data_directory: Id of the data directory that it is bound to; 0 until it has published
+            itself.
         format: Newest command format it can read.
         peer_urls: Where the other members reach it.
-        promote_when_ready: Whether the leader makes a voter of it once it has caught up.
+        promote_when_ready: Whether the leader promotes it to voter once it has caught up.
     """
 
     member: int
@@ -29,5 +29,5 @@ class Member(Struct, array_like=True):
 
     @property
     def is_started(self) -> bool:
-        """Whether it has taken part: only then is it bound to a directory."""
+        """Whether it has published itself, which binds it to a data directory."""
         return self.data_directory != 0

@@ -1,10 +1,9 @@
-"""Changes of the members: what is proposed for one, and what a committed one does.
+"""Membership changes: how they are proposed, validated and applied.
 
-A change is an entry of its own kind: the consensus core finds in it whose vote is to count,
-and the state machine finds the command, as the envelope in its context. All members judge a
-committed change alike, by the replicated state. One that is refused is taken up by the core as
-a change of nobody, and its refusal is its outcome, as for any command: a retry gets the outcome
-of the first try.
+A change is a configuration change entry: the consensus core reads from it whose vote counts, and
+the state machine reads the command from the envelope in its context. All members validate a
+committed change alike, against the replicated state. A refused change reaches the core as a no-op,
+and the refusal is its outcome. As for any command, a retry gets the outcome of the first try.
 """
 
 from __future__ import annotations
@@ -44,16 +43,16 @@ if TYPE_CHECKING:
 CHANGES: Final[tuple[type[Any], ...]] = (MemberAdd, MemberRemove, MemberPromote)
 """Commands that travel as a configuration change."""
 
-_NOBODY: Final = ConfChangeV2(changes=(ConfChangeSingle(ConfChangeType.ADD_NODE, 0),))
+_NO_CHANGE: Final = ConfChangeV2(changes=(ConfChangeSingle(ConfChangeType.ADD_NODE, 0),))
 
 
 class Decision(NamedTuple):
     """What all members do with a committed change.
 
     Attributes:
-        change: What the consensus core takes up.
-        envelope: The command, unless it is void: a refusal of a retry, or a change without one.
-        outcome: The refusal or the outcome of an earlier try; None for a change that holds.
+        change: What to apply to the consensus core.
+        envelope: The command; None for a retry, or for a change without a command.
+        outcome: The refusal, or the outcome of an earlier try; None for a change that is accepted.
     """
 
     change: AnyConfChange
@@ -62,7 +61,7 @@ class Decision(NamedTuple):
 
 
 def conf_change_of(body: Any) -> ConfChangeV2:
-    """Give the configuration change that a command is proposed as, still without its context.
+    """Return the configuration change that a command is proposed as, still without its context.
 
     Args:
         body: One of `CHANGES`.
@@ -77,10 +76,10 @@ def conf_change_of(body: Any) -> ConfChangeV2:
 
 
 def decide(machine: Machine, change: AnyConfChange) -> Decision:
-    """Judge a committed change by the replicated state.
+    """Validate a committed change against the replicated state.
 
     Returns:
-        What to give to the consensus core; `Machine.apply_conf_change` takes the rest.
+        The change for the consensus core, and the rest for `Machine.apply_conf_change`.
 
     Raises:
         UnknownCommand: This program is too old for the log.
@@ -90,24 +89,24 @@ def decide(machine: Machine, change: AnyConfChange) -> Decision:
     envelope = machine.codec.decode(change.context)
     machine.clock_ms = max(machine.clock_ms, envelope.clock_ms)
     if envelope.client and (outcome := machine.earlier_outcome(envelope)) is not None:
-        return Decision(_NOBODY, None, outcome)
+        return Decision(_NO_CHANGE, None, outcome)
     if machine.auth.enabled and (refused := machine.refused(envelope)) is not None:
-        return Decision(_NOBODY, envelope, refused)
+        return Decision(_NO_CHANGE, envelope, refused)
     try:
         check(machine, envelope.body)
     except NotApplied as error:
-        return Decision(_NOBODY, envelope, machine.refusal(error))
+        return Decision(_NO_CHANGE, envelope, machine.refusal(error))
     return Decision(change, envelope, None)
 
 
 def check(machine: Machine, body: Any) -> None:
-    """Refuse what does not fit the members there are; what holds on all members alike.
+    """Reject a change that does not fit the current members; all members decide alike.
 
     Raises:
-        InvalidRequest: The id is none.
+        InvalidRequest: The id is out of range.
         AlreadyExists: The id or an address is taken, or the id was removed.
         NotFound: There is no such member.
-        Conflict: It is no learner, or no voter would be left.
+        Conflict: The member to promote is not a learner, or no voter would be left.
     """
     member = body.member
     if type(body) is MemberAdd:
@@ -127,11 +126,11 @@ def check(machine: Machine, body: Any) -> None:
 
 
 def check_urls(machine: Machine, urls: Sequence[str], member: int = 0) -> None:
-    """Refuse addresses at which another member is reached.
+    """Reject peer URLs that belong to a member other than ``member``.
 
     Raises:
-        AlreadyExists: One is taken. For a member that has not come yet, it is taken for the
-            same one being added again.
+        AlreadyExists: One does. Adding the URL of a member that has not started yet is reported as
+            adding that member twice.
     """
     for other in machine.members.values():
         if other.member == member:
@@ -143,7 +142,7 @@ def check_urls(machine: Machine, urls: Sequence[str], member: int = 0) -> None:
 
 
 def take_up(machine: Machine, body: Any, former: ConfState) -> MemberChangeResult:
-    """Change the table of the members, after the configuration has changed from ``former``."""
+    """Update the member table, after the configuration has changed from ``former``."""
     member = body.member
     if type(body) is MemberRemove:
         gone = member_info(machine, _record_of(machine, member))
@@ -160,12 +159,12 @@ def take_up(machine: Machine, body: Any, former: ConfState) -> MemberChangeResul
 
 
 def take_attendance(machine: Machine, here: Sequence[int], gone: Sequence[int]) -> None:
-    """Change the replicas of a cluster whose log another system keeps.
+    """Add and remove replicas of a cluster on a shared log.
 
-    Nobody is asked for a vote there, so who is gone may come back under the same id.
+    Replicas do not vote there, so a removed one may come back under the same id.
 
     Raises:
-        InvalidRequest: The members vote here, or no member can have such an id.
+        InvalidRequest: The cluster uses Raft, or an id is out of range.
     """
     if not machine.has_shared_log:
         raise InvalidRequest("here members are added and removed by a vote")
@@ -189,7 +188,7 @@ def update(machine: Machine, body: MemberUpdate) -> MemberChangeResult:
 
     Raises:
         NotFound: There is no such member.
-        AlreadyExists: Another member is reached there.
+        AlreadyExists: Another member has one of these URLs.
     """
     member = body.member
     check(machine, body)
@@ -216,7 +215,7 @@ def member_infos(machine: Machine) -> list[MemberInfo]:
 
 
 def peer_urls(machine: Machine, own: int) -> dict[int, tuple[str, ...]]:
-    """Give the addresses of all members but ``own``, for the transport."""
+    """Return the addresses of all members but ``own``, for the transport."""
     return {
         member: tuple(record.peer_urls)
         for member, record in sorted(machine.members.items())
@@ -225,7 +224,7 @@ def peer_urls(machine: Machine, own: int) -> dict[int, tuple[str, ...]]:
 
 
 def configured(state: ConfState) -> tuple[int, ...]:
-    """Give all members of a configuration, voters and learners."""
+    """Return all members of a configuration, voters and learners."""
     return state.voters + state.learners + state.voters_outgoing
 
 

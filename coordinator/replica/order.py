@@ -1,8 +1,8 @@
-"""The interface between a replica and whatever puts commands into one order, alike on all members.
+"""The interface between a replica and whatever orders commands identically on all members.
 
-A `coordinator.replica.replica.Replica` hands over proposals and asks for read indexes. It gets
-back committed entries (``ordered``), read indexes (``readable``), refusals (``refuse``), and
-whether this member leads (``take_role``). How the members agree is known below this interface only.
+A `coordinator.replica.replica.Replica` submits proposals and requests read indexes. It is called
+back with committed entries (``ordered``), read indexes (``readable``), refusals (``refuse``) and
+changes of leadership (``take_role``). How the members agree is hidden behind this interface.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
 
 class Standing(Protocol):
-    """Where this member stands in the order."""
+    """This member's role and position in the log."""
 
     @property
     def id(self) -> int:
-        """This member."""
+        """This member's id."""
 
     @property
     def term(self) -> int:
@@ -29,7 +29,7 @@ class Standing(Protocol):
 
     @property
     def lead(self) -> int:
-        """The leader, as far as known; 0 if not."""
+        """The leader's id; 0 if unknown."""
 
     @property
     def is_leader(self) -> bool:
@@ -37,7 +37,7 @@ class Standing(Protocol):
 
     @property
     def role(self) -> str:
-        """What people call its part: leader, follower, learner, candidate."""
+        """The role's name: leader, follower, learner or candidate."""
 
     @property
     def last_index(self) -> int:
@@ -49,38 +49,38 @@ class Standing(Protocol):
 
 
 class Order(Protocol):
-    """Puts commands into one order."""
+    """Puts commands into one total order: by Raft, or by a shared log."""
 
     @property
     def standing(self) -> Standing:
-        """Where this member stands."""
+        """This member's role and position in the log."""
 
     def attach(self, replica: Replica) -> None:
-        """Begin to serve a replica."""
+        """Start serving a replica."""
 
     def tick(self) -> None:
-        """Let one tick pass."""
+        """Advance time by one tick."""
 
     def propose(self, proposals: list[Proposal]) -> list[Proposal]:
         """Propose commands: each becomes an entry, or is refused.
 
         Returns:
-            Those that have to be proposed again in a later turn.
+            The proposals to submit again in a later turn.
         """
 
     def ask_read_index(self) -> bool:
-        """Ask for an index behind everything that has been acknowledged so far.
+        """Request a read index: an index at or after every write acknowledged so far.
 
         Returns:
-            Whether it was asked for; False while an earlier question may still be answered, or
-            nobody can answer.
+            Whether a request was made. False while an earlier one may still be answered, or nobody
+            can answer.
         """
 
     def turn(self) -> Effects:
-        """Give what is to be stored and sent."""
+        """Return what to store and what to send."""
 
     def persisted(self, append: Append) -> None:
-        """Tell that an append is durable. In the order in which they were given."""
+        """Report that an append is durable; in the order in which `turn` returned them."""
 
     @property
     def pending(self) -> int:
@@ -91,29 +91,29 @@ class Order(Protocol):
         """Whether a turn would do anything."""
 
     def expect(self, proposal: Proposal, index: int, term: int) -> bool:
-        """Wait for an entry that the leader has made of this member's proposal.
+        """Wait for the entry that the leader has made of a forwarded proposal.
 
         Returns:
-            False if it is too late: what has become of the command can't be told from here.
+            False if it is too late for this member to learn the command's outcome.
         """
 
     def claim(self, entry: Entry) -> Proposal | None:
-        """Give this member's proposal that an applied entry is, if it is one and awaits it."""
+        """Remove and return the local proposal that waits for an applied entry, if any."""
 
     def claim_run(self, entries: list[Entry]) -> list[Proposal | None]:
-        """Do what `claim` does, for entries that follow each other; empty if nobody awaits any."""
+        """Like `claim`, for consecutive entries; empty if no proposal waits for any of them."""
 
     def claim_until(self, index: int) -> list[Proposal]:
-        """Give the proposals that await an entry up to an index, in whatever entry they became."""
+        """Remove and return the proposals that wait for entries up to an index, of any term."""
 
     def give_up(self, oldest_ms: int) -> None:
-        """Refuse proposals without a request id that have waited for their entry since before."""
+        """Fail proposals without a request id that have waited since before ``oldest_ms``."""
 
     def apply_change(self, entry: Entry) -> Applied:
-        """Apply an entry that changes the members who agree on the order."""
+        """Apply an entry that changes the membership."""
 
     def applied(self, receipt: Any) -> None:
-        """Tell that entries have been applied; ``receipt`` came with them."""
+        """Report that entries have been applied; ``receipt`` was delivered with them."""
 
     def continue_from(self, machine: Machine) -> None:
-        """Go on behind a state that has taken the place of the applied one."""
+        """Continue from a state machine that has replaced the former one."""

@@ -1,13 +1,13 @@
-"""Permits: grants of which several owners can have some at a time, up to a limit. Pure.
+"""The grant queue for semaphores: several owners hold permits, up to a limit. Pure.
 
-Tickets, waiters and deadlines are those of `coordinator.replica.grants`.
+Tickets, waiters and timeouts work as in `coordinator.replica.grants`.
 
-The first waiter is granted as soon as there are enough permits for it, and nobody before it: so a
-large request is not overtaken by small ones for ever. Permits of a session that has ended count as
-taken until the hook for their record has run, which may be some entries later.
+The first waiter is granted as soon as there are enough permits for it, and nobody overtakes it, so
+small requests cannot starve a large one. Permits of an ended session count as taken until the hook
+for their record has run, which may be some entries later.
 
-The record of the limit does not hang on a session. It goes with the last permit, unless an operator
-has set the limit: then it stays, and counts whatever limit clients name.
+The limit record belongs to no session. It is deleted when the last permit is returned, unless an
+operator has set the limit: then it stays, and overrides the limit that clients name.
 """
 
 from __future__ import annotations
@@ -52,44 +52,45 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 SERVED_PER_ENTRY = 200
-"""How many waiters one entry serves at most; a timer goes on with the others."""
+"""Limit on the waiters that one entry grants; a timer continues with the rest."""
 
 
 class PermitQueue(GrantQueue):
     """The permits of one domain, and the queues for them; takes requests as `GrantQueue` does.
 
     Attributes:
-        noun: What has the permits, for people.
+        noun: What messages call the thing that has the permits.
     """
 
     noun = "semaphore"
     _ticket_record = PermitTicket
 
     def grant_key(self, claim: Any) -> bytes:
-        """Give the key of what the owner that a request names has."""
+        """Return the key of the holder record of the request's owner."""
         return permit_key(self.domain, claim)
 
     def followed_key(self, records: Records, request: Any) -> bytes:
-        """Give the key of a ticket's record, which is there until its grant has ended."""
+        """Return the key to watch: the ticket's record, which stays until its grant ends."""
         return self.ticket_key(request.namespace, request.name, request.ticket)
 
     def limit_key(self, namespace: str, name: str) -> bytes:
-        """Give the key of the record that counts the permits."""
+        """Return the key of the record that counts the permits."""
         return systemkey.pack(namespace, self.domain, "limit", name)
 
-    # ------------------------------------------------------------- what requests do
+    # ------------------------------------------------------------- commands
 
     def acquire(self, txn: DomainTxn, request: Any) -> TicketState:
-        """Grant at once or join the queue; with a ticket that exists, tell its state.
+        """Grant at once or join the queue; for an existing ticket, return its state.
 
         Raises:
             SessionNotFound: The session has ended.
             AlreadyExists: The ticket belongs to another session.
-            WouldDeadlock: This owner has permits, or awaits some, or could never get these.
-            LimitDiffers: There are more or fewer permits than the request says.
+            WouldDeadlock: This owner already holds or awaits permits, or waiting would close a
+                cycle of waiters.
+            LimitDiffers: The request names another limit, or wants more permits than there are.
         """
         namespace, name, session = request.namespace, request.name, request.session
-        opener = session_record(txn, session)
+        client = session_record(txn, session)
         ticket_key = self.ticket_key(namespace, name, request.ticket)
         earlier = txn.get(ticket_key)
         if earlier is not None:
@@ -100,7 +101,7 @@ class PermitQueue(GrantQueue):
                 f"owner {request.owner!r} already holds or awaits permits of {name!r}", name=name
             )
         limit = self._limit_of(txn, request)
-        waiter = PermitWaiter(*waiter_fields(request, opener, txn.meta.clock_ms), request.permits)
+        waiter = PermitWaiter(*waiter_fields(request, client, txn.meta.clock_ms), request.permits)
         is_first = self._is_nobody_waiting(txn, namespace, name)
         if is_first and limit.taken + waiter.permits <= limit.limit:
             token = self._grant(txn, namespace, name, waiter, session, limit)
@@ -114,7 +115,7 @@ class PermitQueue(GrantQueue):
         return state
 
     def release(self, txn: DomainTxn, request: Any) -> Struct:
-        """Give permits back, and grant those who can go on with them.
+        """Release permits, and grant the waiters that now fit.
 
         Raises:
             NotHeld: The caller does not have them with this token.
@@ -122,7 +123,7 @@ class PermitQueue(GrantQueue):
         return self._take_back(txn, request.namespace, request.name, self._held_by(txn, request))
 
     def _held_by(self, txn: DomainTxn, request: Any) -> KeyValue:
-        """Give the record of the permits that a request names by session, owner and token."""
+        """Return the holder record if it matches the request's session, owner and token."""
         name, token = request.name, request.token
         held = txn.get(self.grant_key(request))
         if is_held_by(held, request):
@@ -135,7 +136,7 @@ class PermitQueue(GrantQueue):
         )
 
     def cancel(self, txn: DomainTxn, request: Any) -> Struct:
-        """Withdraw a ticket; with a reason, its owner can read that for a while."""
+        """Cancel a ticket; a reason, if the request has one, stays readable for a while."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
         record = txn.get(self.ticket_key(namespace, name, ticket))
         if record is None or (entry := decode_ticket(record.value)).state not in (QUEUED, GRANTED):
@@ -149,7 +150,7 @@ class PermitQueue(GrantQueue):
         return self._take_back(txn, namespace, name, held, getattr(request, "reason", ""))
 
     def resize(self, txn: DomainTxn, request: Any) -> Struct:
-        """Change how many permits there are, and grant those for whom there are enough now."""
+        """Change the limit, and grant the waiters that now fit."""
         namespace, name = request.namespace, request.name
         limit = self._limit(txn, namespace, name) or Limit(0, 0, 0)
         if (limit.named, limit.limit) == (0, request.limit):
@@ -163,7 +164,7 @@ class PermitQueue(GrantQueue):
         return None if record is None else decode_limit(record.value)
 
     def _limit_of(self, txn: DomainTxn, request: Any) -> Limit:
-        """Give the permits there are, if they are as many as a request says."""
+        """Return the semaphore's limit record, or a new one, if the request agrees with it."""
         name = request.name
         limit = self._limit(txn, request.namespace, name)
         if limit is None:
@@ -184,10 +185,10 @@ class PermitQueue(GrantQueue):
             )
         return limit
 
-    # ------------------------------------------------------------- what time and sessions do
+    # ------------------------------------------------------------- timers and ended sessions
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
-        """End a wait whose deadline has passed, forget an ended ticket, or go on serving."""
+        """Expire a waiter that has timed out, delete an ended ticket, or continue granting."""
         namespace, _, kind, name, *_ = systemkey.unpack(key)
         if kind != "limit":
             super().on_timer(txn, key)
@@ -195,7 +196,7 @@ class PermitQueue(GrantQueue):
             self._serve(txn, str(namespace), str(name))
 
     def on_lease_end(self, txn: DomainTxn, record: KeyValue) -> None:
-        """Take back what the session had, and serve those who waited behind it."""
+        """Take back an ended session's permits or place in the queue, and grant what now fits."""
         namespace, _, kind, name, *_ = systemkey.unpack(record.key)
         if kind in ("waiter", "ticket"):
             txn.cancel_timer(record.key)
@@ -210,7 +211,7 @@ class PermitQueue(GrantQueue):
     def _take_back(
         self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str = ""
     ) -> Struct:
-        """End a grant, whose ticket then tells the reason if there is one, and serve the queue."""
+        """End a grant, record the reason in its ticket if there is one, and serve the queue."""
         holder = decode_permit_holder(held.value)
         txn.delete(held.key)
         if reason:
@@ -221,14 +222,14 @@ class PermitQueue(GrantQueue):
         return self._result(txn.revision, True)
 
     def _serve(self, txn: DomainTxn, namespace: str, name: str, returned: int = 0) -> None:
-        """Take permits back, and grant those who can go on."""
+        """Take back ``returned`` permits, and grant the waiters that now fit."""
         limit = self._limit(txn, namespace, name)
         if limit is not None:
             limit.taken -= returned
             self._serve_within(txn, namespace, name, limit)
 
     def _serve_within(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
-        """Grant the first waiters as long as there are enough permits for the next of them."""
+        """Grant waiters in order, until one does not fit into the limit."""
         for _ in range(SERVED_PER_ENTRY):
             first = self.first_waiter(txn, namespace, name)
             if first is None:
@@ -255,7 +256,7 @@ class PermitQueue(GrantQueue):
         session: int,
         limit: Limit,
     ) -> int:
-        """Give a waiter its permits; returns the token."""
+        """Give a waiter its permits; return the token."""
         fields = *astuple(holder_of(waiter, txn.meta.clock_ms)), waiter.permits
         limit.taken += waiter.permits
         return self._add_co_holder(txn, namespace, name, PermitHolder(*fields), session)
@@ -264,7 +265,7 @@ class PermitQueue(GrantQueue):
         return self.first_waiter(txn, namespace, name) is None
 
     def _keep(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
-        """Write down how many permits are taken; forget what the next client will say anyway."""
+        """Store the limit record, or delete it if it is unused and no operator has set it."""
         key = self.limit_key(namespace, name)
         if limit.taken or not limit.named or not self._is_nobody_waiting(txn, namespace, name):
             before, value = txn.get(key), encode(limit)

@@ -1,13 +1,13 @@
-"""A replica: the state machine of one member, fed by an order, without disk, network and clock.
+"""A replica: one member's state machine and its waiting callers, without disk, network or clock.
 
-The caller owns the order of things; each call is cheap and none blocks:
+The caller drives it. Every call is cheap, and none blocks:
 
-1. ``tick`` now and then with the time; ``propose`` and ``read`` what users want.
-2. ``turn``: take the effects. Make every `Append` durable, in order, and only then report it
-   with ``order.persisted``; send the messages.
-3. ``apply`` until it says that nothing is left.
+1. Call ``set_time`` and ``tick`` regularly, and ``propose`` and ``read`` for client requests.
+2. Call ``turn`` for the effects. Make every `Append` durable, in order, and only then report it
+   with ``order.persisted``. Send the messages.
+3. Call ``apply`` until it returns False.
 
-Callbacks given to ``propose`` and ``read`` run inside one of these, once.
+Each callback passed to ``propose`` or ``read`` runs once, inside one of these calls.
 """
 
 from __future__ import annotations
@@ -48,38 +48,40 @@ if TYPE_CHECKING:
     from coordinator.replica.order import Order
 
 QUEUE_MAX: Final = 65_536
-"""Proposals that may wait for the next turn."""
-ALONE_MAX: Final = 16
-"""Entries that are applied one by one before the caller looks at the time."""
+"""Limit on proposals queued for the next turn."""
+SINGLE_ENTRIES_MAX: Final = 16
+"""Limit on entries applied singly per call of `Replica.apply`, so that the caller can check the
+time."""
 PAUSE_MS: Final = 1000
-"""Without a tick for longer than this, the process stood still."""
+"""A longer gap between ticks means that the process was stalled."""
 _answer_all_of = attrgetter("answer_all")
 _sequence_of = attrgetter("sequence")
 
 
 class Replica:
-    """The state machine of one member, and those who wait for it.
+    """One member's state machine, with the proposals and reads that wait for it.
 
     Args:
-        order: What puts commands into an order.
-        machine: The state machine, at the index where ``order`` begins to give entries.
-        patience_ms: How long reads wait for a leader, and proposals for a quorum.
-        on_events: Called with (revision, events) of each applied entry that changed a key,
-            before its proposer is told. May return what is left to be done for a large one, in
-            slices.
+        order: Orders the commands: Raft, or a shared log.
+        machine: The state machine, at the index after which ``order`` delivers entries.
+        patience_ms: Timeout of reads that wait for a leader, and of proposals that wait for a
+            quorum.
+        on_events: Called with (revision, events) for each applied entry that changed a key, before
+            its proposer is answered. For a large entry it may return an iterator that does the rest
+            of its work in slices.
 
     Attributes:
-        standing: Where this member stands in the order: its id, term, leader, role.
+        standing: This member's id, term, leader and role.
         is_leader: Whether this member led as of the last turn.
-        is_frozen: Whether nothing is applied, because another state is to take the place of this
-            one.
-        ask_again: Takes proposals in doubt that are refused: only their request id tells what is
-            true.
-        on_broken_answer: Takes what a caller raises when it is answered: its trouble, and not the
-            member's.
-        on_run: Called in place of ``on_events`` for revisions that were applied at once, with the
-            first of them and the events of each; None to call ``on_events`` for each.
-        refused: How many proposals of this member got no place in the order, or none that is known.
+        is_frozen: Whether applying is suspended, because the state is about to be replaced.
+        ask_again: Retries a refused proposal that is in doubt; only its request id can show whether
+            an earlier try was applied.
+        on_broken_answer: Receives exceptions raised by callbacks, so that they do not stop the
+            member.
+        on_run: Called instead of ``on_events`` for a run of revisions, with the first revision and
+            the events of each. If None, ``on_events`` is called per revision.
+        refused: Number of this member's proposals that were refused, or given up, before they were
+            applied.
     """
 
     def __init__(
@@ -107,26 +109,26 @@ class Replica:
         self._on_events = on_events
         self._patience_ms = patience_ms
         self._queue: list[Proposal] = []
-        # Reads wait for the next question for a read index, then for its answer, then for the
-        # state to reach that index.
+        # A read waits for the next read index request, then for its answer, then for the state
+        # machine to reach that index.
         self._reads: list[Read] = []
         self._asked_reads: list[Read] = []
         self._awaiting_apply: deque[tuple[int, ReadDone, int]] = deque()
         self._committed: deque[tuple[list[Entry], Any]] = deque()
-        # What is being applied: entries, how many are done, the order's receipt for them, and the
-        # rest of a large one.
+        # The batch being applied: its entries, how many are done, the order's receipt for it, and
+        # the remaining slices of a large entry.
         self._entries: list[Entry] = []
         self._position = 0
         self._receipt: Any = None
         self._steps: Generator[None, None, Applied] | None = None
-        self._telling: Iterator[None] | None = None
-        """What is left of telling about a large entry that has been applied."""
+        self._publishing: Iterator[None] | None = None
+        """The remaining slices of publishing a large entry's events."""
         order.attach(self)
 
-    # What goes in.
+    # Input.
 
     def set_time(self, now_ms: int, wall_ms: int) -> None:
-        """Tell the time; to be done before every ``tick`` and ``turn``.
+        """Set the current time; call this before every ``tick`` and ``turn``.
 
         Args:
             now_ms: Monotonic time; leases and timers are measured with it.
@@ -136,7 +138,7 @@ class Replica:
         self.clock.set_time(now_ms)
 
     def tick(self, *, is_beat: bool = True) -> None:
-        """See what is due. With a beat, elections and heartbeats come nearer by one tick."""
+        """Run what is due. With ``is_beat``, also advance the election and heartbeat timers."""
         if self.now_ms - self._ticked_ms > PAUSE_MS or self._steps is not None:
             self._resumed_ms = self.now_ms
         self._ticked_ms = self.now_ms
@@ -144,26 +146,26 @@ class Replica:
             self.order.tick()
         if self.clock.is_running:
             self.clock.collect(self.now_ms, self.standing.term, self.propose_internal)
-        self._give_up_late()
+        self._fail_timed_out()
 
     def waiting_since(self, patience_ms: int) -> int:
-        """Give the time since which one must have waited to have waited for so long.
+        """Return the cutoff for a timeout: whatever began to wait before it has timed out.
 
-        While this process stood still, or was busy with a single large entry, nobody could be
-        answered: that is nobody's patience.
+        Time in which the process was stalled, or busy with one large entry, does not count, because
+        nobody could be answered then. Returns -1 until a whole timeout has passed since.
         """
         if self.now_ms < self._resumed_ms + patience_ms:
             return -1
         return self.now_ms - patience_ms
 
-    def _give_up_late(self) -> None:
-        """Answer those who have waited long enough."""
+    def _fail_timed_out(self) -> None:
+        """Fail the reads and proposals that have timed out."""
         oldest_ms = self.waiting_since(self._patience_ms)
         for reads in (self._asked_reads, self._reads):
             while reads and reads[0].since_ms < oldest_ms:
                 self.answer(reads.pop(0).done, no_leader())
         if self._steps is None and not self.has_committed:
-            # What these wait for is committed, but it does not come.
+            # Their read index is committed, but the entries do not arrive here.
             waiting = self._awaiting_apply
             while waiting and waiting[0][2] < oldest_ms:
                 lagging = Unavailable("this member lags behind the others; try again")
@@ -181,7 +183,7 @@ class Replica:
             self._queue.append(proposal)
 
     def propose_all(self, proposals: list[Proposal]) -> bool:
-        """Queue several commands of a leader at once; False, and none is, if there is no room."""
+        """Queue several commands on a leader; return False, and queue none, if they do not fit."""
         if len(self._queue) + len(proposals) > QUEUE_MAX:
             return False
         self._queue += proposals
@@ -190,28 +192,28 @@ class Replica:
     def propose_internal(
         self, body: Any, cause: str, done: Callable[[Any], None] | None = None
     ) -> None:
-        """Queue a command of the member's own.
+        """Queue a command that originates in this member.
 
-        Not if there are too many already, or some member would not understand it yet.
+        It is dropped if the queue is full, or if some member would not understand it yet.
         """
         machine = self.machine
         is_understood = machine.format >= FORMAT or formats.refusal(machine, body) is None
         if is_understood and len(self._queue) < QUEUE_MAX:
             self._queue.append(Proposal(body, done, cause=cause, since_ms=self.now_ms))
-        elif done is not None:  # It comes due again.
+        elif done is not None:  # It will come due again.
             done(None)
 
     def refuse(self, proposal: Proposal, error: CoordinatorError, *, is_final: bool = True) -> None:
-        """Tell whoever waits for a proposal that it will not be applied, or what is known of it.
+        """Report to a proposer that its command will not be applied, or that it is in doubt.
 
         Args:
             proposal: The command.
-            error: Why.
-            is_final: Whether another leader would say the same.
+            error: The reason.
+            is_final: Whether another leader would refuse it too.
         """
         if proposal.placed is not None:
             proposal.placed(0, 0, error if is_final else None)
-            return  # The member that waits for it knows what to do.
+            return  # The member that forwarded it handles the rest.
         if proposal.in_doubt and isinstance(error, NotApplied):
             # This try was not applied, but an earlier one may have been.
             if self.ask_again is not None and isinstance(error, (Unavailable, Exhausted)):
@@ -223,7 +225,7 @@ class Replica:
             self.answer(proposal.done, self.machine.refusal(error))
 
     def answer(self, done: Callable[[Any], None], answer: object) -> None:
-        """Call back whoever waits for a proposal or a read."""
+        """Run the callback of a proposal or a read."""
         try:
             done(answer)
         except Exception as error:
@@ -232,22 +234,22 @@ class Replica:
             self.on_broken_answer(error)
 
     def read(self, done: ReadDone, *, applied: bool = True) -> None:
-        """Ask for a point in time from which reading the local state is linearizable.
+        """Wait until a read of the local state is linearizable.
 
         Args:
-            done: Called with None at that point, or with the error that prevents it.
-            applied: Whether the state must have caught up with it; False to learn only that
-                a leader that still led after this call has answered.
+            done: Called with None when it is, or with the error that prevents it.
+            applied: Whether to wait for the state machine to reach the read index. False only
+                confirms that the leader still led after this call.
         """
         self._reads.append(Read(applied, self.now_ms, done))
 
-    # What comes out.
+    # Output.
 
     def turn(self, *, hold: bool = False) -> Effects:
-        """Propose what is queued, ask for what is to be read, and give what is to be done.
+        """Propose the queued commands, request a read index, and return what to store and send.
 
         Args:
-            hold: Leave what is queued in the queue, because something behind can't keep up.
+            hold: Leave the commands queued, as backpressure from a later stage.
         """
         if self._queue:
             refuse_late(self._queue, self.now_ms, self.refuse)
@@ -259,27 +261,27 @@ class Replica:
         return self.order.turn()
 
     def _ask_read_index(self) -> None:
-        """Ask once for all reads that have arrived: each of them began before.
+        """Request one read index for all reads that have arrived so far.
 
-        Those that come meanwhile gather. Those whose question got lost join the next one.
+        Reads that arrive later wait for the next request, as do those whose request was lost.
         """
         if self.order.ask_read_index():
             self._asked_reads += self._reads
             self._reads = []
 
     def encode(self, proposal: Proposal) -> bytes:
-        """Give the payload of a proposal's entry, stamped with the time."""
+        """Return the payload of a proposal's entry, stamped with the time."""
         return self.encode_all([proposal])[0]
 
     def encode_all(self, proposals: list[Proposal]) -> list[bytes]:
-        """Give the payloads of the entries of several proposals, stamped with the time."""
+        """Return the payloads of the entries of several proposals, stamped with the time."""
         machine = self.machine
         envelopes = envelopes_of(proposals, machine.stamp_of(self.wall_ms))
         return list(map(machine.codec.encode, envelopes))
 
     @property
     def pending(self) -> int:
-        """How many proposals of this member wait for their place in the order."""
+        """Number of this member's proposals that are queued or wait for their entry."""
         return len(self._queue) + self.order.pending
 
     @property
@@ -287,14 +289,14 @@ class Replica:
         """Whether a turn would do anything."""
         return self.order.has_work or bool(self._queue)
 
-    # What the order calls.
+    # Called by the order.
 
     def ordered(self, entries: list[Entry], receipt: Any) -> None:
-        """Take committed entries; ``receipt`` goes back to ``order.applied`` after the last one."""
+        """Queue committed entries; ``receipt`` goes to ``order.applied`` after the last of them."""
         self._committed.append((entries, receipt))
 
     def readable(self, index: int) -> None:
-        """Take the read index that was asked for."""
+        """Accept the read index that was requested."""
         reads, self._asked_reads = self._asked_reads, []
         for read in reads:
             if not read.applied or self.machine.index >= index:
@@ -305,7 +307,7 @@ class Replica:
             self._ask_read_index()
 
     def take_role(self, *, leads: bool) -> None:
-        """Begin or stop to measure time, as only the leader does."""
+        """Start or stop the leader's clock when this member gains or loses leadership."""
         if leads and not self.is_leader:
             self.clock.take_office(self.now_ms)
         elif self.is_leader and not leads:
@@ -326,7 +328,7 @@ class Replica:
             Whether more is left.
         """
         if self._steps is not None:
-            return self._go_on()
+            return self._apply_slice()
         entries = self._entries
         if not entries:
             if not self._committed:
@@ -342,7 +344,7 @@ class Replica:
                 if self._apply_run(end):
                     position = self._position
                     continue
-                end = min(end, position + ALONE_MAX)
+                end = min(end, position + SINGLE_ENTRIES_MAX)
             if not self._apply_entry(entries[position]):
                 return True
             self._position = position = position + 1
@@ -352,7 +354,7 @@ class Replica:
         return self.has_committed
 
     def _apply_run(self, end: int) -> bool:
-        """Apply the plain commands that come next at once; False if another entry comes."""
+        """Apply the next plain commands as one run; False if the next entry is not plain."""
         start = self._position
         run = apply_run(self.machine, self._entries, start, end)
         if run is None:
@@ -361,13 +363,13 @@ class Replica:
         self._applied_run(self._entries[start : self._position], run.changes, run.results)
         return True
 
-    def _go_on(self) -> bool:
+    def _apply_slice(self) -> bool:
         assert self._steps is not None
         try:
             next(self._steps)
         except StopIteration as stop:
             self._steps = None
-            self._tell_awaiting(self._entries[self._position], stop.value)
+            self._answer_waiting(self._entries[self._position], stop.value)
             self._position += 1
             if self._position == len(self._entries):
                 self._entries = []
@@ -375,7 +377,7 @@ class Replica:
         return self._steps is not None or self.has_committed
 
     def _apply_entry(self, entry: Entry) -> bool:
-        """Apply one entry; False if it goes on in slices."""
+        """Apply one entry; False if it is large and continues in slices."""
         if entry.type != EntryType.NORMAL:
             self._applied(entry, self.order.apply_change(entry))
             return True
@@ -388,34 +390,34 @@ class Replica:
         return True
 
     def _in_slices(self, steps: Generator[None, None, Applied]) -> Generator[None, None, Applied]:
-        """Apply a large entry and tell of its events, neither of it in one go."""
+        """Apply a large entry and publish its events, both in slices."""
         applied = yield from steps
         if applied.events:
-            self._telling = self._on_events(self.machine.keyspace.revision, applied.events)
-            for _ in self._telling or ():
+            self._publishing = self._on_events(self.machine.keyspace.revision, applied.events)
+            for _ in self._publishing or ():
                 yield
-            self._telling = None
+            self._publishing = None
         return applied
 
     def drop_slices(self) -> None:
-        """Give up a large entry half way through. What has been applied is told of to its end."""
-        self._tell_all()
+        """Abandon a half-applied large entry, or finish publishing one that is fully applied."""
+        self._finish_publishing()
         self._steps = None
 
-    def _tell_all(self) -> None:
-        for _ in self._telling or ():
+    def _finish_publishing(self) -> None:
+        for _ in self._publishing or ():
             pass
-        self._telling = None
+        self._publishing = None
 
     def _applied(self, entry: Entry, applied: Applied) -> None:
         if applied.events:
-            self._telling = self._on_events(self.machine.keyspace.revision, applied.events)
-            if self._telling is not None:
-                self._tell_all()
-        self._tell_awaiting(entry, applied)
+            self._publishing = self._on_events(self.machine.keyspace.revision, applied.events)
+            if self._publishing is not None:
+                self._finish_publishing()
+        self._answer_waiting(entry, applied)
 
-    def _tell_awaiting(self, entry: Entry, applied: Applied) -> None:
-        """Answer who waits for an entry, now that it has been applied."""
+    def _answer_waiting(self, entry: Entry, applied: Applied) -> None:
+        """Answer the proposal and the reads that waited for an applied entry."""
         proposal = self.order.claim(entry)
         if proposal is not None and proposal.done is not None:
             if applied.outcome is None:
@@ -426,7 +428,7 @@ class Replica:
             self._answer_reads(entry.index)
 
     def _applied_run(self, entries: list[Entry], changes: list[Events], results: list[Any]) -> None:
-        """Tell of commands that were applied at once: those who watch, then those who wait."""
+        """Publish the events of a run, then answer its proposals and the waiting reads."""
         first = changes[0][0][1].kv.mod_revision
         if len(changes) == 1 or self.on_run is None:
             for revision, events in enumerate(changes, first):
@@ -438,9 +440,9 @@ class Replica:
         answer_all: AnswerAll | None = None
         proposals = self.order.claim_run(entries)
         if proposals and None not in proposals:
-            askers = dict.fromkeys(map(_answer_all_of, proposals))
-            if len(askers) == 1 and None not in askers:
-                answer_all = next(iter(askers))
+            callbacks = dict.fromkeys(map(_answer_all_of, proposals))
+            if len(callbacks) == 1 and None not in callbacks:
+                answer_all = next(iter(callbacks))
                 ids = map(_sequence_of, proposals)
                 answers = list(zip(ids, count(first), results, strict=False))
                 proposals = []
@@ -461,7 +463,7 @@ class Replica:
         self._answer_reads(entries[-1].index)
 
     def _answer_reads(self, index: int) -> None:
-        """Answer the reads for which the state is new enough, now that an entry is applied."""
+        """Answer the reads whose read index is at most ``index``."""
         waiting = self._awaiting_apply
         while waiting and waiting[0][0] <= index:
             self.answer(waiting.popleft()[1], None)

@@ -1,11 +1,11 @@
 """The request table: remembers outcomes, so that a retried request is applied only once.
 
-Every change may carry a request id: the client's id, given through the log, and a sequence
-number that the client never uses twice. The table keeps the outcome of each, so a retry gets
-the outcome of the first try and applies nothing. It is replicated state.
+Every change may carry a request id: the client's id, registered through the log, and a sequence
+number that the client never uses twice. The table keeps the outcome of each, so a retry gets the
+outcome of the first try and applies nothing. It is replicated state.
 
-Members tell the table who has a connection before too many others have come, and who said goodbye.
-So nobody is forgotten who lives, and short programs leave nothing behind.
+Members report their connected clients before those would be evicted, and the clients that have
+closed. So a live client is never forgotten, and short-lived programs leave nothing behind.
 """
 
 from __future__ import annotations
@@ -27,24 +27,26 @@ if TYPE_CHECKING:
 
 RECORDS_PER_CLIENT = 256
 CLIENTS_MAX = 100_000
-"""A client is forgotten when so many others have come since it was last known to live."""
+"""A client is evicted when this many others have registered since it was last seen."""
 RESULT_BYTES_MAX = 4096
 """Larger results were not kept in format 1."""
 LARGE_RESULT_BYTES_MAX = 2 << 20
 CLIENT_BYTES_MAX = 8 << 20
-"""What results of one client may take, and of all; the oldest give way."""
+"""Limits on the kept results of one client and, below, of all clients; the oldest are dropped
+first."""
 TABLE_BYTES_MAX = 64 << 20
 
 
 class Outcome(Struct, gc=False):
-    """What became of a command.
+    """The outcome of a command: its result or its error.
 
     Attributes:
         revision: The revision of the change, or the current one if nothing changed.
         result: The result struct, or None.
         error: The error raised, if any: code, message, details.
-        pending: Ranges of the past in ``result`` whose values are still to be fetched, or None.
-        is_fleeting: Whether the result depends on what lies in memory, and must not be kept.
+        pending: Historical ranges in ``result`` whose values are still to be fetched, or None.
+        is_fleeting: Whether the result depends on the history that this member has in memory, and
+            so must not be kept.
     """
 
     revision: int
@@ -58,9 +60,10 @@ class StoredOutcome(Struct):
     """An outcome as the table keeps it.
 
     Attributes:
-        body: The command, until `settle` has put its digest and tag in its place.
+        body: The command, until `settle` replaces it with its digest and tag.
         truncated: Whether the result was too large to keep.
-        result: The result, if it is so plain that it takes nothing.
+        result: The result, if it is too small to count: None, or a `PutResult` without a previous
+            value.
         raw: The encoding of any other result.
     """
 
@@ -74,10 +77,9 @@ class StoredOutcome(Struct):
     raw: bytes = b""
 
     def settle(self) -> None:
-        """Let go of the command.
+        """Replace the command with its digest and tag.
 
-        Most outcomes are forgotten before anybody asks what they were the outcome of, so that is
-        not worked out before the row is stored.
+        Most outcomes are dropped before they are retried or stored, so this is done lazily.
         """
         if self.body is not None:
             self.digest = digest_of(self.body)
@@ -88,7 +90,8 @@ class StoredOutcome(Struct):
 class ClientRow(Struct, array_like=True):
     """A client's row in the state database.
 
-    ``actor`` is the user that it belongs to, if any; ``seen`` how many clients had come by then.
+    ``actor`` is the user that it belongs to, if any. ``seen`` is the value of
+    `RequestTable.registered` when it was last seen.
     """
 
     floor: int
@@ -116,9 +119,9 @@ _NIL = _encode(None)
 
 
 def digest_of(body: Any) -> int:
-    """Tell two commands apart: a checksum of the command's encoding.
+    """Return a checksum of a command, to tell a retry from another command.
 
-    Members of all releases have to come to the same one, so later fields do not count.
+    Members of all releases must compute the same one, so later fields are left out.
     """
     later: int = getattr(body, "later_fields", 0)
     if later:
@@ -130,11 +133,11 @@ class RequestTable:
     """Outcomes by client and sequence number.
 
     Args:
-        result_types: The result type of each command, by the command's tag; needed to give
-            back results.
+        result_types: The result type of each command, by the command's tag, for decoding stored
+            results.
 
     Attributes:
-        registered: How many clients have come since the cluster has format 2.
+        registered: Number of clients registered since the cluster reached format 2.
     """
 
     def __init__(self, result_types: dict[str, Any]) -> None:
@@ -144,7 +147,7 @@ class RequestTable:
         self._newest = 0
         """The client used last, which is the last of ``_clients``."""
         self._holders: dict[int, None] = {}
-        """Clients whose results take something, in the order of ``_clients``."""
+        """Clients whose results count against the size limits, in the order of ``_clients``."""
         self._bytes = 0
         self.registered = 0
 
@@ -152,102 +155,99 @@ class RequestTable:
         return len(self._clients)
 
     def knows(self, client: int) -> bool:
-        """Tell whether a client is registered."""
+        """Return whether a client is registered."""
         return client in self._clients
 
     def last_use(self, client: int) -> int:
-        """Give the index of the last entry in which a client was used; 0 if it is not known."""
-        client_state = self._clients.get(client)
-        return 0 if client_state is None else client_state.last_index
+        """Return the index of the last entry in which a client was used; 0 if it is not known."""
+        outcomes = self._clients.get(client)
+        return 0 if outcomes is None else outcomes.last_index
 
     def has(self, client: int, sequence: int) -> bool:
-        """Tell whether the outcome of a request of a client is kept."""
-        client_state = self._clients.get(client)
-        return client_state is not None and sequence in client_state.records
+        """Return whether the outcome of a request of a client is kept."""
+        outcomes = self._clients.get(client)
+        return outcomes is not None and sequence in outcomes.records
 
     def register(self, client: int, index: int, actor: str = "", format: int = 1) -> bool:
-        """Make a client known; False if it was known.
+        """Register a client; return False if it was registered already.
 
-        The id of another user's client is given away with nothing behind it.
+        An id that belongs to another user is registered afresh, without that user's outcomes.
         """
-        client_state = self._clients.get(client)
-        if client_state is not None:
-            if not actor or client_state.actor in ("", actor):
+        outcomes = self._clients.get(client)
+        if outcomes is not None:
+            if not actor or outcomes.actor in ("", actor):
                 if format >= 2:
                     self.see([client], index)
                 return False
             self.forget(client)
-        client_state = self._clients[client] = ClientOutcomes(0, index, actor)
+        outcomes = self._clients[client] = ClientOutcomes(0, index, actor)
         self._newest = client
         self._changed[client] = None
         if format >= 2:
             self.registered += 1
-            client_state.seen = self.registered
-            self._forget_lost()
+            outcomes.seen = self.registered
+            self._evict_unseen()
         elif len(self._clients) > CLIENTS_MAX:
             self.forget(next(iter(self._clients)))
         return True
 
-    def _forget_lost(self) -> None:
-        """Forget those who have not been seen for too long."""
+    def _evict_unseen(self) -> None:
+        """Evict the clients that have not been seen for `CLIENTS_MAX` registrations."""
         least = self.registered - CLIENTS_MAX
         while True:
-            oldest, client_state = next(iter(self._clients.items()))
-            if client_state.seen >= least:
+            oldest, outcomes = next(iter(self._clients.items()))
+            if outcomes.seen >= least:
                 return
             self.forget(oldest)
 
     def see(self, clients: list[int], index: int) -> None:
-        """Note that clients live. Those that are not known stay so."""
+        """Mark clients as alive; unknown ones are ignored."""
         for client in sorted(clients):
-            client_state = self._clients.get(client)
-            if client_state is not None:
-                self.used(client, client_state, index)
+            outcomes = self._clients.get(client)
+            if outcomes is not None:
+                self.used(client, outcomes, index)
 
-    def used(self, client: int, client_state: ClientOutcomes, index: int) -> None:
-        """Note that a client is used by the entry at ``index``: it comes behind all others.
-
-        That is the order in which clients are forgotten.
-        """
+    def used(self, client: int, outcomes: ClientOutcomes, index: int) -> None:
+        """Mark a client as used by the entry at ``index``; it is now the last to be evicted."""
         if client != self._newest:
             self._clients[client] = self._clients.pop(client)
-            if client_state.bytes:
+            if outcomes.bytes:
                 self._holders[client] = self._holders.pop(client)
             self._newest = client
-        client_state.last_index = index
-        client_state.seen = self.registered
+        outcomes.last_index = index
+        outcomes.seen = self.registered
         self._changed[client] = None
 
     def forget(self, client: int) -> None:
         """Drop a client with all its outcomes."""
-        client_state = self._clients.pop(client, None)
-        if client_state is not None:
-            self._release(client, client_state, client_state.bytes)
+        outcomes = self._clients.pop(client, None)
+        if outcomes is not None:
+            self._release(client, outcomes, outcomes.bytes)
             self._changed[client] = None
 
-    def _release(self, client: int, client_state: ClientOutcomes, size: int) -> None:
-        """Count results that are no longer kept."""
+    def _release(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
+        """Subtract dropped results from the byte counts."""
         if size:
             self._bytes -= size
-            client_state.bytes -= size
-            if not client_state.bytes:
+            outcomes.bytes -= size
+            if not outcomes.bytes:
                 del self._holders[client]
 
     def claim(self, client: int, actor: str) -> None:
-        """Give a client of nobody to the first user that asks under its id."""
-        client_state = self._clients.get(client)
-        if client_state is not None and actor and not client_state.actor:
-            client_state.actor = actor
+        """Assign a client without a user to the first user that sends a request with its id."""
+        outcomes = self._clients.get(client)
+        if outcomes is not None and actor and not outcomes.actor:
+            outcomes.actor = actor
             self._changed[client] = None
 
     def find(
         self, client: int, sequence: int, body: object, floor: int = 0, actor: str = ""
     ) -> StoredOutcome | None:
-        """Look for an earlier try of this request.
+        """Look up an earlier try of a request.
 
         Args:
             client: The client's id.
-            sequence: Number of the request.
+            sequence: Sequence number of the request.
             body: The command.
             floor: The client no longer asks for outcomes below this number.
             actor: The user that asks; empty while authentication is off.
@@ -261,21 +261,21 @@ class RequestTable:
                 command.
             NotApplied: The client has too many changes in flight.
         """
-        client_state = self._clients.get(client)
-        if client_state is None or (actor and client_state.actor not in ("", actor)):
+        outcomes = self._clients.get(client)
+        if outcomes is None or (actor and outcomes.actor not in ("", actor)):
             raise OutcomeUnknown(
                 "this client is not known to the cluster (any more): whether an earlier try of "
                 "the request was applied can't be told",
                 client=f"{client:016x}",
             )
-        records = client_state.records
+        records = outcomes.records
         stored = records.get(sequence)
         if stored is None:
-            if sequence < client_state.floor:
+            if sequence < outcomes.floor:
                 raise RequestReused(
-                    f"request {sequence} is below the floor {client_state.floor} of its client",
+                    f"request {sequence} is below the floor {outcomes.floor} of its client",
                     sequence=sequence,
-                    floor=client_state.floor,
+                    floor=outcomes.floor,
                 )
             if len(records) >= RECORDS_PER_CLIENT and _is_full(records, floor):
                 raise NotApplied("too many changes of this client are in flight", limit="in_flight")
@@ -302,11 +302,11 @@ class RequestTable:
         index: int,
         format: int = 1,
     ) -> None:
-        """Keep an outcome, and forget those below the floor."""
-        client_state = self._clients[client]
-        self.used(client, client_state, index)
-        if floor > client_state.floor:
-            self.raise_floor(client, client_state, floor)
+        """Store an outcome, and drop those below the floor."""
+        outcomes = self._clients[client]
+        self.used(client, outcomes, index)
+        if floor > outcomes.floor:
+            self.raise_floor(client, outcomes, floor)
         result, raw, truncated = outcome.result, b"", outcome.is_fleeting
         if truncated:
             result = None
@@ -314,67 +314,67 @@ class RequestTable:
             result, raw = None, _encode(result)
             if len(raw) > (LARGE_RESULT_BYTES_MAX if format >= 2 else RESULT_BYTES_MAX):
                 raw, truncated = b"", True
-        client_state.records[sequence] = StoredOutcome(
+        outcomes.records[sequence] = StoredOutcome(
             body, 0, "", outcome.revision, outcome.error, truncated, result, raw
         )
         if raw:
-            self._hold(client, client_state, len(raw))
+            self._hold(client, outcomes, len(raw))
             if format >= 2:
-                self._make_room(client, client_state)
+                self._make_room(client, outcomes)
 
     def outcomes_of(self, client: int) -> ClientOutcomes | None:
-        """Give what is known of a client, to add outcomes to it: `used` tells of that."""
+        """Return a client's outcomes, to add to them directly; call `used` afterwards."""
         return self._clients.get(client)
 
-    def raise_floor(self, client: int, client_state: ClientOutcomes, floor: int) -> None:
+    def raise_floor(self, client: int, outcomes: ClientOutcomes, floor: int) -> None:
         """Forget the outcomes that a client no longer asks for."""
-        client_state.floor = floor
-        self._release(client, client_state, _forget_below(client_state.records, floor))
+        outcomes.floor = floor
+        self._release(client, outcomes, _forget_below(outcomes.records, floor))
 
     def hold(
-        self, client: int, client_state: ClientOutcomes, size: int, index: int, format: int
+        self, client: int, outcomes: ClientOutcomes, size: int, index: int, format: int
     ) -> None:
-        """Count results of so many bytes that were added to a client's records.
+        """Account for ``size`` bytes of results that were added directly to a client's records.
 
-        That has to happen before its floor is raised again.
+        Call this before the client's floor is raised again.
         """
-        self.used(client, client_state, index)
-        self._hold(client, client_state, size)
+        self.used(client, outcomes, index)
+        self._hold(client, outcomes, size)
         if format >= 2:
-            self._make_room(client, client_state)
+            self._make_room(client, outcomes)
 
-    def _hold(self, client: int, client_state: ClientOutcomes, size: int) -> None:
+    def _hold(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
         self._holders[client] = None
-        client_state.bytes += size
+        outcomes.bytes += size
         self._bytes += size
 
-    def _make_room(self, client: int, client_state: ClientOutcomes) -> None:
-        """Let go of the oldest results of a client that has too many, and of the others then."""
-        if client_state.bytes > CLIENT_BYTES_MAX:
-            self._truncate(client, client_state, CLIENT_BYTES_MAX)
+    def _make_room(self, client: int, outcomes: ClientOutcomes) -> None:
+        """Drop the oldest results until the client, and then the table, is within its limit."""
+        if outcomes.bytes > CLIENT_BYTES_MAX:
+            self._truncate(client, outcomes, CLIENT_BYTES_MAX)
         while self._bytes > TABLE_BYTES_MAX:
             oldest = next(iter(self._holders))
             self._truncate(oldest, self._clients[oldest], 0)
 
-    def _truncate(self, client: int, client_state: ClientOutcomes, most: int) -> None:
-        """Keep only that the oldest changes were applied, until the results have the size."""
+    def _truncate(self, client: int, outcomes: ClientOutcomes, size_max: int) -> None:
+        """Drop a client's oldest results, keeping their outcomes, down to ``size_max`` bytes."""
         freed = 0
-        for stored in client_state.records.values():
-            if client_state.bytes - freed <= most:
+        for stored in outcomes.records.values():
+            if outcomes.bytes - freed <= size_max:
                 break
             if stored.raw:
                 freed += len(stored.raw)
                 stored.raw, stored.truncated = b"", True
-        self._release(client, client_state, freed)
+        self._release(client, outcomes, freed)
         self._changed[client] = None
 
     def dump_changes(self) -> dict[int, bytes | None]:
-        """Give the rows that changed since the last call; None for a forgotten client."""
+        """Return the rows that changed since the last call; None for a forgotten client."""
         changed, self._changed = self._changed, {}
         rows: dict[int, bytes | None] = {}
         for client in changed:
-            client_state = self._clients.get(client)
-            rows[client] = None if client_state is None else _encode(_row_of(client_state))
+            outcomes = self._clients.get(client)
+            rows[client] = None if outcomes is None else _encode(_row_of(outcomes))
         return rows
 
     def load_steps(
@@ -394,8 +394,8 @@ class RequestTable:
                 yield
 
     def _take_in(self, client: int, row: ClientRow) -> None:
-        client_state = ClientOutcomes(row.floor, row.last_index, row.actor, row.seen)
-        self._clients[client] = client_state
+        outcomes = ClientOutcomes(row.floor, row.last_index, row.actor, row.seen)
+        self._clients[client] = outcomes
         self._newest = client
         for sequence, digest, tag, revision, error, truncated, encoded in row.records:
             raw, result = bytes(encoded), None
@@ -404,11 +404,11 @@ class RequestTable:
             elif self._result_types.get(tag) is PutResult:
                 result = self._decoded(tag, raw)
                 result, raw = (result, b"") if _is_plain(result) else (None, raw)
-            client_state.records[sequence] = StoredOutcome(
+            outcomes.records[sequence] = StoredOutcome(
                 None, digest, tag, revision, error, truncated, result, raw
             )
             if raw:
-                self._hold(client, client_state, len(raw))
+                self._hold(client, outcomes, len(raw))
 
     def clear(self) -> None:
         """Forget every client; used by a restore."""
@@ -420,15 +420,15 @@ class RequestTable:
 
 
 def _is_full(records: dict[int, StoredOutcome], floor: int) -> bool:
-    """Tell whether a client has its limit of outcomes at or above ``floor``."""
+    """Return whether a client has its limit of outcomes at or above ``floor``."""
     return sum(1 for sequence in records if sequence >= floor) >= RECORDS_PER_CLIENT
 
 
 def _forget_below(records: dict[int, StoredOutcome], floor: int) -> int:
-    """Drop what the client no longer asks for, and tell what the results took.
+    """Drop the outcomes below ``floor``; return the size of their results.
 
-    Numbers stand nearly in order, so looking at the oldest is enough; stragglers go when the
-    row is full.
+    Sequence numbers arrive almost in order, so checking the oldest is enough. Stragglers are
+    dropped when the row is full.
     """
     freed = 0
     if len(records) >= RECORDS_PER_CLIENT:
@@ -444,12 +444,12 @@ def _is_plain(result: Any) -> bool:
     return result is None or (type(result) is PutResult and result.prev_kv is None)
 
 
-def _row_of(client_state: ClientOutcomes) -> ClientRow:
-    for stored in client_state.records.values():
+def _row_of(outcomes: ClientOutcomes) -> ClientRow:
+    for stored in outcomes.records.values():
         stored.settle()
     return ClientRow(
-        client_state.floor,
-        client_state.last_index,
+        outcomes.floor,
+        outcomes.last_index,
         [
             (
                 sequence,
@@ -460,8 +460,8 @@ def _row_of(client_state: ClientOutcomes) -> ClientRow:
                 stored.truncated,
                 Raw(stored.raw or _encode(stored.result)),
             )
-            for sequence, stored in client_state.records.items()
+            for sequence, stored in outcomes.records.items()
         ],
-        client_state.actor,
-        client_state.seen,
+        outcomes.actor,
+        outcomes.seen,
     )

@@ -1,13 +1,13 @@
 """Turns the state of one cluster into the first state of a restored one. Pure.
 
-`begin_anew` is done where nobody else is, before the new group's first start: every member that
-begins from the same state must come out of it the same. In the terms of the log it is one entry,
-the last one before the new group's first.
+`begin_anew` runs offline, before the new cluster's first start. It is deterministic: all members
+that start from the same backup must get the same state. In the log it counts as one entry, the last
+before the new cluster's first.
 
-So it can't know when it is, nor how often the same state has begun a group before. `begin_life`
-does: it comes with the first command in the new group's log, which carries the time. Revisions,
-and whatever is counted by them, go on at the microseconds since 1970. No group makes a million
-revisions a second, so each life of a cluster stands above all that were lived before, whichever
+So it cannot know the time, or how often this backup was restored before. That is left to
+`begin_life`, which runs with the first command of the new log and uses its timestamp. Revisions,
+and everything derived from them, continue at the microseconds since 1970. No cluster makes a
+million revisions a second, so each life of a cluster starts above all earlier ones, whichever
 backup it comes from.
 """
 
@@ -31,15 +31,15 @@ if TYPE_CHECKING:
     from coordinator.replica.members import Member
 
 REVISIONS_SKIPPED: Final = 1 << 40
-"""More than the lost rest of a group can have made. A new life is at least so much further on,
-should the clock be of no use."""
+"""More revisions than a cluster can have made after its backup. A new life skips at least this
+many, even if the clock is useless."""
 ERROR_MAX: Final = 1 << 42
-"""A clock that is wrong by more than 50 days is simply wrong."""
+"""Cap on the clock error that is taken into account: about 50 days, in microseconds."""
 LIVES_BEGIN: Final = 1 << 50
-"""Above all revisions that are merely counted, below all that a clock gives: September 2005."""
+"""Above all revisions counted up from 1, below all taken from a clock: September 2005."""
 LIVES_END: Final = 1 << 52
-"""A clock that gives more, the year 2112, is wrong. Up to twice as much, readers of JSON can tell
-one number from the next."""
+"""A clock beyond this, the year 2112, is wrong. JSON readers handle integers exactly up to twice
+this value."""
 
 
 def begin_anew(
@@ -49,19 +49,18 @@ def begin_anew(
     term: int = 0,
     changed: Sequence[bytes] = (),
 ) -> int:
-    """Turn the state of one group into the first state of another.
+    """Turn the state of one cluster into the first state of another.
 
-    Every session ends, and with it every lock, candidacy, place in a queue and registration; every
-    client and its request ids are forgotten, and so is every login. Keys, topics and plain leases
-    stay, the leases with their full TTL from the first leader on, and so do users, roles and API
-    keys. What happened before is compacted.
+    Every session ends, and with it every lock, candidacy, place in a queue and registration. All
+    clients, request ids and logins are forgotten. Keys, topics, users, roles, API keys and plain
+    leases stay; the first leader gives the leases their full TTL. All history is compacted.
 
     Args:
         machine: The state, complete: no entry is half applied.
-        voters: Ids of the members of the new group.
-        members: What is known of them.
-        term: The new group's first term is above this one.
-        changed: Keys of records that were taken back to an earlier revision.
+        voters: Ids of the members of the new cluster.
+        members: Their records.
+        term: The new cluster's first term is above this one.
+        changed: Keys of records that were rewound to an earlier revision.
 
     Returns:
         How many sessions ended.
@@ -80,26 +79,26 @@ def begin_anew(
     machine.conf_state = ConfState(voters=tuple(sorted(voters)))
     keyspace.skip_revisions(REVISIONS_SKIPPED if keyspace.revision < LIVES_BEGIN else 0)
     machine.is_reborn = True
-    machine.format = FORMAT  # Whoever begins with this state has been made by this release.
+    machine.format = FORMAT  # All members of the new cluster run this release.
     entry = Entry(max(term, machine.term), machine.index + 1)
     txn = EntryTxn(machine, Meta(entry.index, entry.term, 0, 0, "", "", machine.clock_ms))
     sessions = [lease.id for lease in keyspace.leases.list(SESSION)]
     for session in sessions:
         txn.keys.revoke_lease(session)
-    _tell_domains(machine, txn)
+    _run_lease_hooks(machine, txn)
     _start_timers(machine, txn, changed)
     machine._finish(entry, None, None, txn.commit())
-    # Who did it is known of what is left of the past no more, and no old token counts: not even
-    # one that is signed with a key of the settings.
+    # The audit log goes with the history. All old tokens become invalid, even those signed with a
+    # configured key.
     machine.audit_log.clear()
     machine.auth.end_logins(keyspace.revision)
     return len(sessions)
 
 
-def _tell_domains(machine: Machine, txn: EntryTxn) -> None:
-    """Let the domains clear up behind what went with the sessions.
+def _run_lease_hooks(machine: Machine, txn: EntryTxn) -> None:
+    """Call ``on_lease_end`` for the records that were deleted with the sessions.
 
-    Only now that all is gone: nobody is left whom a lock could be granted to.
+    This runs after all sessions have ended, so that no lock is granted to one of them.
     """
     records = [event.prev_kv for space, event in txn.keys.events if space == SYSTEM]
     for record in (*machine.hooks, *(record for record in records if record is not None)):
@@ -110,7 +109,7 @@ def _tell_domains(machine: Machine, txn: EntryTxn) -> None:
 
 
 def _start_timers(machine: Machine, txn: EntryTxn, changed: Sequence[bytes]) -> None:
-    """Let the domains time anew what has come back from an earlier revision."""
+    """Let the domains restart the timers of records that were rewound."""
     for key in changed:
         domain = machine.domains.get(str(systemkey.unpack(key)[1]))
         if domain is None or domain.on_return is None:
@@ -120,20 +119,20 @@ def _start_timers(machine: Machine, txn: EntryTxn, changed: Sequence[bytes]) -> 
             domain.on_return(txn, record)
 
 
-def begin_life(machine: Machine, told_ms: int, entry: bytes) -> None:
-    """Put everything that is counted above all that other lives of the cluster have counted.
+def begin_life(machine: Machine, stamp_ms: int, entry: bytes) -> None:
+    """Move the revisions above those of all earlier lives of the cluster.
 
-    To be called while the first command of a new group is applied, before it does anything.
+    Call this while the first command of a restored cluster is applied, before it changes anything.
 
     Args:
-        machine: The state; its clock has heard of the command.
-        told_ms: What time it is, as the command says.
-        entry: The command as it lies in the log; no two lives begin with the same.
+        machine: The state; its clock has taken the command's timestamp already.
+        stamp_ms: The command's timestamp.
+        entry: The encoded command; no two lives begin with the same one.
     """
     keyspace = machine.keyspace
-    begin = told_ms * 1000
-    if told_ms != machine.clock_ms or not keyspace.revision < begin < LIVES_END:
-        begin = _drawn(machine, begin, entry)
+    begin = stamp_ms * 1000
+    if stamp_ms != machine.clock_ms or not keyspace.revision < begin < LIVES_END:
+        begin = _random_start(machine, begin, entry)
     keyspace.skip_revisions(begin - keyspace.revision)
     machine.life = begin
     machine.is_reborn = False
@@ -143,12 +142,12 @@ def begin_life(machine: Machine, told_ms: int, entry: bytes) -> None:
         machine.on_life()
 
 
-def _drawn(machine: Machine, promised: int, entry: bytes) -> int:
-    """Draw where a life begins whose clock is wrong, the further on the more it is."""
+def _random_start(machine: Machine, by_clock: int, entry: bytes) -> int:
+    """Pick a pseudo-random first revision for a wrong clock; a larger error widens the range."""
     clock = machine.clock_ms * 1000
     highest = max(machine.keyspace.revision, clock if clock < LIVES_END else 0)
-    error = min(abs(highest - promised), ERROR_MAX)
+    error = min(abs(highest - by_clock), ERROR_MAX)
     if error > REVISIONS_SKIPPED:
         highest += REVISIONS_SKIPPED
-    drawn = int.from_bytes(blake2b(entry, digest_size=8).digest(), "big")
-    return highest + 1 + drawn % (error + 1000)
+    noise = int.from_bytes(blake2b(entry, digest_size=8).digest(), "big")
+    return highest + 1 + noise % (error + 1000)

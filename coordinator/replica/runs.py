@@ -1,9 +1,9 @@
-"""Applies runs of plain commands in a few loops: they are most of what a busy cluster writes.
+"""The fast path for runs of plain commands, which are most of what a busy cluster writes.
 
-A plain command writes one record that has no lease, for which others may go, and asks for nothing
-but what became of that: most puts, and most messages that are published. `apply_run` leaves state,
-outcomes and hash chain exactly as `coordinator.replica.machine.Machine.apply` would; tests compare
-the two. Whatever is not plain, or is refused, ends the run and is applied there.
+A plain command writes one record without a lease, may delete others, and returns only its own
+result. Most puts and publishes are plain. `apply_run` leaves state, outcomes and hash chain exactly
+as `coordinator.replica.machine.Machine.apply` would; tests compare the two. A command that is not
+plain, or is refused, ends the run and goes through `Machine.apply`.
 """
 
 from __future__ import annotations
@@ -34,21 +34,22 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 RUN_BYTES: Final = 262_144
-"""About how much one run writes at most: watchers get it in one item."""
+"""Approximate limit on the bytes that one run writes; watchers get a run in one item."""
 _TAG_END: Final = 512
-"""Up to where an entry is searched for the tag of its command; who sends it comes before."""
+"""How many bytes of an entry are searched for the command's tag, which follows the sender's
+fields."""
 _NORMAL: Final = EntryType.NORMAL
-_place = Layout(">QQQI").pack
+_position = Layout(">QQQI").pack
 _encode = msgspec.msgpack.Encoder().encode
 _begin_link: Final = blake2b(digest_size=16).copy
-"""Begins the next link of the hash chain; quicker than to say each time how long it is."""
+"""Returns a hasher for the next link of the hash chain; copying is faster than constructing one."""
 
 
 class BeforeRun:
     """The records of one space as they are before a run; a `coordinator.replica.domain.PlainView`.
 
     Attributes:
-        life: The revision at which a restored cluster began; 0 for one that never was.
+        life: The revision at which a restored cluster began; 0 if it was never restored.
         clock_ms: The cluster's clock, the same for the whole run.
     """
 
@@ -83,16 +84,16 @@ def plain_puts(before: BeforeRun) -> PlainWriter:
 
 
 def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> AppliedRun | None:
-    """Apply the plain commands that come next, as far as they are alike and of one client.
+    """Apply the next plain commands, as long as they have the same type and client.
 
     Args:
         machine: The state machine.
         entries: Committed entries; the one at ``start`` follows the last one applied.
         start: Position of the first one to apply.
-        end: Position behind the last one to apply.
+        end: Position after the last one to apply.
 
     Returns:
-        What became of them; None if the next entry has to go the general way.
+        Their events and results; None if the next entry must go through `Machine.apply`.
     """
     first = entries[start]
     if first.type is not _NORMAL:
@@ -109,7 +110,8 @@ def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> A
     if plain is None or not _can_begin(machine, envelope, outcomes):
         return None
     if envelope.clock_ms != machine.clock_ms:
-        # It goes on to this very time, so the general way would not do it once more.
+        # The clock only advances here, so this is harmless if `Machine.apply` takes the entry after
+        # all.
         machine.take_time(envelope.clock_ms)
     space, begin = plain
     write = begin(BeforeRun(machine, machine.keyspace.stores[space]))
@@ -125,10 +127,10 @@ def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> A
     if outcomes is not None:
         machine.requests.used(envelope.client, outcomes, last.index)
     chain, chains, counts = machine.chain, [], machine.counts()
-    places = map(_place, count(first.index), count(revision), run.digests, run.counts)
-    for place, digests in zip(places, run.row_digests, strict=False):
+    positions = map(_position, count(first.index), count(revision), run.digests, run.counts)
+    for position, digests in zip(positions, run.row_digests, strict=False):
         link = _begin_link()
-        link.update(chain + place + digests + counts)
+        link.update(chain + position + digests + counts)
         chain = link.digest()
         chains.append(chain)
     machine.applied_run(last, chains)
@@ -142,7 +144,7 @@ def _accept(
     write: PlainWriter,
     entries: list[Entry],
 ) -> list[PlainWrite]:
-    """Give what a run writes, and keep its outcomes; ``first`` is what the first entry holds."""
+    """Collect a run's writes and store its outcomes; ``first`` is the first entry's envelope."""
     keyspace, requests, decode = machine.keyspace, machine.requests, machine.codec.decode
     client, clock_ms, origin, actor = first.client, first.clock_ms, first.origin, first.actor
     kind, has_plain_results = type(first.body), type(first.body) is Put
@@ -152,7 +154,7 @@ def _accept(
     records = {} if outcomes is None else outcomes.records
     floor = 0 if outcomes is None else outcomes.floor
     writes: list[PlainWrite] = []
-    envelope, unheld = first, 0
+    envelope, uncounted_bytes = first, 0
     for entry in entries:
         if writes:
             try:
@@ -183,28 +185,28 @@ def _accept(
         key, value, result, deleted = written
         if outcomes is not None:
             if envelope.floor > floor:
-                if unheld:
-                    requests.hold(client, outcomes, unheld, entry.index - 1, format)
-                    unheld = 0
+                if uncounted_bytes:
+                    requests.hold(client, outcomes, uncounted_bytes, entry.index - 1, format)
+                    uncounted_bytes = 0
                 floor = envelope.floor
                 requests.raise_floor(client, outcomes, floor)
             if has_plain_results:
                 records[sequence] = StoredOutcome(body, 0, "", revision, None, False, result)
             else:
                 raw = _encode(result)
-                unheld += len(raw)
+                uncounted_bytes += len(raw)
                 records[sequence] = StoredOutcome(body, 0, "", revision, None, False, None, raw)
         room -= len(key) + len(value) + OVERHEAD_BYTES
         for gone in deleted:
             room -= len(gone) + OVERHEAD_BYTES
         writes.append(written)
-    if outcomes is not None and unheld:
-        requests.hold(client, outcomes, unheld, entries[len(writes) - 1].index, format)
+    if outcomes is not None and uncounted_bytes:
+        requests.hold(client, outcomes, uncounted_bytes, entries[len(writes) - 1].index, format)
     return writes
 
 
 def _can_begin(machine: Machine, envelope: Envelope[Any], outcomes: ClientOutcomes | None) -> bool:
-    """Tell whether the state allows a run to begin with a command."""
+    """Return whether the state allows a run to begin with a command."""
     keyspace, client = machine.keyspace, envelope.client
     compacted = keyspace.compact_revision
     if (
@@ -214,7 +216,7 @@ def _can_begin(machine: Machine, envelope: Envelope[Any], outcomes: ClientOutcom
         or envelope.trace
         or envelope.cause
         or (client and outcomes is None)
-        # A clock that comes back has more to do, and may stand still instead.
+        # Setting the clock back takes more work, and it may stand still instead.
         or envelope.clock_ms < machine.clock_ms
         or (compacted and (keyspace.is_sweepable or machine.audit_log.is_sweepable(compacted)))
     ):

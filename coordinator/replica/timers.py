@@ -1,8 +1,8 @@
 """Timers and lease deadlines.
 
-What is replicated has no clock in it: a timer is a record with a duration, a lease one with
-a TTL. Only the leader measures time, on its own monotonic clock, from the moment it took
-office or from a later start of the timer, and proposes what is due as an entry.
+The replicated state has no clock: a timer is a record with a duration, a lease one with a TTL. Only
+the leader measures time, on its own monotonic clock, from its election or from a later start of the
+timer. It proposes an entry for whatever is due.
 """
 
 from __future__ import annotations
@@ -17,9 +17,10 @@ if TYPE_CHECKING:
     from coordinator.replica.deadlines import LeaderClock
 
 STALE_MAX = 1024
-"""So many stale entries a heap of deadlines may have, whatever its size."""
+"""Stale entries that a heap of deadlines may always have, however small it is."""
 STALE_AT_ONCE = 4000
-"""So many stale entries are skipped in one moment; what is due behind them waits for the next."""
+"""Limit on stale entries skipped per value of ``now_ms``; deadlines behind them wait for the
+next."""
 
 
 class TimerRecord(Struct, array_like=True, gc=False):
@@ -40,7 +41,7 @@ class TimerTable:
     Attributes:
         records: By key.
         changed: Keys that changed since the last `dump_changes`.
-        listener: Told of what an entry started and stopped, once it is complete.
+        listener: Notified of the timers that an entry started and stopped, when the entry commits.
     """
 
     def __init__(self) -> None:
@@ -54,19 +55,19 @@ class TimerTable:
         self.changed[key] = None
 
     def cancel(self, key: bytes) -> None:
-        """Forget a timer, if there is one."""
+        """Cancel a timer, if there is one."""
         if self.records.pop(key, None) is not None:
             self.changed[key] = None
 
     def dump_changes(self) -> dict[bytes, bytes | None]:
-        """Give what changed since the last call: the encoded record, or None if it is gone."""
+        """Return what changed since the last call: the encoded record, or None if it is gone."""
         changed, self.changed = self.changed, {}
         return {
             key: _encode(record) if (record := self.records.get(key)) else None for key in changed
         }
 
     def load(self, key: bytes, data: bytes) -> None:
-        """Take in a record from the state database."""
+        """Load a record from the state database."""
         self.records[key] = _decode(data)
 
 
@@ -80,9 +81,9 @@ class DeadlineClock:
         self._deadline: dict[object, int] = {}
         self._heap: list[tuple[int, int, object]] = []
         self._order = 0
-        self._looked_ms = -1
+        self._checked_ms = -1
         self._skipped = 0
-        """Stale entries that were skipped in that moment."""
+        """Stale entries skipped at ``_checked_ms``."""
 
     def __len__(self) -> int:
         return len(self._deadline)
@@ -104,13 +105,13 @@ class DeadlineClock:
         self._deadline.pop(name, None)
 
     def get(self, name: object) -> int | None:
-        """Give a deadline."""
+        """Return a deadline."""
         return self._deadline.get(name)
 
     def has_due(self, now_ms: int) -> bool:
         """Whether a deadline has passed."""
-        if now_ms != self._looked_ms:
-            self._looked_ms, self._skipped = now_ms, 0
+        if now_ms != self._checked_ms:
+            self._checked_ms, self._skipped = now_ms, 0
         while self._heap and self._heap[0][0] <= now_ms and self._skipped < STALE_AT_ONCE:
             name = self._heap[0][2]
             deadline = self._deadline.get(name)
@@ -123,7 +124,7 @@ class DeadlineClock:
         return False
 
     def due(self, now_ms: int, limit: int = 1000) -> list[object]:
-        """Take out up to ``limit`` names whose deadline has passed."""
+        """Remove and return up to ``limit`` names whose deadline has passed."""
         names: list[object] = []
         while len(names) < limit and self.has_due(now_ms):
             _, _, name = heapq.heappop(self._heap)
@@ -134,7 +135,7 @@ class DeadlineClock:
     def _push(self, deadline_ms: int, name: object) -> None:
         self._order += 1
         if len(self._heap) > 2 * len(self._deadline) + STALE_MAX:
-            # What was discarded long before its time would stay until then.
+            # Rebuild the heap: discarded entries would otherwise stay until their deadline.
             order = enumerate(self._deadline.items())
             self._heap = [(deadline, number, name) for number, (name, deadline) in order]
             heapq.heapify(self._heap)

@@ -11,26 +11,26 @@ from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen, Session
 
 
 class SessionTxn(Protocol):
-    """What opening a session needs of the entry that is being applied."""
+    """The part of an entry's transaction that the session commands need."""
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
         """Write one system record."""
 
     def grant_lease(self, lease: int, ttl_ms: int, kind: str) -> int:
-        """Create a lease; gives its TTL in milliseconds, which may have been raised."""
+        """Create a lease; return its TTL in milliseconds, which may have been raised."""
 
     def session_exists(self, session: int) -> bool:
-        """Tell whether a lease of kind session lives."""
+        """Return whether a lease exists and is a session."""
 
     def end_lease(self, lease: int) -> LeaseRevokeResult:
-        """End a lease and all that hangs on it."""
+        """End a lease, and delete the keys attached to it."""
 
     def asked_by(self) -> tuple[str, str, int]:
-        """Give actor, origin and clock of the entry."""
+        """Return the entry's actor, origin and clock."""
 
 
 def apply_open(txn: SessionTxn, command: SessionOpen) -> SessionOpenResult:
-    """Open a session: a lease, and the record that says who stands behind it."""
+    """Open a session: a lease, and a record that describes its client."""
     ttl_ms = txn.grant_lease(command.session, command.ttl_ms, "session")
     actor, origin, clock_ms = txn.asked_by()
     record = SessionRecord(

@@ -1,7 +1,7 @@
 """The record of a session, kept in the system keyspace under its lease.
 
-The record hangs on the lease that carries the session, so it goes when the lease goes, and
-the past of sessions is readable like that of any key.
+The record is attached to the session's lease, so it ends with the lease, and past sessions can be
+read from history like any key.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ decode = msgspec.msgpack.Decoder(SessionRecord).decode
 
 
 def key(session: int) -> bytes:
-    """Give the system key of a session's record."""
+    """Return the system key of a session's record."""
     return systemkey.pack(_NAMESPACE, DOMAIN, "session", session)
 
 
 def every() -> tuple[bytes, bytes]:
-    """Give the range of all session records."""
+    """Return the range of all session records."""
     return systemkey.children(_NAMESPACE, DOMAIN, "session")
 
 

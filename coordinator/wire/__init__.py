@@ -1,6 +1,6 @@
-"""What crosses a peer link or lies in the log: structs and their codec.
+"""The structs that are sent between members or stored in the log, and their codecs.
 
-This room imports nothing of the project and does nothing but describe data. Every struct is an
-array on the wire: fields are only ever appended, unknown trailing fields are ignored and missing
-trailing fields take their defaults, so two versions of a member understand each other.
+This package only describes data, and imports no other part of the server. Every struct is an array
+on the wire. Fields are only ever appended; unknown trailing fields are ignored and missing ones
+take their defaults, so members of two releases understand each other.
 """

@@ -1,8 +1,8 @@
-"""Commands: what the data of a normal log entry holds.
+"""Commands: the payload of a normal log entry.
 
-One command is one entry. A client's change is the very struct that the client sent; the
-structs below are the commands that members propose on their own. A change of the members is an
-entry of its own kind, whose context is the envelope.
+One command is one entry. A client's command is the struct that the client sent; the structs below
+are the commands that members propose themselves. A membership change is a configuration change
+entry, with the envelope as its context.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ Body = TypeVar("Body")
 
 
 class Envelope(Struct, Generic[Body], array_like=True):
-    """A command with all that its application may depend on.
+    """A command, with everything that applying it may depend on.
 
     Attributes:
         format: Newest format that the proposer knows.
         client: Client id of the request; 0 if it carries none.
-        sequence: Number of the request, unique for the life of the client.
+        sequence: Sequence number of the request; a client never uses one twice.
         floor: The client no longer asks for outcomes below this number.
-        actor: Who asked: a user name, or empty.
-        origin: From where: an address, or the member itself.
-        cause: Why, for commands that members propose.
+        actor: The user who sent it, or empty.
+        origin: The address that it came from, or the member itself.
+        cause: The reason for a command that a member proposes itself.
         trace: W3C trace parent, or empty.
         clock_ms: The leader's wall clock when it proposed.
         body: The command itself.
-        auth_revision: The revision of users and roles at which the actor proved to be itself.
+        auth_revision: The auth revision at which the actor authenticated.
         scope: What the actor is limited to: one of its roles, or what an API key allows.
     """
 
@@ -54,10 +54,10 @@ class Envelope(Struct, Generic[Body], array_like=True):
 
 
 class LeaseExpire(Struct, array_like=True, tag="leases.expire"):
-    """End a lease whose time has passed; void if proposed in another term.
+    """End an expired lease; ignored if the entry's term is not ``term``.
 
-    ``granted`` is the index of the entry that granted the lease: one that was granted anew
-    under the same id while this was on its way is another lease.
+    ``granted`` is the index of the entry that granted the lease. It protects a new lease that was
+    granted under the same id while this command was in flight.
     """
 
     lease: Id
@@ -70,7 +70,7 @@ class LeaseContinue(Struct, array_like=True, tag="leases.continue"):
 
 
 class TimerFire(Struct, array_like=True, tag="timers.fire"):
-    """Run a timer; void if its generation has changed meanwhile."""
+    """Run a timer; ignored if its generation has changed meanwhile."""
 
     key: bytes
     generation: int
@@ -81,9 +81,9 @@ class Sweep(Struct, array_like=True, tag="kv.sweep"):
 
 
 class MemberPublish(Struct, array_like=True, tag="members.publish"):
-    """A member makes itself known: name, addresses, data directory, newest format.
+    """Publish a member's name, addresses, data directory and newest format.
 
-    ``peer_urls`` is for a member that nobody gave any: those in the table stay otherwise.
+    ``peer_urls`` are used only if the member table has none for it yet.
     """
 
     member: Id
@@ -109,7 +109,7 @@ class AlarmSet(Struct, array_like=True, tag="alarms.set"):
 
 
 class TokenKeyAdd(Struct, array_like=True, tag="auth.token_key"):
-    """Sign tokens with another secret from now on, where the configuration names no key."""
+    """Add the secret that signs tokens from now on, unless the configuration names a key."""
 
     name: str
     secret: bytes
@@ -119,10 +119,10 @@ class TokenKeyAdd(Struct, array_like=True, tag="auth.token_key"):
 
 
 class ClientsSeen(Struct, array_like=True, tag="clients.seen"):
-    """A member tells which clients have a connection there, and which have said goodbye.
+    """Report the clients that are connected to a member, and those that have closed.
 
-    Those come with the index up to which the member had applied the log by then: a client that has
-    been used since is not gone.
+    Each client in ``gone`` comes with the member's applied index at the time. A client that was
+    used after that index is kept.
     """
 
     here: list[Id]
@@ -130,9 +130,9 @@ class ClientsSeen(Struct, array_like=True, tag="clients.seen"):
 
 
 class ReplicasChange(Struct, array_like=True, tag="replicas.change"):
-    """Replicas on a shared log have come, or have gone; who is gone may come back.
+    """Add and remove replicas of a shared log; a removed one may come back.
 
-    There every replica is a voter: the cluster speaks the format that all of them know.
+    Every replica counts as a voter, so the cluster uses the format that all of them know.
     """
 
     here: list[Id]
@@ -140,7 +140,7 @@ class ReplicasChange(Struct, array_like=True, tag="replicas.change"):
 
 
 class UnknownCommand(Exception):
-    """The log holds a command that this program does not know: it must not go on."""
+    """The log holds a command that this release does not know; the member must stop."""
 
 
 class CommandCodec:

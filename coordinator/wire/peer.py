@@ -1,4 +1,4 @@
-"""What members say to each other over a link: one frame for each turn and peer.
+"""The messages between members: one frame per turn and peer.
 
 Wire format: MessagePack arrays in the order of the fields; fields are only ever appended.
 """
@@ -16,13 +16,13 @@ from coordinator_sdk.protocol.monitoring import ClusterFinding
 
 
 class Forward(Struct, array_like=True, gc=False):
-    """A follower has a command for the leader to propose.
+    """A command that a follower forwards for the leader to propose.
 
     Attributes:
-        call: Number by which the answer finds it.
+        call: Id that matches the answer to this request.
         command: The encoded envelope; the leader stamps it with its own clock.
         in_doubt: Whether an earlier try may be in the log, whatever becomes of this one.
-        until_ms: Until when it may be proposed, on the leader's clock; 0 if that is not known.
+        until_ms: Deadline for proposing it, on the leader's clock; 0 if unknown.
     """
 
     call: Uint63
@@ -32,11 +32,11 @@ class Forward(Struct, array_like=True, gc=False):
 
 
 class Placed(Struct, array_like=True, gc=False):
-    """What became of a `Forward`: its entry, or 0 if the leader could not take it.
+    """The answer to a `Forward`: its entry's index and term, or 0 if it was not proposed.
 
-    The command has been proposed if and only if there is an index. It is committed if and only if
-    the entry applied at that index has that term. Without an index, ``error`` (code, message,
-    details) says that it was refused for good; else whoever leads next may have it.
+    The command was proposed if and only if there is an index. It is committed if and only if the
+    entry applied at that index has that term. Without an index, an ``error`` (code, message,
+    details) is a final refusal; with no error, it may be forwarded to the next leader.
     """
 
     call: Uint63
@@ -46,7 +46,7 @@ class Placed(Struct, array_like=True, gc=False):
 
 
 class Renew(Struct, array_like=True, gc=False):
-    """A follower asks the leader to renew leases, or merely to tell how long they live on."""
+    """Asks the leader to renew leases or, with ``only_look``, to report their remaining TTL."""
 
     call: Uint63
     leases: list[Uint63]
@@ -54,7 +54,7 @@ class Renew(Struct, array_like=True, gc=False):
 
 
 class Renewed(Struct, array_like=True, gc=False):
-    """What became of a `Renew`: milliseconds left for each lease, or None if it does not lead."""
+    """The answer to a `Renew`: each lease's remaining TTL, or None if the sender does not lead."""
 
     call: Uint63
     remaining_ms: list[int] | None
@@ -67,7 +67,7 @@ class StatusRequest(Struct, array_like=True, gc=False):
 
 
 class StatusReply(Struct, array_like=True, gc=False):
-    """Answers a `StatusRequest`; ``findings`` is what is wrong at that member alone."""
+    """Answers a `StatusRequest`; ``findings`` are the problems local to that member."""
 
     call: Uint63
     status: ClusterStatusResult
@@ -78,8 +78,8 @@ class ChainAt(Struct, array_like=True, gc=False):
     """The hash chain of a member's state after an entry: equal for all whose states are equal.
 
     Attributes:
-        asks: Whether the sender wants to hear that of the receiver, told before or not.
-        is_wrong: Whether the sender knows that its state is not that of the majority.
+        asks: Whether the sender wants the receiver's chain, even if that was sent before.
+        is_wrong: Whether the sender knows that its state differs from the majority's.
     """
 
     index: Uint63
@@ -89,7 +89,7 @@ class ChainAt(Struct, array_like=True, gc=False):
 
 
 class StateWanted(Struct, array_like=True, gc=False):
-    """A member whose own state can't be trusted asks for that of another.
+    """A member that cannot trust its own state asks for another member's.
 
     Attributes:
         index: The state has to be at least as new as this entry.
@@ -99,7 +99,7 @@ class StateWanted(Struct, array_like=True, gc=False):
 
 
 class Relayed(Struct, array_like=True, gc=False):
-    """What a domain of one member has for that of another, past the log."""
+    """A domain's message to the same domain on another member, bypassing the log."""
 
     domain: str
     data: bytes
@@ -108,9 +108,9 @@ class Relayed(Struct, array_like=True, gc=False):
 class PeerFrame(Struct, array_like=True, gc=False):
     """Everything that one member has for another at the end of a turn.
 
-    Placed entries stand before messages: whoever applies an entry has heard before whose it is.
-    ``clocks`` holds what the sender's clock said, as the one element of a list, since a frame that
-    is too large is divided by its lists.
+    ``placed`` precedes ``messages``, so a follower knows that an entry is its own before it applies
+    it. ``clocks`` holds the sender's clock reading. It is a list of one element because an
+    oversized frame is split by its lists.
     """
 
     placed: list[Placed] = []
@@ -133,10 +133,10 @@ _decode: Final = msgspec.msgpack.Decoder(PeerFrame).decode
 
 
 def decode_frame(frame: bytes) -> PeerFrame:
-    """Read a frame.
+    """Decode a frame.
 
     Raises:
-        ValueError: It is none.
+        ValueError: The bytes are not a frame.
     """
     try:
         return _decode(frame)

@@ -1,4 +1,4 @@
-"""What a member tells about its cluster to one that wants to join it."""
+"""The description of a cluster that a member sends to a node that wants to join."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class PeerDescription(Struct, array_like=True, frozen=True):
         format: `FORMAT` of the member that answers.
         cluster: Id of its cluster.
         member: Its own id.
-        members: All members, itself included; empty if it is about to join itself.
+        members: All members, itself included; empty if it has not joined yet itself.
     """
 
     format: int

@@ -1,4 +1,4 @@
-"""What the members of a Raft group say to each other, and what they keep in the log.
+"""The messages between the members of a Raft group, and the entries of their log.
 
 The structs follow the vocabulary of the Raft thesis (Ongaro, 2014): terms and indexes are counted
 from 1 and zero means "none". Ids of members are positive and fit in 63 bits. Structs are treated as
@@ -189,7 +189,7 @@ class ConfChangeV2(msgspec.Struct, array_like=True, gc=False):
     transition: ConfChangeTransition = ConfChangeTransition.AUTO
     changes: tuple[ConfChangeSingle, ...] = ()
     context: bytes = b""
-    """The caller's own: never looked at."""
+    """Opaque data of the caller; the core never reads it."""
 
     def as_v2(self) -> "ConfChangeV2":
         """Return the change itself; lets callers treat both versions alike."""
@@ -218,7 +218,7 @@ class ConfChange(msgspec.Struct, array_like=True, gc=False):
     type: ConfChangeType = ConfChangeType.ADD_NODE
     node_id: Uint63 = 0
     context: bytes = b""
-    """The caller's own: never looked at."""
+    """Opaque data of the caller; the core never reads it."""
 
     def as_v2(self) -> ConfChangeV2:
         """Return the same change in its newer form."""

@@ -1,4 +1,4 @@
-"""Encode stored records, so that a struct can get more fields without touching old ones."""
+"""Encodes stored records so that adding a field to a struct leaves existing records unchanged."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ StructT = TypeVar("StructT", bound=msgspec.Struct)
 
 
 def record_encoder(kind: type[StructT], fields: int) -> Callable[[StructT], bytes]:
-    """Make the function that encodes a record.
+    """Return an encoder for a record type.
 
-    A field that came later is left out while it and all behind it have their defaults. So a record
-    that does not use it has the same bytes as in releases that do not know it.
+    Fields added later are left out while they and all fields after them have their defaults. So a
+    record that does not use them has the same bytes as in older releases.
 
     Args:
         kind: The struct, an array.

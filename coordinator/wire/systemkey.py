@@ -32,7 +32,7 @@ def pack(*parts: Part) -> bytes:
     Returns:
         The key. Keys compare as their tuples do.
     """
-    # Keys differ mostly in their last element: what comes before it is remembered.
+    # Keys differ mostly in their last element, so the rest is cached.
     return _join(parts[:-1]) + _element(parts[-1])
 
 
@@ -51,15 +51,15 @@ def _text(part: str) -> bytes:
 
 
 def children(*parts: Part) -> tuple[bytes, bytes]:
-    """Give the range [start, end) of all keys that extend the tuple ``parts``."""
+    """Return the range [start, end) of all keys that extend the tuple ``parts``."""
     prefix = pack(*parts)
     return prefix, prefix + b"\xff"
 
 
 def text_prefix(*parts: Part, prefix: str, after: str = "") -> tuple[bytes, bytes]:
-    """Give the range of keys whose next element is text that starts with ``prefix``.
+    """Return the range of keys whose next element is text that starts with ``prefix``.
 
-    With ``after``, only those for which it comes later than that text.
+    With ``after``, only the keys whose next element sorts after it.
     """
     start = pack(*parts) + _text(prefix)[:-1]
     end = start + b"\xff" * 5

@@ -44,8 +44,8 @@ def test_very_many_changes_are_freed_little_by_little(revisions: int) -> None:
     log.persisted(2 + revisions)
     assert log.first == 2 + revisions
     sizes = []
-    while log._leaving:
-        sizes.append(len(log._leaving))
+    while log._evicted:
+        sizes.append(len(log._evicted))
         log.let_go()
     assert sizes[0] >= 2 * LET_GO
     assert len(sizes) == -(-sizes[0] // LET_GO)

@@ -9,7 +9,7 @@ from coordinator.keyspace.records import USER, Events
 from coordinator.replica.commands import LARGE
 from coordinator.replica.install import freeze
 from coordinator.replica.machine import HOOKS_PER_ENTRY
-from coordinator.replica.replica import ALONE_MAX
+from coordinator.replica.replica import SINGLE_ENTRIES_MAX
 from coordinator_sdk.errors import (
     Conflict,
     CoordinatorError,
@@ -98,7 +98,7 @@ def test_many_small_entries_leave_moments_between_them():
     member.turn()
     member.turn()
     assert member.replica.apply()
-    assert sum(bool(answer.outcomes) for answer in answers) == ALONE_MAX
+    assert sum(bool(answer.outcomes) for answer in answers) == SINGLE_ENTRIES_MAX
 
 
 def test_ticks_and_proposals_pass_between_slices():
