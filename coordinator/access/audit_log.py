@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from coordinator.wire.command import Envelope
 
-SAME_MS: Final = 1000
+RECORD_SPAN_MS: Final = 1000
 """Longest time span of one record, and so the precision of its timestamp."""
 
 
@@ -57,10 +57,10 @@ class AuditLog:
         changed: Records to be written to the state database; None for one to be deleted.
     """
 
-    __slots__ = ("_begins", "_first", "_last", "changed")
+    __slots__ = ("_first_revisions", "_first", "_last", "changed")
 
     def __init__(self) -> None:
-        self._begins = array("q")
+        self._first_revisions = array("q")
         self._first = 0
         self._last: AuditRecord | None = None
         self.changed: dict[int, bytes | None] = {}
@@ -75,13 +75,13 @@ class AuditLog:
             and last.actor == envelope.actor
             and last.cause == envelope.cause
             and last.trace == envelope.trace
-            and clock_ms - last.clock_ms < SAME_MS
+            and clock_ms - last.clock_ms < RECORD_SPAN_MS
         ):
             return
         self._last = record = AuditRecord(
             envelope.actor, envelope.origin, envelope.cause, operation, envelope.trace, clock_ms
         )
-        self._begins.append(revision)
+        self._first_revisions.append(revision)
         self.changed[revision] = _encode(record)
 
     @property
@@ -91,7 +91,7 @@ class AuditLog:
 
     def begins(self) -> list[int]:
         """Return the records' keys, each the first revision of its record, in order."""
-        return list(self._begins[self._first :])
+        return list(self._first_revisions[self._first :])
 
     def note_auth(
         self, former: int, revision: int, command: Any, actor: str, origin: str, clock_ms: int
@@ -105,23 +105,26 @@ class AuditLog:
 
     def find(self, revision: int) -> int:
         """Return the key of the record of a revision; 0 if there is none."""
-        at = bisect_right(self._begins, revision)
-        return self._begins[at - 1] if at > self._first else 0
+        at = bisect_right(self._first_revisions, revision)
+        return self._first_revisions[at - 1] if at > self._first else 0
 
     def is_sweepable(self, compact_revision: int) -> bool:
         """Return whether `sweep` would drop anything."""
         following = self._first + 1
-        return following < len(self._begins) and self._begins[following] <= compact_revision
+        return (
+            following < len(self._first_revisions)
+            and self._first_revisions[following] <= compact_revision
+        )
 
     def sweep(self, compact_revision: int, limit: int) -> None:
         """Drop at most ``limit`` records whose revisions have all been compacted."""
         while limit and self.is_sweepable(compact_revision):
-            self.changed[self._begins[self._first]] = None
+            self.changed[self._first_revisions[self._first]] = None
             self._first += 1
             limit -= 1
-        if self._first > 1024 and self._first * 2 > len(self._begins):
+        if self._first > 1024 and self._first * 2 > len(self._first_revisions):
             # Trim in batches, because deleting from the front moves the whole array.
-            del self._begins[: self._first]
+            del self._first_revisions[: self._first]
             self._first = 0
 
     def clear(self) -> None:
@@ -131,7 +134,7 @@ class AuditLog:
         """
         for begin in self.begins():
             self.changed[begin] = None
-        self._begins = array("q")
+        self._first_revisions = array("q")
         self._first = 0
         self._last = None
 
@@ -143,7 +146,7 @@ class AuditLog:
         """Load what `meta` returned, and the keys of the records in order."""
         if meta is not None:
             self._last = msgspec.msgpack.decode(meta, type=AuditRecord | None)
-        self._begins = array("q", (begin for begin in begins if begin > 0))
+        self._first_revisions = array("q", (begin for begin in begins if begin > 0))
 
     def dump_changes(self) -> dict[int, bytes | None]:
         """Return the records that changed since the last call."""

@@ -77,7 +77,7 @@ def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
         case auth.AuthDisable():
             store.disable()
         case auth.AuthInit():
-            store.begin_with_root(command.password_hash)
+            store.init_root(command.password_hash)
         case auth.UserAdd():
             store.user_add(
                 command.user,

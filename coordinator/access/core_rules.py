@@ -59,12 +59,12 @@ def _may_delete(requester: Requester, op: kv.Delete) -> bool:
 
 def may_write(requester: Requester, op: kv.Put | kv.Delete) -> bool:
     """Return whether a requester may run a put or delete that is part of another request."""
-    return bool(_MAY[type(op)](requester, op))
+    return bool(_OP_RULES[type(op)](requester, op))
 
 
 def may_run(requester: Requester, txn: kv.Txn) -> bool:
     """Return whether a requester may run a transaction, alone or as part of another request."""
-    return all(_MAY[type(op)](requester, op) for op in walk(txn))
+    return all(_OP_RULES[type(op)](requester, op) for op in walk(txn))
 
 
 def _may_compare(requester: Requester, op: kv.Txn) -> bool:
@@ -74,7 +74,7 @@ def _may_compare(requester: Requester, op: kv.Txn) -> bool:
     )
 
 
-_MAY: dict[type[Any], Any] = {
+_OP_RULES: dict[type[Any], Any] = {
     kv.Put: _may_put,
     kv.Range: _may_read,
     kv.Delete: _may_delete,
@@ -237,7 +237,7 @@ def _may_blame(requester: Requester, op: audit.Blame) -> bool:
     return rights.may_some("cluster:read") and rights.may_read(op.key)
 
 
-_READ_BY = {"topics": "topic:subscribe"}
+_READ_ACTIONS = {"topics": "topic:subscribe"}
 """The action that allows reading a domain's objects, if it is not ``<kind>:read``."""
 
 _READING = ("cluster:read", "service:read", "lock:read", "election:read", "topic:subscribe")
@@ -251,7 +251,7 @@ def _may_see_item(
     rights, domain = requester.rights, item.domain
     if not domain:
         return rights.may("cluster:read")
-    action = _READ_BY.get(domain, f"{domain.removesuffix('s')}:read")
+    action = _READ_ACTIONS.get(domain, f"{domain.removesuffix('s')}:read")
     return rights.may(action, item.namespace, item.name)
 
 

@@ -148,7 +148,7 @@ class AuthStore:
             self.enabled = False
             self._commit()
 
-    def begin_with_root(self, password_hash: str) -> None:
+    def init_root(self, password_hash: str) -> None:
         """Set up the user and the role root, and enable authentication, in one step.
 
         Raises:
@@ -179,7 +179,7 @@ class AuthStore:
                 del self.token_keys[next(iter(self.token_keys))]
             self._commit()
 
-    def end_logins(self, revision: int) -> None:
+    def invalidate_logins(self, revision: int) -> None:
         """Invalidate all tokens issued so far, for a restore.
 
         Args:

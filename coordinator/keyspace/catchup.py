@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from .matching import Span
     from .records import Events
-    from .watcher import EventSink, Variant, Watcher
+    from .watcher import EventSink, Watcher, WatchFilter
 
 PASS_WATCHERS_MAX: Final = 256
 """Limit on the watchers served by one pass."""
@@ -31,7 +31,7 @@ BATCH_BYTES_MAX: Final = 1 << 20
 Source = Callable[[int], "Events | None"]
 """The events of a revision; None only below the compact revision."""
 
-_CohortKey = tuple["Span", "Variant", int, int | None]
+_CohortKey = tuple["Span", "WatchFilter", int, int | None]
 
 
 class Cohort:
@@ -61,7 +61,7 @@ class Cohort:
         self.closed = is_out_of_credit or self._bytes >= BATCH_BYTES_MAX
 
 
-class Feeder:
+class LaggingWatchers:
     """The lagging watchers that have credit, and the passes that catch them up."""
 
     __slots__ = ("_ready", "_stalled", "deep")
@@ -121,13 +121,13 @@ class Feeder:
                 taken.append(watcher)
         return taken
 
-    def take_deep(self, first: int, last: int, prev_kv: bool) -> list[Watcher]:
+    def take_for_fetch(self, first: int, last: int, prev_kv: bool) -> list[Watcher]:
         """Dequeue, for one pass, watchers that wait for the fetched revisions."""
         taken: list[Watcher] = []
         for watcher in self.deep:
             if len(taken) == PASS_WATCHERS_MAX:
                 break
-            if first <= watcher.next_revision <= last and (prev_kv or not watcher.needs_previous):
+            if first <= watcher.next_revision <= last and (prev_kv or not watcher.needs_prev_kv):
                 taken.append(watcher)
         for watcher in taken:
             del self.deep[watcher]
@@ -146,8 +146,8 @@ class Feeder:
             How many events were examined; at least 1.
         """
         cohorts: dict[_CohortKey, Cohort] = {}
-        matcher: Matcher[list[tuple[Variant, Cohort]]] = Matcher()
-        by_span: dict[Span, list[tuple[Variant, Cohort]]] = {}
+        matcher: Matcher[list[tuple[WatchFilter, Cohort]]] = Matcher()
+        by_span: dict[Span, list[tuple[WatchFilter, Cohort]]] = {}
         for watcher in watchers:
             cohort_key = (watcher.span, watcher.variant, watcher.next_revision, watcher.credit)
             cohort = cohorts.get(cohort_key)
@@ -173,10 +173,10 @@ class Feeder:
 
 
 def _match_revision(
-    revision: int, events: Events, matcher: Matcher[list[tuple[Variant, Cohort]]]
+    revision: int, events: Events, matcher: Matcher[list[tuple[WatchFilter, Cohort]]]
 ) -> int:
     """Add a revision's events to the matching cohorts; return how many cohorts that closes."""
-    hits: dict[Cohort, tuple[Variant, list[Event]]] = {}
+    hits: dict[Cohort, tuple[WatchFilter, list[Event]]] = {}
     for space, event in events:
         for candidates in matcher.match(space, event.kv.key):
             for variant, cohort in candidates:

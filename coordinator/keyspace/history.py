@@ -22,7 +22,7 @@ TAIL_BYTES_MAX: Final = 32 << 20
 EVENT_OVERHEAD_BYTES: Final = 256
 """Approximate memory of an event beside its keys and values. Only bounds memory; not replicated."""
 
-LET_GO: Final = 5000
+FREED_AT_ONCE_MAX: Final = 5000
 """Evicted events freed at once; any beyond this are freed gradually by `RevisionLog.let_go`."""
 
 TIME_SAMPLES_MAX: Final = 100_000
@@ -101,13 +101,13 @@ class RevisionLog:
             self.bytes_held -= size
             self.first += 1
             freed += len(events)
-            if freed > LET_GO:
+            if freed > FREED_AT_ONCE_MAX:
                 self._evicted += events
 
     def let_go(self) -> None:
         """Free some evicted events; call this regularly, in the background."""
         if self._evicted:
-            del self._evicted[-max(LET_GO, len(self._evicted) // 64) :]
+            del self._evicted[-max(FREED_AT_ONCE_MAX, len(self._evicted) // 64) :]
 
 
 class TimeIndex:
@@ -137,7 +137,7 @@ class TimeIndex:
         self._revisions.append(revision)
         self._next_ms = clock_ms + TIME_SAMPLE_MS
 
-    def come_back(self, clock_ms: int) -> None:
+    def set_back(self, clock_ms: int) -> None:
         """Handle a clock that was set back: clamp later samples to ``clock_ms``."""
         position = bisect_right(self._clocks, clock_ms)
         for late in range(position, len(self._clocks)):

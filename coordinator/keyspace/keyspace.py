@@ -204,10 +204,10 @@ class Keyspace:
             if not versions:
                 del store.history[key]
                 if key not in store.live:
-                    store.ghosts.remove(key)
+                    store.deleted_keys.remove(key)
         if dropped and not self.is_sweepable:
             for store in self.stores:
-                store.give_room_back()
+                store.shrink_tables()
         return dropped
 
     def _next_droppable(self) -> Version | None:

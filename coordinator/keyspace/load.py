@@ -149,11 +149,13 @@ class Loader:
         if not in_slices:
             store.keys = OrderedKeys(sorted(live))
             yield
-            store.ghosts = OrderedKeys(sorted(key for key in store.history if key not in live))
+            store.deleted_keys = OrderedKeys(
+                sorted(key for key in store.history if key not in live)
+            )
             yield
             return
         store.keys = yield from _set_steps(iter(live))
-        store.ghosts = yield from _set_steps(key for key in store.history if key not in live)
+        store.deleted_keys = yield from _set_steps(key for key in store.history if key not in live)
 
     def _records_steps(self, space: int, verify: bool) -> Steps[None]:
         keyspace = self._keyspace

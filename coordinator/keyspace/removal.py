@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from .keyspace import Keyspace
     from .space import Space
 
-WORTHWHILE: Final = 8
+BULK_KEYS_MIN: Final = 8
 """Fewer keys than this are faster to delete one by one."""
 
 _DELETE: Final = int(EventType.DELETE)
@@ -58,7 +58,7 @@ def remove_keys(
         The changes. None, with nothing changed, if the caller must delete the keys one by one: they
         are few, or this transaction has written one of them.
     """
-    if len(keys) < WORTHWHILE:
+    if len(keys) < BULK_KEYS_MIN:
         return None
     live = store.live
     records = list(map(live.__getitem__, keys))
@@ -66,7 +66,7 @@ def remove_keys(
         return None
     _exhaust(map(live.__delitem__, keys))
     store.keys.remove_all(keys)
-    store.ghosts.insert_all(keys)
+    store.deleted_keys.insert_all(keys)
     tombstone_bytes, freed_bytes = _move_to_history(
         keyspace, store, keys, records, revision, first_sub
     )

@@ -72,7 +72,7 @@ def write_run(
             created, version, before = revision, 1, 0
             store.keys.insert(key)
             if key in history:
-                store.ghosts.remove(key)
+                store.deleted_keys.remove(key)
         else:
             created, version = old.create_revision, old.version + 1
             before = digests.get(key) or row_digest(old)
@@ -142,7 +142,7 @@ def _delete(
         keyspace.late.append(tombstone)
         store.history.setdefault(key, []).extend((former, tombstone))
         store.keys.remove(key)
-        store.ghosts.insert(key)
+        store.deleted_keys.insert(key)
         digest = store.digests.pop(key, None) or row_digest(old)
         total = (total - digest * DIGEST_WEIGHTS[space]) & DIGEST_MASK
         run.row_digests[-1] += _digest_bytes(digest)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from .ranges import Steps
 
-PORTION: Final = 500
+SORT_CHUNK_RECORDS: Final = 500
 """How many records are sorted in one go."""
 
 _NONE: Final = int(SortOrder.NONE)
@@ -120,7 +120,7 @@ class Selection:
             return
         if self._takes_first:
             del self._kvs[keep_max:]
-        elif keep_max <= PORTION and len(self._kvs) >= 2 * PORTION:
+        elif keep_max <= SORT_CHUNK_RECORDS and len(self._kvs) >= 2 * SORT_CHUNK_RECORDS:
             if self._is_reversed:
                 del self._kvs[:-keep_max]
             else:
@@ -133,20 +133,22 @@ class Selection:
             kvs.reverse()
         elif self._is_ordered:
             runs = []
-            for start in range(0, len(kvs), PORTION):
-                runs.append(_ordered(op, kvs[start : start + PORTION]))
+            for start in range(0, len(kvs), SORT_CHUNK_RECORDS):
+                runs.append(_ordered(op, kvs[start : start + SORT_CHUNK_RECORDS]))
                 yield
             merged = merge(*runs, key=_SORT_KEYS[op.sort_target], reverse=op.sort_order == _DESCEND)
             kvs = []
-            while not 0 < self._keep_max <= len(kvs) and (chunk := list(islice(merged, PORTION))):
+            while not 0 < self._keep_max <= len(kvs) and (
+                chunk := list(islice(merged, SORT_CHUNK_RECORDS))
+            ):
                 kvs += chunk
                 yield
         more = 0 < op.limit < len(kvs)
         if more:
             del kvs[op.limit :]
         if op.keys_only:
-            for start in range(0, len(kvs), PORTION):
-                chunk = kvs[start : start + PORTION]
-                kvs[start : start + PORTION] = [with_value(kv, b"") for kv in chunk]
+            for start in range(0, len(kvs), SORT_CHUNK_RECORDS):
+                chunk = kvs[start : start + SORT_CHUNK_RECORDS]
+                kvs[start : start + SORT_CHUNK_RECORDS] = [with_value(kv, b"") for kv in chunk]
                 yield
         return kvs, more

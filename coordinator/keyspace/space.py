@@ -3,7 +3,7 @@
 Pure. A point read or write of an existing key touches only dictionaries; the ordered sets change
 only when a key appears or goes. Invariants:
 
-- ``keys`` holds exactly the keys of ``live``; ``ghosts`` exactly the keys of ``history`` that
+- ``keys`` holds exactly the keys of ``live``; ``deleted_keys`` exactly the keys of ``history`` that
   are not live.
 - ``history[key]`` is ordered by (mod_revision, sub), is never empty, and ends below the live
   record.
@@ -40,18 +40,18 @@ _mod_revision = attrgetter("mod_revision")
 class Space:
     """The state of one space. Written only by the open transaction, by sweeping and by loading."""
 
-    __slots__ = ("digests", "ghosts", "history", "keys", "live", "number", "subs")
+    __slots__ = ("digests", "deleted_keys", "history", "keys", "live", "number", "subs")
 
     def __init__(self, number: int) -> None:
         self.number = number
         self.live: dict[bytes, KeyValue] = {}
         self.keys = OrderedKeys()
-        self.ghosts = OrderedKeys()
+        self.deleted_keys = OrderedKeys()
         self.history: dict[bytes, list[Version]] = {}
         self.subs: dict[bytes, int] = {}
         self.digests: dict[bytes, int] = {}
 
-    def give_room_back(self) -> None:
+    def shrink_tables(self) -> None:
         """Shrink dictionaries that have lost most entries; they do not shrink by themselves."""
         tables: tuple[dict[bytes, Any], ...] = (self.live, self.history, self.subs)
         for table in tables:
@@ -80,7 +80,7 @@ class Space:
 
     def count_all(self, lower: bytes, upper: bytes | None) -> int:
         """Like `count`, including deleted keys that still have history."""
-        return self.count(lower, upper) + self.ghosts.count(lower, upper)
+        return self.count(lower, upper) + self.deleted_keys.count(lower, upper)
 
     def first(self, lower: bytes, upper: bytes | None, count: int) -> list[KeyValue]:
         """The first live records of a range, in order."""
@@ -110,7 +110,7 @@ class Space:
 
     def all_chunks(self, lower: bytes, upper: bytes | None, size: int) -> Iterator[list[bytes]]:
         """Like `live_chunks`, including deleted keys that still have history."""
-        return merged_chunks(self.keys, self.ghosts, lower, upper, size)
+        return merged_chunks(self.keys, self.deleted_keys, lower, upper, size)
 
 
 def merged_chunks(

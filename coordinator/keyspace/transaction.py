@@ -183,7 +183,7 @@ class Transaction:
             digest = row_digest(new)
             store.keys.insert(key)
             if key in store.history:
-                store.ghosts.remove(key)
+                store.deleted_keys.remove(key)
             self._digest += digest * DIGEST_WEIGHTS[space]
             if lease:
                 self._leases.attach(lease, space, key)
@@ -271,7 +271,7 @@ class Transaction:
         store.history[key].append(tombstone)
         del store.live[key]
         store.keys.remove(key)
-        store.ghosts.insert(key)
+        store.deleted_keys.insert(key)
         if old.lease:
             self._leases.detach(old.lease, space, key)
         digest = store.digests.pop(key, None) or row_digest(old)
@@ -365,7 +365,7 @@ class Transaction:
 
     # -- the end ---------------------------------------------------------------------------
 
-    def booking_steps(self) -> Steps[None]:
+    def prepare_rows_steps(self) -> Steps[None]:
         """Prepare the rows and digests of the changes in slices; a later call continues.
 
         Yields:
@@ -382,12 +382,12 @@ class Transaction:
             digests += pack(f">{len(chunk)}Q", *chunk)
             yield
 
-    def booked(self) -> tuple[list[Row], bytes]:
+    def prepared_rows(self) -> tuple[list[Row], bytes]:
         """Return the rows of all changes for the state database, and their digests for the chain.
 
-        Whatever `booking_steps` has not prepared yet is done at once.
+        Whatever `prepare_rows_steps` has not prepared yet is done at once.
         """
-        drain(self.booking_steps())
+        drain(self.prepare_rows_steps())
         assert self._prepared is not None
         rows, digests = self._prepared
         return rows, bytes(digests)

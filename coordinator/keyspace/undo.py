@@ -59,13 +59,13 @@ def _restore(keyspace: Keyspace, store: Space, event: Event, revision: int) -> N
     store.digests.pop(key, None)
     if current is None:
         _forget_newest(keyspace, store, key, revision)
-        store.ghosts.remove(key)
+        store.deleted_keys.remove(key)
     elif current.lease:
         keyspace.leases.detach(current.lease, store.number, key)
     if old is None:
         store.keys.remove(key)
         if key in store.history:
-            store.ghosts.insert(key)
+            store.deleted_keys.insert(key)
         return
     version = _forget_newest(keyspace, store, key, revision)
     if current is None:

@@ -32,7 +32,7 @@ from coordinator_sdk.protocol.kv import (
 )
 
 from . import refusals
-from .catchup import Feeder
+from .catchup import LaggingWatchers
 from .matching import Matcher, Span
 from .ranges import CHUNK_KEYS, Steps, drain
 from .records import DERIVED, FIRST_REVISION, USER
@@ -43,9 +43,9 @@ from .watcher import (
     LocalSink,
     SinkGroup,
     SpanGroup,
-    Variant,
     Watcher,
     WatcherState,
+    WatchFilter,
 )
 
 if TYPE_CHECKING:
@@ -60,10 +60,10 @@ FETCH_REVISIONS_MAX: Final = 1000
 
 DELIVERIES_MAX: Final = 250
 """Limit on deliveries to clients per turn; the remaining watchers catch up between other work."""
-FEW: Final = 5
-"""A span with at most this many sink groups has the higher limit `DELIVERIES_TO_FEW`, so that a
+FEW_GROUPS_MAX: Final = 5
+"""A span with at most this many sink groups has the higher limit `DELIVERIES_TO_FEW_MAX`, so that a
 crowd on another span does not delay it."""
-DELIVERIES_TO_FEW: Final = 1000
+DELIVERIES_TO_FEW_MAX: Final = 1000
 """Limit on deliveries per turn for such spans."""
 DELIVERY_EVENTS: Final = 20
 """Cost of one delivery in the budget of `WatchHub.catch_up`, in events."""
@@ -73,7 +73,7 @@ LOCAL_STREAM: Final = 0
 
 _Hit = tuple[SpanGroup, tuple[int, ...]]
 """A group, and the positions of the events in its span."""
-_Batches = dict[tuple[Variant, tuple[int, ...]], EncodedBatch | None]
+_Batches = dict[tuple[WatchFilter, tuple[int, ...]], EncodedBatch | None]
 
 
 class WatchHub:
@@ -99,7 +99,7 @@ class WatchHub:
         self._sinks: dict[EventSink, dict[int, Watcher]] = {}
         self._waiting: dict[int, dict[Watcher, None]] = {}
         """Watchers that start at a future revision, by that revision."""
-        self._feeder = Feeder()
+        self._lagging = LaggingWatchers()
         self._fetch: Fetch | None = None
         self._deliveries = 0
         """Number of deliveries in this turn."""
@@ -213,7 +213,9 @@ class WatchHub:
         self, group: SpanGroup, numbers: tuple[int, ...], events: Events, batches: _Batches
     ) -> None:
         revision = self.revision
-        deliveries_max = DELIVERIES_MAX if len(group.sink_groups) > FEW else DELIVERIES_TO_FEW
+        deliveries_max = (
+            DELIVERIES_MAX if len(group.sink_groups) > FEW_GROUPS_MAX else DELIVERIES_TO_FEW_MAX
+        )
         for sink_group in tuple(group.sink_groups.values()):
             # Groups that hit the same events share what is encoded.
             place = (sink_group.variant, numbers)
@@ -277,7 +279,7 @@ class WatchHub:
         if stream in streams:
             raise InvalidRequest(f"stream {stream} is in use", field="stream")
         span = Span(op.space, op.key or FROM_KEY, op.range_end)
-        variant = Variant(op.no_put, op.no_delete, op.prev_kv, accept)
+        variant = WatchFilter(op.no_put, op.no_delete, op.prev_kv, accept)
         start = op.start_revision if op.start_revision > 0 else self.latest + 1
         credit = op.credit or None
         watcher = Watcher(sink, stream, span, variant, credit, op.progress, start, self.latest)
@@ -344,7 +346,7 @@ class WatchHub:
             watcher.state = WatcherState.BLOCKED
         elif watcher.next_revision <= self.revision or self._is_publishing:
             # While a revision is published nobody joins: its group may have been passed.
-            self._feeder.add(watcher)
+            self._lagging.add(watcher)
         else:
             self._join(watcher)
 
@@ -379,15 +381,15 @@ class WatchHub:
         if not watcher.has_credit:
             watcher.state = WatcherState.BLOCKED
         elif watcher.sink.is_full:
-            self._feeder.stall(watcher)
+            self._lagging.stall(watcher)
         else:
-            self._feeder.add(watcher)
+            self._lagging.add(watcher)
 
     def _forget(self, watcher: Watcher) -> None:
         if watcher.state is WatcherState.SYNCED:
             self._leave(watcher)
         else:
-            self._feeder.remove(watcher)
+            self._lagging.remove(watcher)
             waiting = self._waiting.get(watcher.next_revision)
             if waiting is not None:
                 waiting.pop(watcher, None)
@@ -412,12 +414,12 @@ class WatchHub:
     @property
     def is_lagging(self) -> bool:
         """Whether `catch_up` has something to do."""
-        return self.has_lagging or (not self._is_publishing and self._feeder.has_room_again)
+        return self.has_lagging or (not self._is_publishing and self._lagging.has_room_again)
 
     @property
     def has_lagging(self) -> bool:
         """Like `is_lagging`, but cheaper: it ignores watchers whose sink was full."""
-        feeder = self._feeder
+        feeder = self._lagging
         if self._is_publishing:
             return False
         return bool(feeder.deep and self._fetch is None) or feeder.has_ready
@@ -433,7 +435,7 @@ class WatchHub:
         """
         if self._is_publishing:
             return []
-        feeder = self._feeder
+        feeder = self._lagging
         feeder.wake_sinks()
         while budget > 0 and (watchers := feeder.take(self._log.first)):
             budget -= feeder.feed(watchers, self._tail_events, self.revision, budget)
@@ -445,7 +447,7 @@ class WatchHub:
             return []
         first = min(watcher.next_revision for watcher in feeder.deep)
         last = min(first + FETCH_REVISIONS_MAX, self._log.first) - 1
-        prev_kv = any(watcher.needs_previous for watcher in feeder.deep)
+        prev_kv = any(watcher.needs_prev_kv for watcher in feeder.deep)
         self._fetch = Fetch(first, last, prev_kv)
         return [self._fetch]
 
@@ -478,8 +480,8 @@ class WatchHub:
             if revision not in events_by_revision:
                 raise refusals.damaged(f"revision {revision} of the history is missing")
         self._end_all_compacted()
-        watchers = self._feeder.take_deep(fetch.first, last, fetch.prev_kv)
-        self._feeder.feed(watchers, events_by_revision.get, last, None)
+        watchers = self._lagging.take_for_fetch(fetch.first, last, fetch.prev_kv)
+        self._lagging.feed(watchers, events_by_revision.get, last, None)
         self._settle_fed(watchers)
 
     def abandon(self, fetch: Fetch) -> None:
@@ -493,7 +495,7 @@ class WatchHub:
                 continue
             lags = watcher.next_revision <= self.revision and watcher.has_credit
             if lags and watcher.sink.is_full:
-                self._feeder.stall(watcher)
+                self._lagging.stall(watcher)
             else:
                 self._settle(watcher)
 
@@ -504,9 +506,9 @@ class WatchHub:
     def _end_all_compacted(self) -> None:
         # Revisions still in the tail are delivered even if compacted, so only watchers that need
         # the state database can have lost events.
-        for watcher in tuple(self._feeder.deep):
+        for watcher in tuple(self._lagging.deep):
             # A delivery may end or open other watches.
-            if watcher.next_revision < self.compact_revision and watcher in self._feeder.deep:
+            if watcher.next_revision < self.compact_revision and watcher in self._lagging.deep:
                 self._end_compacted(watcher)
 
     def reset(self, log: RevisionLog, compact_revision: int) -> None:
@@ -560,9 +562,9 @@ class WatchHub:
                 sink_group = watcher.sink_group
                 if not watcher.wants_progress or sink_group is None:
                     continue
-                if sink_group.delivered <= watcher.noticed:
+                if sink_group.delivered <= watcher.progress_revision:
                     due.append(watcher.stream)
-                watcher.noticed = revision
+                watcher.progress_revision = revision
             if due:
                 sink.deliver(due, revision, batch)
             if examined >= CHUNK_KEYS:

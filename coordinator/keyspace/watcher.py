@@ -93,7 +93,7 @@ class WatcherState(IntEnum):
     """It has ended."""
 
 
-class Variant(NamedTuple):
+class WatchFilter(NamedTuple):
     """The filter of a watcher: which events of its span it gets, and in which form."""
 
     no_put: bool = False
@@ -123,14 +123,14 @@ class Watcher:
     stream: int
     """Its id among the streams of the sink."""
     span: Span
-    variant: Variant
+    variant: WatchFilter
     credit: int | None
     """How many more events it may get; None for no limit. Maintained only while it is not synced.
     A revision is never split, so this can fall below zero."""
     wants_progress: bool
     next_revision: int
     """The first revision that it has not received. Maintained only while it is not synced."""
-    noticed: int
+    progress_revision: int
     """The revision at which it was opened, or last considered for a progress notice."""
     state: WatcherState = WatcherState.WAITING
     sink_group: SinkGroup | None = None
@@ -144,7 +144,7 @@ class Watcher:
         return self.credit is None or self.credit > 0
 
     @property
-    def needs_previous(self) -> bool:
+    def needs_prev_kv(self) -> bool:
         """Whether its events need the previous record."""
         return self.variant.prev_kv or self.span.space == DERIVED
 
@@ -155,7 +155,7 @@ class SinkGroup:
 
     span_group: SpanGroup
     sink: EventSink
-    variant: Variant
+    variant: WatchFilter
     watchers: dict[int, Watcher] = field(default_factory=dict)
     spent: int = 0
     """How many events were delivered to it."""
@@ -207,7 +207,7 @@ class SpanGroup:
 
     def __init__(self, span: Span) -> None:
         self.span = span
-        self.sink_groups: dict[tuple[EventSink, Variant], SinkGroup] = {}
+        self.sink_groups: dict[tuple[EventSink, WatchFilter], SinkGroup] = {}
 
 
 class Fetch(NamedTuple):

@@ -18,7 +18,7 @@ SLACK_MS: Final = 1000
 PAUSE_MS: Final = 3_600_000
 """The most that one step adds to ``worked_ms``: a longer pause is no better evidence that the clock
 is right."""
-HELD_MS: Final = 30 * 86_400_000
+JUMP_FINAL_MS: Final = 30 * 86_400_000
 """A jump becomes final after this much activity without a correction."""
 EARLIEST_MS: Final = 1_577_836_800_000
 """The beginning of 2020; an earlier timestamp comes from a clock that was never set."""
@@ -56,7 +56,7 @@ class ClockJump:
             if step_ms > STEP_MS:
                 self._jump(clock_ms, stamp_ms)
             self.worked_ms += min(step_ms, PAUSE_MS)
-            if self.worked_ms > HELD_MS:
+            if self.worked_ms > JUMP_FINAL_MS:
                 self.begin_ms = self.end_ms
             return stamp_ms
         if step_ms < -SLACK_MS and self.begin_ms <= stamp_ms < self.end_ms:

@@ -182,7 +182,7 @@ def apply_member_update(txn: EntryTxn, command: MemberUpdate) -> MemberChangeRes
 
 def apply_replicas_change(txn: EntryTxn, command: ReplicasChange) -> None:
     """Record which replicas of a shared log have joined or left."""
-    membership.take_attendance(txn.machine, command.here, command.gone)
+    membership.change_replicas(txn.machine, command.here, command.gone)
 
 
 def apply_quota_set(txn: EntryTxn, command: QuotaSet) -> None:
@@ -208,7 +208,7 @@ def apply_access_command(
     machine, meta = txn.machine, txn.meta
     former = machine.auth.revision
     result = access_commands.apply(machine.auth, command, meta.clock_ms)
-    machine.chain_auth()
+    machine.extend_chain_with_auth()
     revision = machine.auth.revision
     if revision != former:
         machine.audit_log.note_auth(
@@ -303,7 +303,7 @@ def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
         if kind is Txn:
             _check_txn(txn, body)
         result = yield from execute.steps(txn.keys, body)
-        yield from txn.keys.booking_steps()
+        yield from txn.keys.prepare_rows_steps()
         return result
     if kind is LeaseExpire and not _is_due(txn, body):
         return None
@@ -312,7 +312,7 @@ def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
         return CORE[kind](txn, body)  # raises: not a lease of this kind
     first = len(txn.keys.events)
     yield from txn.keys.revoke_lease_steps(lease)
-    yield from txn.keys.booking_steps()
+    yield from txn.keys.prepare_rows_steps()
     ended = txn.lease_ended(lease, first)
     if kind is LeaseExpire:
         txn.machine.leases_expired += 1

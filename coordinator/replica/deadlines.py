@@ -66,7 +66,7 @@ class LeaderClock:
         self._now_ms = 0
         self._missed_ms = 0
         """Total stalled time, which does not count: `_told_ms` minus `_now_ms`."""
-        self._is_reading = False
+        self._must_read_input = False
         self._reads = 0
         self._batch = 0
         """The number of the last batch that was proposed."""
@@ -90,7 +90,7 @@ class LeaderClock:
         missed_ms = now_ms - self._told_ms - LOOK_MS
         if missed_ms > LATE_MS:
             self._missed_ms += missed_ms
-            self._is_reading = True
+            self._must_read_input = True
         self._told_ms = now_ms
         self._now_ms = now_ms - self._missed_ms
 
@@ -155,11 +155,11 @@ class LeaderClock:
 
     def collect(self, now_ms: int, term: int, propose: ProposeOwn) -> None:
         """Propose one batch of what is due, unless a batch is still in flight."""
-        if self._is_reading and self._reads < READS_MAX:
-            self._is_reading = False
+        if self._must_read_input and self._reads < READS_MAX:
+            self._must_read_input = False
             self._reads += 1
             return
-        self._is_reading = False
+        self._must_read_input = False
         self._reads = 0
         now_ms -= self._missed_ms
         if self._is_under_way and now_ms < self._proposed_ms + RETRY_MS:

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from coordinator.replica.grant_records import PermitWaiter, Waiter
     from coordinator_sdk.protocol.kv import KeyValue
 
-LOOKED_AT_MAX = 100
+EXAMINED_MAX = 100
 """Limit on the waiters that a search examines, and on the records that it reads of one range."""
 READ_MAX = 1000
 """Limit on the records that a search reads of all queues together."""
@@ -276,7 +276,7 @@ class _Place:
         self.sets = bisect_left(queue.sets, order_of(record.key), key=itemgetter(0))
 
 
-class _Waiting(NamedTuple):
+class _BlockedWaiter(NamedTuple):
     """A waiter without a timeout.
 
     Attributes:
@@ -308,7 +308,7 @@ class Search:
     def __init__(self, records: Records) -> None:
         self._records = records
         self._queues: dict[tuple[str, str, str], _Queue] = {}
-        self._stuck: dict[Wait, _Waiting] = {}
+        self._stuck: dict[Wait, _BlockedWaiter] = {}
         self._left_to_read = READ_MAX
 
     def circle(self, start: Wait) -> list[Step]:
@@ -349,7 +349,7 @@ class Search:
     def _collect(self, start: Wait) -> None:
         """Collect the waiters that may block ``start``, breadth first."""
         pending = {start: None}
-        while pending and len(self._stuck) < LOOKED_AT_MAX:
+        while pending and len(self._stuck) < EXAMINED_MAX:
             wait = next(iter(pending))
             del pending[wait]
             queues = len(self._queues)
@@ -362,7 +362,7 @@ class Search:
                 others = [other for _, other in (*queue.blocked, *queue.sets)]
                 pending |= {other: None for other in others if other not in self._stuck}
 
-    def _waiting(self, wait: Wait) -> _Waiting | None:
+    def _waiting(self, wait: Wait) -> _BlockedWaiter | None:
         """Read a waiter; None if it no longer waits, or has a timeout."""
         records, place = self._records, (wait.namespace, wait.domain)
         ticket = records.get(systemkey.pack(*place, "ticket", wait.name, wait.ticket))
@@ -376,7 +376,7 @@ class Search:
             record = records.get(systemkey.pack(*place, "waiter", name, entry.order))
             assert record is not None, "a lock set waits in the queues of all its locks"
             places.append(self._place(wait.domain, wait.namespace, name, record))
-        return _Waiting(waiter, places)
+        return _BlockedWaiter(waiter, places)
 
     def _place(self, domain: str, namespace: str, name: str, record: KeyValue) -> _Place:
         """Return a waiter's place in a queue, which is read on first use."""
@@ -388,7 +388,7 @@ class Search:
 
     def _scan(self, start: bytes, end: bytes) -> list[KeyValue]:
         """Read the first records of a range, within the search's budget."""
-        limit = min(self._left_to_read, LOOKED_AT_MAX)
+        limit = min(self._left_to_read, EXAMINED_MAX)
         records = self._records.scan(start, end, limit=limit) if limit else []
         self._left_to_read -= len(records)
         return records

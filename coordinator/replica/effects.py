@@ -30,8 +30,8 @@ is proposed at most this much later. The gap to the promised ten seconds allows 
 
 Done = Callable[[Outcome], None]
 ReadDone = Callable[[CoordinatorError | None], None]
-AnswerAll = Callable[[list[tuple[int, int, Any]]], None]
-Placing = Callable[[int, int, CoordinatorError | None], None]
+AnswerBatch = Callable[[list[tuple[int, int, Any]]], None]
+PlacedCallback = Callable[[int, int, CoordinatorError | None], None]
 OnEvents = Callable[[int, Events], Iterator[None] | None]
 
 
@@ -49,7 +49,7 @@ class Proposal(Struct, gc=False):
     trace: str = ""
     term: int = 0
     since_ms: int = 0
-    placed: Placing | None = None
+    placed: PlacedCallback | None = None
     """Callback of a proposal that another member forwarded. It gets (index, term, None) once the
     command is proposed; otherwise (0, 0, error), with None as the error if another leader may
     accept it."""
@@ -59,7 +59,7 @@ class Proposal(Struct, gc=False):
     """Whether an earlier try may be in the log. It has a request id, so it can be tried again."""
     until_ms: int = 0
     """Deadline for forwarding and proposing it, on this member's clock; 0 for none."""
-    answer_all: AnswerAll | None = None
+    answer_all: AnswerBatch | None = None
     """Batch callback, for plain commands that a client sent together. It may be called instead of
     ``done``, with (sequence, revision, result) of each. Proposals that share it are adjacent."""
 

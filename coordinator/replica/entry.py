@@ -192,7 +192,7 @@ class EntryTxn:
         """Apply another command as a part of this entry."""
         return self.machine.applies[type(command)](self, command)
 
-    def asked_by(self) -> tuple[str, str, int]:
+    def sender_and_time(self) -> tuple[str, str, int]:
         """Return the entry's actor, origin and clock."""
         return self.meta.actor, self.meta.origin, self.meta.clock_ms
 

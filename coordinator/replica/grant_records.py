@@ -141,7 +141,7 @@ class Limit(Struct, array_like=True):
         return self.limit
 
 
-OF_SET = 0x90 + SoleHolder.__struct_fields__.index("also") + 1
+LOCK_SET_HEADER = 0x90 + SoleHolder.__struct_fields__.index("also") + 1
 """First byte of a lock set's holder record: the MessagePack header of an array that includes
 `also`."""
 
@@ -195,7 +195,7 @@ COUNTED_MAX = 1000
 """Explanations count holders and waiters up to this number."""
 
 
-def in_the_way(holder: Holder, others: int, before: int, clock_ms: int) -> str:
+def describe_holders(holder: Holder, others: int, before: int, clock_ms: int) -> str:
     """Explain in words who holds a grant that a waiter did not get.
 
     Args:

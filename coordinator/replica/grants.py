@@ -35,11 +35,11 @@ from coordinator.replica.grant_records import (
     decode_sole_holder,
     decode_ticket,
     decode_waiter,
+    describe_holders,
     encode,
     encode_sole_holder,
     holder_key,
     holder_of,
-    in_the_way,
     is_held_by,
     order_of,
     permit_key,
@@ -266,7 +266,7 @@ class GrantQueue:
             if token := self._join(txn, namespace, name, holder, session):
                 return TicketState(ticket, GRANTED, token=token)
         if timeout_ms is not None and timeout_ms <= 0:
-            reason = self._why_not(txn, namespace, name) or "held by another owner"
+            reason = self._explain_wait(txn, namespace, name) or "held by another owner"
             return TicketState(ticket, EXPIRED, reason=reason)
         fields = waiter_fields(request, client, txn.meta.clock_ms)
         waiter = PermitWaiter(*fields, 1) if is_shared else Waiter(*fields)
@@ -315,7 +315,7 @@ class GrantQueue:
             NotHeld: The caller does not hold it with this token.
         """
         held = self._held_by(txn, request)
-        return self._hand_over(txn, request.namespace, request.name, held)
+        return self._end_grant(txn, request.namespace, request.name, held)
 
     def proclaim(self, txn: DomainTxn, request: Any) -> Struct:
         """Change the value of a grant; the token, the holder's create revision, stays.
@@ -336,10 +336,10 @@ class GrantQueue:
             NotFound: Nobody holds it.
             NotHeld: Somebody holds it, but not with the token of the request (0 means any).
         """
-        held = self.held_now(txn, request)
+        held = self.holder_for_operator(txn, request)
         return self.take_back(txn, request.namespace, request.name, held, request.reason)
 
-    def held_now(self, txn: DomainTxn, request: Any) -> KeyValue:
+    def holder_for_operator(self, txn: DomainTxn, request: Any) -> KeyValue:
         """Return the holder record for an operator's request, which may name the expected token.
 
         Raises:
@@ -361,7 +361,7 @@ class GrantQueue:
         holder = decode_sole_holder(held.value)
         for each in (name, *holder.also):
             self._end_ticket(txn, namespace, each, holder.ticket, RELEASED, reason, held.lease)
-        return self._hand_over(txn, namespace, name, held)
+        return self._end_grant(txn, namespace, name, held)
 
     def take_from(
         self, txn: DomainTxn, namespace: str, name: str, session: int, owners: str, reason: str
@@ -389,7 +389,7 @@ class GrantQueue:
         namespace, name, ticket = request.namespace, request.name, request.ticket
         held = txn.get(self.holder_key(namespace, name))
         if held is not None and decode_holder(held.value).ticket == ticket:
-            return self._hand_over(txn, namespace, name, held)
+            return self._end_grant(txn, namespace, name, held)
         record = txn.get(self.ticket_key(namespace, name, ticket))
         if record is None or (ticket_record := decode_ticket(record.value)).state != QUEUED:
             return self._result(txn.revision - 1, False)
@@ -413,7 +413,7 @@ class GrantQueue:
         """Expire a waiter that has timed out, or delete a ticket that ended a while ago."""
         namespace, _, kind, name, last = systemkey.unpack(key)
         if kind == "waiter":
-            reason = self._why_not(txn, str(namespace), str(name), key) or "timeout"
+            reason = self._explain_wait(txn, str(namespace), str(name), key) or "timeout"
             self._leave(txn, str(namespace), str(name), int(last), EXPIRED, reason)
         elif kind == "ticket":
             txn.delete(key)
@@ -429,7 +429,7 @@ class GrantQueue:
 
     # ------------------------------------------------------------- the queue
 
-    def _hand_over(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> Struct:
+    def _end_grant(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> Struct:
         """End a grant, and grant the next waiter in the same revision."""
         txn.delete(held.key)
         self._grant_next(txn, namespace, name)
@@ -498,7 +498,9 @@ class GrantQueue:
         """Grant the leading waiters that share or want a lock set; return as `_grant_next` does."""
         raise NotImplementedError
 
-    def _why_not(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes = b"") -> str:
+    def _explain_wait(
+        self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes = b""
+    ) -> str:
         """Explain why a waiter was not granted: who holds, and how many waiters are ahead.
 
         ``waiter_key`` is its place in the queue; by default it is behind the last waiter.
@@ -514,7 +516,7 @@ class GrantQueue:
         others = txn.count(held[0].key, holders[1], COUNTED_MAX + 1) - 1
         start, end = self.waiters(namespace, name)
         before = txn.count(start, waiter_key or end, COUNTED_MAX)
-        return in_the_way(first, others, before, txn.meta.clock_ms)
+        return describe_holders(first, others, before, txn.meta.clock_ms)
 
     def _leave(
         self, txn: DomainTxn, namespace: str, name: str, order: int, state: str, reason: str

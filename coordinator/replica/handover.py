@@ -66,7 +66,7 @@ class HandOver:
                 f"{name!r} is shared: only a lock that somebody holds alone can be handed over",
                 name=name,
             )
-        held = self._queue.held_now(txn, request)
+        held = self._queue.holder_for_operator(txn, request)
         successor = self._successor(txn, request, held)
         self._put_first(txn, namespace, name, successor)
         self._mark_holder(txn, held, request.reason or "hand-over")

@@ -24,8 +24,8 @@ from msgspec.structs import astuple
 from coordinator.replica.deadlocks import Wait, keep_holds, note_holds
 from coordinator.replica.domain import session_record
 from coordinator.replica.grant_records import (
+    LOCK_SET_HEADER,
     NOBODY,
-    OF_SET,
     Holder,
     SetWaiter,
     SoleHolder,
@@ -85,7 +85,7 @@ class LockQueue(GrantQueue):
             names = _held_locks(request.name, held)
             for name in names:
                 txn.delete(self.holder_key(namespace, name))
-                token = self._let_in(
+                token = self._add_sharer(
                     txn, namespace, name, _set_holder(holder, names, name), held.lease
                 )
                 place = namespace, name, request.token, held.lease, holder.owner
@@ -122,7 +122,7 @@ class LockQueue(GrantQueue):
             return super().force_release(txn, request)
         for holder in chosen:
             ticket, reason = decode_holder(holder.value).ticket, request.reason
-            self._hand_over(txn, namespace, name, holder)
+            self._end_grant(txn, namespace, name, holder)
             for each in _held_locks(name, holder):
                 self._end_ticket(txn, namespace, each, ticket, RELEASED, reason, holder.lease)
         return self._result(txn.revision, True)
@@ -131,7 +131,7 @@ class LockQueue(GrantQueue):
         """Cancel a ticket: leave the queue, or release the lock if it was granted already."""
         sharer = self._sharer(txn, request)
         if sharer is not None:
-            return self._hand_over(txn, request.namespace, request.name, sharer)
+            return self._end_grant(txn, request.namespace, request.name, sharer)
         return super().cancel(txn, request)
 
     def _sharer(self, txn: DomainTxn, request: Any) -> KeyValue | None:
@@ -175,7 +175,7 @@ class LockQueue(GrantQueue):
         """Continue admitting shared waiters, or handle a timer as `GrantQueue` does."""
         namespace, _, kind, name, *_ = systemkey.unpack(key)
         if kind == "holder":
-            self._let_others_join(txn, str(namespace), str(name))
+            self._serve_next(txn, str(namespace), str(name))
         else:
             super().on_timer(txn, key)
 
@@ -187,7 +187,7 @@ class LockQueue(GrantQueue):
             return
         super().on_lease_end(txn, record)
         if kind == "waiter":
-            self._let_others_join(txn, str(namespace), str(name))
+            self._serve_next(txn, str(namespace), str(name))
 
     # ------------------------------------------------------------- lock sets
 
@@ -231,14 +231,14 @@ class LockQueue(GrantQueue):
             self._check_not_owned(txn, request, name)
         for name in names:  # Hooks for ended sessions may still be pending.
             self._stop_sharing(txn, namespace, name)
-            self._let_others_join(txn, namespace, name)
+            self._serve_next(txn, namespace, name)
         waiter = SetWaiter(*waiter_fields(request, client, txn.meta.clock_ms), int(request.shared))
         order = txn.revision
-        if self._can_have(txn, namespace, names, order, is_shared=request.shared):
+        if self._are_available(txn, namespace, names, order, is_shared=request.shared):
             token = self._grant_set(txn, namespace, names, waiter, session)
             return TicketState(ticket, GRANTED, token=token)
         if waiter.timeout_ms is not None and waiter.timeout_ms <= 0:
-            reason = self._why_not_all(txn, namespace, names, order)
+            reason = self._explain_set(txn, namespace, names, order)
             return TicketState(ticket, EXPIRED, reason=reason)
         wait = Wait(self.domain, namespace, request.name, ticket, tuple(request.also))
         ticket_record = encode(TicketRecord(QUEUED, order, ""))
@@ -300,11 +300,11 @@ class LockQueue(GrantQueue):
             return True
         namespace, _, _, name, order = systemkey.unpack(waiter.key)
         names, ticket = [str(name), *record.also], decode_holder(held.value).ticket
-        return self._can_have(
+        return self._are_available(
             txn, str(namespace), names, int(order), is_shared=record.shared, after=ticket
         )
 
-    def _can_have(
+    def _are_available(
         self,
         txn: DomainTxn,
         namespace: str,
@@ -336,30 +336,32 @@ class LockQueue(GrantQueue):
         for name in names:
             holder = _set_holder(holder_of(waiter, txn.meta.clock_ms), names, name)
             if waiter.shared:
-                token = self._let_in(txn, namespace, name, holder, session)
+                token = self._add_sharer(txn, namespace, name, holder, session)
             else:
                 key = self.holder_key(namespace, name)
                 token = txn.put(key, encode(holder), session).create_revision
         return token
 
-    def _why_not(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes = b"") -> str:
+    def _explain_wait(
+        self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes = b""
+    ) -> str:
         record = txn.get(waiter_key) if waiter_key else None
         also = [] if record is None else decode_waiter(record.value).also
         if also:
-            return self._why_not_all(txn, namespace, [name, *also], order_of(waiter_key))
-        return self._why_not_one(txn, namespace, name, waiter_key)
+            return self._explain_set(txn, namespace, [name, *also], order_of(waiter_key))
+        return self._explain_lock(txn, namespace, name, waiter_key)
 
-    def _why_not_all(self, txn: DomainTxn, namespace: str, names: list[str], order: int) -> str:
+    def _explain_set(self, txn: DomainTxn, namespace: str, names: list[str], order: int) -> str:
         """Explain which lock of a set is not available to its waiter, and why."""
         for name in names:
             key = self.waiter_key(namespace, name, order)
-            if why := self._why_not_one(txn, namespace, name, key):
+            if why := self._explain_lock(txn, namespace, name, key):
                 return f"{name!r} is {why}"
         return ""
 
-    def _why_not_one(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes) -> str:
+    def _explain_lock(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes) -> str:
         """Explain who holds a lock, or which lock set at the head of its queue reserves it."""
-        why = super()._why_not(txn, namespace, name, waiter_key)
+        why = super()._explain_wait(txn, namespace, name, waiter_key)
         first = self.first_waiter(txn, namespace, name)
         if why or first is None or first.key == waiter_key:
             return why
@@ -370,9 +372,9 @@ class LockQueue(GrantQueue):
 
     # ------------------------------------------------------------- the queue
 
-    def _hand_over(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> Struct:
+    def _end_grant(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> Struct:
         """End a grant, and grant the waiters that can proceed, in the same revision."""
-        if held.value[0] == OF_SET:
+        if held.value[0] == LOCK_SET_HEADER:
             self._end_set(txn, namespace, name, held)
         elif held.key == self.holder_key(namespace, name):
             txn.delete(held.key)
@@ -395,7 +397,7 @@ class LockQueue(GrantQueue):
                 txn.delete(self.holder_key(namespace, each))
         for each in names:
             self._stop_sharing(txn, namespace, each)
-            self._let_others_join(txn, namespace, each)
+            self._serve_next(txn, namespace, each)
 
     def _stop_sharing(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         key = self.holder_key(namespace, name)
@@ -413,9 +415,9 @@ class LockQueue(GrantQueue):
         for each in names:
             super()._leave(txn, namespace, each, order, state, reason)
         for each in names:
-            self._let_others_join(txn, namespace, each)
+            self._serve_next(txn, namespace, each)
 
-    def _let_others_join(self, txn: DomainTxn, namespace: str, name: str) -> None:
+    def _serve_next(self, txn: DomainTxn, namespace: str, name: str) -> None:
         """Grant the leading waiters if the lock is free, or if it is shared and they share too."""
         held = txn.get(self.holder_key(namespace, name))
         if held is None and txn.format >= 3:
@@ -426,7 +428,7 @@ class LockQueue(GrantQueue):
     def _join(self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int) -> int:
         if self.first_waiter(txn, namespace, name) is not None:
             return 0
-        return self._let_in(txn, namespace, name, holder, session)
+        return self._add_sharer(txn, namespace, name, holder, session)
 
     def _admit(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         served, pending = 0, [name]
@@ -458,10 +460,10 @@ class LockQueue(GrantQueue):
                 return []
             self._dequeue(txn, namespace, name, record, waiter)
             holder = holder_of(waiter, txn.meta.clock_ms)
-            self._let_in(txn, namespace, name, holder, record.lease)
+            self._add_sharer(txn, namespace, name, holder, record.lease)
             return names
         order = order_of(record.key)
-        if not self._can_have(txn, namespace, names, order, is_shared=waiter.shared):
+        if not self._are_available(txn, namespace, names, order, is_shared=waiter.shared):
             return []
         for each in names:
             place = txn.get(self.waiter_key(namespace, each, order))
@@ -471,7 +473,7 @@ class LockQueue(GrantQueue):
         self._grant_set(txn, namespace, names, waiter, record.lease)
         return names if waiter.shared else []
 
-    def _let_in(
+    def _add_sharer(
         self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int
     ) -> int:
         """Add a shared holder to a lock that is free or shared; return its token."""
@@ -483,7 +485,9 @@ class LockQueue(GrantQueue):
 
 def _held_locks(name: str, held: KeyValue) -> list[str]:
     """Return a held lock's name, followed by the other locks of its set."""
-    return [name, *decode_sole_holder(held.value).also] if held.value[0] == OF_SET else [name]
+    return (
+        [name, *decode_sole_holder(held.value).also] if held.value[0] == LOCK_SET_HEADER else [name]
+    )
 
 
 def _set_holder(holder: Holder, names: list[str], name: str) -> Holder:

@@ -104,8 +104,8 @@ class Machine:
         self.rules = dict(CORE_RULES)
         """The permission rule of each command and query."""
         self.plain: dict[type[Any], tuple[int, Any]] = {Put: (USER, plain_puts)}
-        """For commands that can be applied in runs: the space they write to, and the function that
-        begins a run."""
+        """Per command that can be applied in runs: its space, and the function that begins a
+        run."""
         self.since = dict(formats.CORE)
         """The format that introduced each command or field, unless that was the first format."""
         for domain in domains:
@@ -114,8 +114,7 @@ class Machine:
         self.since |= formats.fields_since(kinds)
         self._operations = {kind: str(kind.__struct_config__.tag) for kind in kinds}
         self.plain_tags = [_encode(self._operations[kind]) for kind in self.plain]
-        """The encoded tags of the commands in `plain`, to recognize their entries without
-        decoding."""
+        """The encoded tags of the commands in `plain`, to spot their entries without decoding."""
         self.codec = CommandCodec(kinds)
         self.keyspace = keyspace or Keyspace()
         self.auth = AuthStore()
@@ -147,8 +146,7 @@ class Machine:
         self.is_reborn = False
         """Whether the state was restored, and no command has been applied since."""
         self.on_life: Callable[[], None] | None = None
-        """Called after a restored cluster has jumped to its new revision, before it writes anything
-        there."""
+        """Called when a restored cluster has jumped to its new revision, before any write there."""
         self.index = 0
         self.term = 0
         self.clock_ms = 0
@@ -259,7 +257,7 @@ class Machine:
             return self._finish(entry, None, None)
         envelope = self.codec.decode(entry.data)
         if envelope.clock_ms != self.clock_ms:
-            self.take_time(envelope.clock_ms)
+            self.advance_clock(envelope.clock_ms)
         if self.is_reborn:
             restore.begin_life(self, envelope.clock_ms, entry.data)
         if envelope.client:
@@ -292,11 +290,11 @@ class Machine:
         commit = txn.commit()
         return self._finish(entry, envelope, self._outcome(txn, result), commit)
 
-    def stamp_of(self, wall_ms: int) -> int:
+    def timestamp_for(self, wall_ms: int) -> int:
         """Return the timestamp for a new command. Before format 2 it never goes backwards."""
         return wall_ms if self.format >= 2 else max(wall_ms, self.clock_ms)
 
-    def take_time(self, stamp_ms: int) -> None:
+    def advance_clock(self, stamp_ms: int) -> None:
         """Move the cluster's clock to an entry's timestamp; backwards only to correct a jump."""
         clock_ms = self.clock_ms
         if self.format < 2:
@@ -304,9 +302,9 @@ class Machine:
             return
         self.clock_ms = self.leap.follow(clock_ms, stamp_ms)
         if self.clock_ms < clock_ms:
-            self.keyspace.times.come_back(self.clock_ms)
+            self.keyspace.times.set_back(self.clock_ms)
             if self.auth.correct_key_times(self.clock_ms):
-                self.chain_auth()
+                self.extend_chain_with_auth()
 
     def _apply_in_slices(
         self, entry: Entry, envelope: Envelope[Any], txn: EntryTxn
@@ -315,7 +313,7 @@ class Machine:
             result = yield from commands.apply_large(txn, envelope.body)
         except Exception as error:
             return self._fail(entry, envelope, txn, error)
-        rows, digests = txn.keys.booked()
+        rows, digests = txn.keys.prepared_rows()
         commit = txn.commit()
         return self._finish(entry, envelope, self._outcome(txn, result), commit, rows, digests)
 
@@ -453,7 +451,7 @@ class Machine:
         leases, timers = self.keyspace.leases.by_id, self.timers.records
         return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
 
-    def applied_run(self, last: Entry, chains: list[bytes]) -> None:
+    def finish_run(self, last: Entry, chains: list[bytes]) -> None:
         """Advance index, term and hash chain past a run; see `apply_run`."""
         self.index, self.term, self.chain = last.index, last.term, chains[-1]
         self._keep_chains(b"".join(chains))
@@ -482,7 +480,7 @@ class Machine:
         """The earliest entry after which the hash chain is still known."""
         return self.index + 1 - len(self._chains) // CHAIN_BYTES
 
-    def chain_auth(self) -> None:
+    def extend_chain_with_auth(self) -> None:
         """Include a change of users, roles or API keys in the hash chain."""
         self.chain = blake2b(
             self.chain + self.auth.take_effects(), digest_size=CHAIN_BYTES
@@ -505,7 +503,7 @@ class Machine:
         envelope, outcome = decision.envelope, decision.outcome
         if envelope is not None and outcome is None:
             outcome = Outcome(
-                self.keyspace.revision, membership.take_up(self, envelope.body, former)
+                self.keyspace.revision, membership.update_member_table(self, envelope.body, former)
             )
         self.raise_format()
         return self._finish(entry, envelope, outcome)

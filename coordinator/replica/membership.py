@@ -141,7 +141,7 @@ def check_urls(machine: Machine, urls: Sequence[str], member: int = 0) -> None:
             raise AlreadyExists(text, peer_url=taken[0], member=f"{other.member:016x}")
 
 
-def take_up(machine: Machine, body: Any, former: ConfState) -> MemberChangeResult:
+def update_member_table(machine: Machine, body: Any, former: ConfState) -> MemberChangeResult:
     """Update the member table, after the configuration has changed from ``former``."""
     member = body.member
     if type(body) is MemberRemove:
@@ -158,7 +158,7 @@ def take_up(machine: Machine, body: Any, former: ConfState) -> MemberChangeResul
     return _store(machine, replace(_record_of(machine, member), promote_when_ready=False))
 
 
-def take_attendance(machine: Machine, here: Sequence[int], gone: Sequence[int]) -> None:
+def change_replicas(machine: Machine, here: Sequence[int], gone: Sequence[int]) -> None:
     """Add and remove replicas of a cluster on a shared log.
 
     Replicas do not vote there, so a removed one may come back under the same id.

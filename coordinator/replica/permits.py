@@ -108,7 +108,7 @@ class PermitQueue(GrantQueue):
             self._keep(txn, namespace, name, limit)
             return TicketState(request.ticket, GRANTED, token=token)
         if waiter.timeout_ms is not None and waiter.timeout_ms <= 0:
-            reason = self._why_not(txn, namespace, name) or "not enough permits are free"
+            reason = self._explain_wait(txn, namespace, name) or "not enough permits are free"
             return TicketState(request.ticket, EXPIRED, reason=reason)
         state = self._enqueue(txn, request, waiter, ticket_key, owner_key)
         self._keep(txn, namespace, name, limit)

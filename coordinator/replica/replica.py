@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.replica import formats
 from coordinator.replica.deadlines import LeaderClock
 from coordinator.replica.effects import (
-    AnswerAll,
+    AnswerBatch,
     Applied,
     Effects,
     OnEvents,
@@ -276,7 +276,7 @@ class Replica:
     def encode_all(self, proposals: list[Proposal]) -> list[bytes]:
         """Return the payloads of the entries of several proposals, stamped with the time."""
         machine = self.machine
-        envelopes = envelopes_of(proposals, machine.stamp_of(self.wall_ms))
+        envelopes = envelopes_of(proposals, machine.timestamp_for(self.wall_ms))
         return list(map(machine.codec.encode, envelopes))
 
     @property
@@ -437,7 +437,7 @@ class Replica:
         else:
             self.on_run(first, changes)
         answers: list[tuple[int, int, Any]] = []
-        answer_all: AnswerAll | None = None
+        answer_all: AnswerBatch | None = None
         proposals = self.order.claim_run(entries)
         if proposals and None not in proposals:
             callbacks = dict.fromkeys(map(_answer_all_of, proposals))

@@ -32,9 +32,9 @@ RESULT_BYTES_MAX = 4096
 """Larger results were not kept in format 1."""
 LARGE_RESULT_BYTES_MAX = 2 << 20
 CLIENT_BYTES_MAX = 8 << 20
-"""Limits on the kept results of one client and, below, of all clients; the oldest are dropped
-first."""
+"""Limit on the kept results of one client; the oldest are dropped first."""
 TABLE_BYTES_MAX = 64 << 20
+"""The same for all clients together."""
 
 
 class Outcome(Struct, gc=False):
@@ -45,7 +45,7 @@ class Outcome(Struct, gc=False):
         result: The result struct, or None.
         error: The error raised, if any: code, message, details.
         pending: Historical ranges in ``result`` whose values are still to be fetched, or None.
-        is_fleeting: Whether the result depends on the history that this member has in memory, and
+        is_transient: Whether the result depends on the history that this member has in memory, and
             so must not be kept.
     """
 
@@ -53,7 +53,7 @@ class Outcome(Struct, gc=False):
     result: Any = None
     error: tuple[str, str, dict[str, Any]] | None = None
     pending: list[Any] | None = None
-    is_fleeting: bool = False
+    is_transient: bool = False
 
 
 class StoredOutcome(Struct):
@@ -146,7 +146,7 @@ class RequestTable:
         self._changed: dict[int, None] = {}
         self._newest = 0
         """The client used last, which is the last of ``_clients``."""
-        self._holders: dict[int, None] = {}
+        self._clients_with_results: dict[int, None] = {}
         """Clients whose results count against the size limits, in the order of ``_clients``."""
         self._bytes = 0
         self.registered = 0
@@ -212,7 +212,7 @@ class RequestTable:
         if client != self._newest:
             self._clients[client] = self._clients.pop(client)
             if outcomes.bytes:
-                self._holders[client] = self._holders.pop(client)
+                self._clients_with_results[client] = self._clients_with_results.pop(client)
             self._newest = client
         outcomes.last_index = index
         outcomes.seen = self.registered
@@ -231,7 +231,7 @@ class RequestTable:
             self._bytes -= size
             outcomes.bytes -= size
             if not outcomes.bytes:
-                del self._holders[client]
+                del self._clients_with_results[client]
 
     def claim(self, client: int, actor: str) -> None:
         """Assign a client without a user to the first user that sends a request with its id."""
@@ -307,7 +307,7 @@ class RequestTable:
         self.used(client, outcomes, index)
         if floor > outcomes.floor:
             self.raise_floor(client, outcomes, floor)
-        result, raw, truncated = outcome.result, b"", outcome.is_fleeting
+        result, raw, truncated = outcome.result, b"", outcome.is_transient
         if truncated:
             result = None
         elif not _is_plain(result):
@@ -344,7 +344,7 @@ class RequestTable:
             self._make_room(client, outcomes)
 
     def _hold(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
-        self._holders[client] = None
+        self._clients_with_results[client] = None
         outcomes.bytes += size
         self._bytes += size
 
@@ -353,7 +353,7 @@ class RequestTable:
         if outcomes.bytes > CLIENT_BYTES_MAX:
             self._truncate(client, outcomes, CLIENT_BYTES_MAX)
         while self._bytes > TABLE_BYTES_MAX:
-            oldest = next(iter(self._holders))
+            oldest = next(iter(self._clients_with_results))
             self._truncate(oldest, self._clients[oldest], 0)
 
     def _truncate(self, client: int, outcomes: ClientOutcomes, size_max: int) -> None:
@@ -389,11 +389,11 @@ class RequestTable:
                 yield
         decoded.sort(key=itemgetter(0, 1))
         for number, (_, client, row) in enumerate(decoded, 1):
-            self._take_in(client, row)
+            self._load_row(client, row)
             if number % slice_rows == 0:
                 yield
 
-    def _take_in(self, client: int, row: ClientRow) -> None:
+    def _load_row(self, client: int, row: ClientRow) -> None:
         outcomes = ClientOutcomes(row.floor, row.last_index, row.actor, row.seen)
         self._clients[client] = outcomes
         self._newest = client
@@ -415,7 +415,7 @@ class RequestTable:
         for client in self._clients:
             self._changed[client] = None
         self._clients.clear()
-        self._holders.clear()
+        self._clients_with_results.clear()
         self._bytes = self._newest = 0
 
 

@@ -91,7 +91,7 @@ def begin_anew(
     # The audit log goes with the history. All old tokens become invalid, even those signed with a
     # configured key.
     machine.audit_log.clear()
-    machine.auth.end_logins(keyspace.revision)
+    machine.auth.invalidate_logins(keyspace.revision)
     return len(sessions)
 
 
@@ -136,8 +136,8 @@ def begin_life(machine: Machine, stamp_ms: int, entry: bytes) -> None:
     keyspace.skip_revisions(begin - keyspace.revision)
     machine.life = begin
     machine.is_reborn = False
-    machine.auth.end_logins(begin)
-    machine.chain_auth()
+    machine.auth.invalidate_logins(begin)
+    machine.extend_chain_with_auth()
     if machine.on_life is not None:
         machine.on_life()
 

@@ -112,7 +112,7 @@ def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> A
     if envelope.clock_ms != machine.clock_ms:
         # The clock only advances here, so this is harmless if `Machine.apply` takes the entry after
         # all.
-        machine.take_time(envelope.clock_ms)
+        machine.advance_clock(envelope.clock_ms)
     space, begin = plain
     write = begin(BeforeRun(machine, machine.keyspace.stores[space]))
     writes = _accept(machine, envelope, outcomes, write, entries[start:end])
@@ -133,7 +133,7 @@ def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> A
         link.update(chain + position + digests + counts)
         chain = link.digest()
         chains.append(chain)
-    machine.applied_run(last, chains)
+    machine.finish_run(last, chains)
     return AppliedRun(run.changes, [result for _, _, result, _ in writes])
 
 

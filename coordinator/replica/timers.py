@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 STALE_MAX = 1024
 """Stale entries that a heap of deadlines may always have, however small it is."""
-STALE_AT_ONCE = 4000
+STALE_SKIPS_MAX = 4000
 """Limit on stale entries skipped per value of ``now_ms``; deadlines behind them wait for the
 next."""
 
@@ -112,7 +112,7 @@ class DeadlineClock:
         """Whether a deadline has passed."""
         if now_ms != self._checked_ms:
             self._checked_ms, self._skipped = now_ms, 0
-        while self._heap and self._heap[0][0] <= now_ms and self._skipped < STALE_AT_ONCE:
+        while self._heap and self._heap[0][0] <= now_ms and self._skipped < STALE_SKIPS_MAX:
             name = self._heap[0][2]
             deadline = self._deadline.get(name)
             if deadline is not None and deadline <= now_ms:

@@ -25,14 +25,14 @@ class SessionTxn(Protocol):
     def end_lease(self, lease: int) -> LeaseRevokeResult:
         """End a lease, and delete the keys attached to it."""
 
-    def asked_by(self) -> tuple[str, str, int]:
+    def sender_and_time(self) -> tuple[str, str, int]:
         """Return the entry's actor, origin and clock."""
 
 
 def apply_open(txn: SessionTxn, command: SessionOpen) -> SessionOpenResult:
     """Open a session: a lease, and a record that describes its client."""
     ttl_ms = txn.grant_lease(command.session, command.ttl_ms, "session")
-    actor, origin, clock_ms = txn.asked_by()
+    actor, origin, clock_ms = txn.sender_and_time()
     record = SessionRecord(
         command.session,
         ttl_ms,

@@ -330,13 +330,13 @@ def test_first_run_in_one_step():
     """Root, its role and authentication come in one step, once."""
     store = AuthStore()
     with pytest.raises(CoordinatorError):
-        store.begin_with_root("")
+        store.init_root("")
     assert store.users == {}
-    store.begin_with_root("hash")
+    store.init_root("hash")
     assert store.enabled
     assert rights_of(store, "root", store.revision, "", 0).is_root
     with pytest.raises(CoordinatorError):
-        store.begin_with_root("hash")
+        store.init_root("hash")
 
 
 def test_a_certificate_stands_for_one_user():

@@ -115,7 +115,7 @@ def contents(keyspace: Keyspace) -> dict[str, object]:
     for space in range(SPACES):
         store = keyspace.stores[space]
         assert list(store.keys) == sorted(store.live)
-        assert list(store.ghosts) == sorted(k for k in store.history if k not in store.live)
+        assert list(store.deleted_keys) == sorted(k for k in store.history if k not in store.live)
         assert all(store.history.values())
         spaces.append((store.live, store.history, store.subs))
     return {

@@ -59,7 +59,7 @@ def test_a_version_goes_when_nothing_can_see_it(stored) -> None:
         stored.sweep()
         assert {place[0] for place in stored.rows} == kept
     assert past_versions(stored.keyspace) == 0
-    assert len(stored.keyspace.stores[USER].ghosts) == 0
+    assert len(stored.keyspace.stores[USER].deleted_keys) == 0
 
 
 def test_what_one_revision_wrote_twice_stays_for_its_watchers(stored) -> None:
@@ -333,7 +333,7 @@ def test_a_key_put_back_leaves_the_ghosts(stored) -> None:
     result = stored.range(Range(b"\0", b"\0", revision=revision))
     assert [kv.key for kv in result.kvs] == [b"%02d" % number for number in range(60)]
     store = stored.keyspace.stores[USER]
-    everything = sorted([*store.keys, *store.ghosts])
+    everything = sorted([*store.keys, *store.deleted_keys])
     for size in (1, 2, 3, 7, 100):
         for lower, upper in ((b"", None), (b"15", b"45"), (b"5", None), (b"9", b"1")):
             chunks = list(store.all_chunks(lower, upper, size))

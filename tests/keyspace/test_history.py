@@ -3,7 +3,7 @@
 import pytest
 
 from coordinator.keyspace import USER, RevisionLog, TimeIndex
-from coordinator.keyspace.history import LET_GO
+from coordinator.keyspace.history import FREED_AT_ONCE_MAX
 from coordinator_sdk.protocol.kv import Event, KeyValue
 from tests.keyspace.support import Stored
 
@@ -37,7 +37,7 @@ def test_the_tail_keeps_what_is_not_persisted() -> None:
 def test_very_many_changes_are_freed_little_by_little(revisions: int) -> None:
     """Nobody waits until all changes are freed that nobody needs any more."""
     log = RevisionLog(1, bytes_max=5000)
-    count = 3 * LET_GO // revisions
+    count = 3 * FREED_AT_ONCE_MAX // revisions
     for revision in range(2, 2 + revisions):
         log.append(revision, events(revision) * count, 1000)
     log.append(2 + revisions, events(2 + revisions), 5000)
@@ -47,8 +47,8 @@ def test_very_many_changes_are_freed_little_by_little(revisions: int) -> None:
     while log._evicted:
         sizes.append(len(log._evicted))
         log.let_go()
-    assert sizes[0] >= 2 * LET_GO
-    assert len(sizes) == -(-sizes[0] // LET_GO)
+    assert sizes[0] >= 2 * FREED_AT_ONCE_MAX
+    assert len(sizes) == -(-sizes[0] // FREED_AT_ONCE_MAX)
     log.let_go()
 
 

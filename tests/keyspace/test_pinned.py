@@ -22,7 +22,7 @@ def small_portions(monkeypatch: pytest.MonkeyPatch) -> None:
     for module, name, size in (
         (pinned, "CHUNK_KEYS", 3),
         (pinned, "CHANGES_PER_STEP", 4),
-        (selection, "PORTION", 3),
+        (selection, "SORT_CHUNK_RECORDS", 3),
     ):
         monkeypatch.setattr(module, name, size)
 

@@ -25,11 +25,11 @@ NAMES = [b"%03d" % number for number in range(60)]
 @contextmanager
 def deleting_together(from_keys: int) -> Iterator[None]:
     """Delete so many keys together, and fewer one by one."""
-    former, removal.WORTHWHILE = removal.WORTHWHILE, from_keys  # type: ignore[misc]
+    former, removal.BULK_KEYS_MIN = removal.BULK_KEYS_MIN, from_keys  # type: ignore[misc]
     try:
         yield
     finally:
-        removal.WORTHWHILE = former  # type: ignore[misc]
+        removal.BULK_KEYS_MIN = former  # type: ignore[misc]
 
 
 class Side:
@@ -69,7 +69,7 @@ class Side:
         if draw.random() < 0.2:
             txn.rollback()
             return
-        self.told.append(txn.booked())
+        self.told.append(txn.prepared_rows())
         self.told.append(stored.commit(txn))
 
     def change(self, txn: Transaction) -> None:

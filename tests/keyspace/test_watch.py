@@ -668,7 +668,7 @@ def test_a_crowd_is_told_in_turns(world, monkeypatch) -> None:
     """Of many who watch a key, some are told in each turn; each sees every change once, in order,
     and the server's own watches see it at once."""
     monkeypatch.setattr(watch_module, "DELIVERIES_MAX", 3)
-    monkeypatch.setattr(watch_module, "FEW", 1)
+    monkeypatch.setattr(watch_module, "FEW_GROUPS_MAX", 1)
     monkeypatch.setattr(catchup, "PASS_WATCHERS_MAX", 3)
     crowd = [Connection() for _ in range(10)]
     for connection in crowd:

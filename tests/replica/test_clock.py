@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from coordinator.node.housekeeping import BELIEVED_MS, HistoryRetention, Housekeeping
-from coordinator.replica.clock import EARLIEST_MS, HELD_MS, ClockJump
+from coordinator.replica.clock import EARLIEST_MS, JUMP_FINAL_MS, ClockJump
 from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import ApiKeyCreate, UserGrantRole
@@ -158,6 +158,6 @@ def test_a_long_leap_that_held_is_true():
     leap, clock_ms = ClockJump(), 0
     clock_ms = leap.follow(clock_ms, 2_000_000_000_000)
     assert leap.follow(clock_ms, EARLIEST_MS - 1) == clock_ms
-    for _ in range(HELD_MS // HOUR_MS + 2):
+    for _ in range(JUMP_FINAL_MS // HOUR_MS + 2):
         clock_ms = leap.follow(clock_ms, clock_ms + HOUR_MS)
     assert leap.follow(clock_ms, 1_900_000_000_000) == clock_ms

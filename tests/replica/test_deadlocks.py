@@ -330,7 +330,7 @@ def test_who_is_in_nobodys_way_costs_no_search(monkeypatch: pytest.MonkeyPatch) 
     assert len(searches) == 1
 
 
-@pytest.mark.parametrize("bound", ["LOOKED_AT_MAX", "READ_MAX"])
+@pytest.mark.parametrize("bound", ["EXAMINED_MAX", "READ_MAX"])
 def test_a_search_has_an_end(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
     """Beyond some waiters, or records, the search gives up, and refuses nobody."""
     monkeypatch.setattr(deadlocks, bound, 3)

@@ -174,14 +174,14 @@ def whole_state(machine: Machine) -> dict[str, Any]:
     return state_of(machine) | {
         "rows": (changes.versions, changes.dropped, changes.leases),
         "clients": machine.requests.dump_changes(),
-        "results": (dict(machine.requests._holders), machine.requests._bytes),
+        "results": (dict(machine.requests._clients_with_results), machine.requests._bytes),
         "audit": dict(machine.audit_log.changed),
         "tail": [log.events(revision) for revision in range(log.first, log.last + 1)],
         "tail bytes": (log.first, log.last, log.bytes_held),
         "bytes": (keyspace.bytes_used, keyspace.history_bytes, keyspace.written_bytes),
         "times": keyspace.times.samples(),
         "keys": [list(store.keys) for store in keyspace.stores],
-        "ghosts": [list(store.ghosts) for store in keyspace.stores],
+        "deleted_keys": [list(store.deleted_keys) for store in keyspace.stores],
         "chains": [machine.chain_at(index) for index in range(2, machine.index + 1)],
     }
 

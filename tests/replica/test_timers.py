@@ -1,7 +1,7 @@
 """Timers: replicated records that the leader times, with generations against late firing."""
 
 from coordinator.keyspace.records import SYSTEM
-from coordinator.replica.timers import STALE_AT_ONCE, DeadlineClock
+from coordinator.replica.timers import STALE_SKIPS_MAX, DeadlineClock
 from coordinator.wire.command import TimerFire
 from tests.replica import probe
 from tests.replica.member import TICK_MS, Member, state_of
@@ -121,7 +121,7 @@ def test_timer_of_a_refused_entry_is_as_before():
 
 def test_deadlines_that_moved_do_not_hold_up_a_moment():
     """Of many that were renewed together, a part is skipped in a moment; what is due comes next."""
-    clock, count = DeadlineClock(), 3 * STALE_AT_ONCE
+    clock, count = DeadlineClock(), 3 * STALE_SKIPS_MAX
     for name in range(count):
         clock.set(name, 100)
         clock.set(name, 9000)

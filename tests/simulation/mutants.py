@@ -301,7 +301,7 @@ MUTANTS: dict[str, Mutant] = {
     "apply retries in runs": Mutant(
         RequestTable, "outcomes_of", state.begin_with_no_outcomes, TOGETHER, MANY_WRITES
     ),
-    "lose outcomes at restart": Mutant(RequestTable, "_take_in", state.lose_outcomes_at_restart),
+    "lose outcomes at restart": Mutant(RequestTable, "_load_row", state.lose_outcomes_at_restart),
     "forget the chain": Mutant(Machine, "load_meta", state.forget_timers_at_restart),
     "end leases early": Mutant(LeaderClock, "granted", state.end_leases_early),
     "revive leases": Mutant(LeaderClock, "renew", state.revive_leases, profile=OLD_LEADERS),
@@ -341,11 +341,11 @@ MUTANTS: dict[str, Mutant] = {
         LockQueue, "_stop_sharing", sharing.free_it_with_the_first, profile=READERS
     ),
     "readers left behind": Mutant(
-        LockQueue, "_let_others_join", sharing.leave_readers_behind, profile=READERS
+        LockQueue, "_serve_next", sharing.leave_readers_behind, profile=READERS
     ),
     # Several locks at once.
     "take what one lock allows": Mutant(
-        LockQueue, "_can_have", together.look_at_one_only, profile=SETS
+        LockQueue, "_are_available", together.look_at_one_only, profile=SETS
     ),
     "give back one of several": Mutant(
         LockQueue, "_end_set", together.give_back_one_only, profile=SETS

@@ -32,7 +32,7 @@ def small_slices() -> Iterator[None]:
             (commands, "LARGE", 2),
             (node, "LARGE", 2),
             (leases, "_SORT_CHUNK", 2),
-            (removal, "WORTHWHILE", 1),
+            (removal, "BULK_KEYS_MIN", 1),
             (keyspace, "CHUNK_KEYS", 1),
             (ranges, "CHUNK_KEYS", 1),
             (transaction, "CHUNK_KEYS", 1),

@@ -7,7 +7,7 @@ from typing import Any
 
 def let_readers_pass(join: Any) -> Any:
     """Whoever shares is let in, although somebody waits for the lock alone."""
-    return lambda self, txn, namespace, name, holder, session: self._let_in(
+    return lambda self, txn, namespace, name, holder, session: self._add_sharer(
         txn, namespace, name, holder, session
     )
 
