@@ -8,6 +8,7 @@ Log positions count bytes across all segments, from 0 on; a segment covers the p
 """
 
 import struct
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 import google_crc32c
@@ -23,6 +24,9 @@ LOG_ID_BYTES: Final = 16
 SUFFIX: Final = ".log"
 RECORDS_START: Final = SECTOR_BYTES
 """File offset of the first record."""
+
+Pause = Callable[[int], None]
+"""Called between two pieces of a new file, with the bytes written so far; it may sleep."""
 
 _CHUNK: Final = bytes(1 << 20)
 _FIELDS: Final = struct.Struct("<II16sQQQQQ")
@@ -88,7 +92,7 @@ def segment_sequence(name: str) -> int | None:
     return int(stem, 16)
 
 
-def create_zeroed(files: Files, path: str, size: int) -> int:
+def create_zeroed(files: Files, path: str, size: int, pause: Pause | None = None) -> int:
     """Create a file of `size` zeros, durably, and return its descriptor.
 
     The file is written and synced in pieces, so that a concurrent sync of the log never waits for
@@ -101,6 +105,8 @@ def create_zeroed(files: Files, path: str, size: int) -> int:
     try:
         offset = 0
         while offset < size:
+            if offset and pause is not None:
+                pause(offset)
             piece = _CHUNK if size - offset >= len(_CHUNK) else bytes(size - offset)
             write_all(files, fd, piece, offset)
             files.sync_data(fd)

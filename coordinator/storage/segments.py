@@ -53,6 +53,7 @@ class SegmentedLog:
         self._salt = record.salt_of(state.log_id, state.spans[-1].sequence)
         self._fd = files.open(state.spans[-1].path)
         self._spare_lock = threading.Lock()
+        self._is_spare_awaited = False
         self._spare_fd: int | None = None
         self._dropped: list[str] = []
 
@@ -168,7 +169,16 @@ class SegmentedLog:
 
     # Starting a segment.
 
-    def prepare_spare(self) -> None:
+    def is_spare_ahead(self, prepared_bytes: int) -> bool:
+        """Whether the preparation of the next segment can pause; another thread may call this.
+
+        The spare has to grow twice as fast as the current segment fills. So a full disk is
+        detected while at least half a segment is left as the reserve.
+        """
+        has_room = self.room_bytes + prepared_bytes // 2 > self._segment_bytes
+        return has_room and not self._is_spare_awaited
+
+    def prepare_spare(self, pause: segment.Pause | None = None) -> None:
         """Prepare the next segment unless it is ready; another thread may call this.
 
         Raises:
@@ -177,15 +187,15 @@ class SegmentedLog:
         """
         with self._spare_lock:
             if self._spare_fd is None:
-                self._spare_fd = self._create(self._segment_bytes, _SPARE)
+                self._spare_fd = self._create(self._segment_bytes, _SPARE, pause)
 
-    def _create(self, size: int, name: str) -> int:
+    def _create(self, size: int, name: str, pause: segment.Pause | None = None) -> int:
         """Create a zeroed file under a temporary name, and rename it to `name`, durably."""
         files = self._files
         temporary = f"{self._directory}/{name}.tmp"
         with os_errors("preparing a log segment"):
             discard(files, temporary)
-            fd = segment.create_zeroed(files, temporary, size)
+            fd = segment.create_zeroed(files, temporary, size, pause)
             try:
                 files.rename(temporary, f"{self._directory}/{name}")
                 files.sync_directory(self._directory)
@@ -199,7 +209,11 @@ class SegmentedLog:
         size = max(self._segment_bytes, segment.RECORDS_START + record_size)
         if size == self._segment_bytes:
             name = _SPARE
-            self.prepare_spare()
+            self._is_spare_awaited = True
+            try:
+                self.prepare_spare()
+            finally:
+                self._is_spare_awaited = False
             fd = self._spare_fd
             assert fd is not None
         else:

@@ -21,7 +21,7 @@ import threading
 from collections.abc import Callable
 from functools import partial
 from queue import SimpleQueue
-from time import perf_counter
+from time import perf_counter, sleep
 from typing import Final
 
 from coordinator.storage.errors import SPACE_RETRY_SECONDS, DiskFull, StorageClosed, StorageError
@@ -46,6 +46,10 @@ from coordinator.storage.segments import (
 QUICK_SYNC_SECONDS: Final = 0.0005
 """The disk counts as fast, and `write_now` is allowed, while most recent syncs took less than
 this."""
+
+SPARE_PAUSE_SECONDS: Final = 0.1
+"""Pause after each MiB of the next segment. All members of a cluster start their segments at about
+the same time; zeroing 64 MiB at full speed would slow every commit meanwhile."""
 
 _RECENT_SYNCS: Final = 8
 """How many recent syncs are considered; a single slow one says nothing about the next."""
@@ -271,7 +275,7 @@ class LogWriter:
             self._is_retry_due = False
             try:
                 group.log.remove_dropped()
-                group.log.prepare_spare()
+                group.log.prepare_spare(self._pace_spare)
             except DiskFull:
                 timeout_seconds = self._space_retry_seconds
                 self._queue.put(partial(group.set_space, has_space=False))
@@ -282,6 +286,12 @@ class LogWriter:
                 if self.state is LogState.NO_SPACE or timeout_seconds is not None:
                     timeout_seconds = None
                     self._queue.put(partial(group.set_space, has_space=True))
+
+    def _pace_spare(self, prepared_bytes: int) -> None:
+        """Leave the disk to commits for a moment, unless something waits for the next segment."""
+        is_serving = self.state is LogState.OPEN and not self._is_closing
+        if is_serving and self._group.log.is_spare_ahead(prepared_bytes):
+            sleep(SPARE_PAUSE_SECONDS)
 
 
 def open_log(
