@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator_sdk.errors import Unavailable
 
 if TYPE_CHECKING:
-    from coordinator.node.group import LeaderState
+    from coordinator.node.faults.leader_state import LeaderState
 
 EXTRA_WAIT_SECONDS: Final = 5.0
 """How long a request waits in addition to two election timeouts, as in etcd."""

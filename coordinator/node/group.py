@@ -27,13 +27,14 @@ from coordinator.replica.machine import Machine
 from coordinator_sdk.errors import NotApplied
 
 if TYPE_CHECKING:
+    from coordinator.node.faults.leader_state import LeaderState
     from coordinator.node.opened import OpenedMember
     from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
     from coordinator.transport.interfaces import Links
     from coordinator.transport.traffic import LinkState
     from coordinator.wire.raft import Message
-    from coordinator_sdk.errors import CoordinatorError, NoLeader
+    from coordinator_sdk.errors import CoordinatorError
 
 
 class MembershipEnded(Exception):
@@ -50,42 +51,6 @@ class MemberRemoved(MembershipEnded):
 
 class LogUnusable(MembershipEnded):
     """The shared log can't be used; the message says what to do."""
-
-
-class LeaderState(ABC):
-    """Tracks whether this member has a leader or, with a shared log, whether the log answers.
-
-    Otherwise the member can serve neither writes nor linearizable reads.
-
-    Attributes:
-        on_lost: Called once each time `is_leaderless` becomes true.
-        on_found: Called once each time it becomes false again.
-        leaders_seen: Number of leader changes seen, including from no leader to one.
-    """
-
-    def __init__(self) -> None:
-        self.on_lost: list[Callable[[], None]] = []
-        self.on_found: list[Callable[[], None]] = []
-        self.leaders_seen = 0
-
-    @property
-    @abstractmethod
-    def is_leaderless(self) -> bool:
-        """Whether there has been no leader for so long that requests are refused."""
-
-    @property
-    @abstractmethod
-    def leaderless_ms(self) -> int:
-        """Time without a leader as of the last tick; 0 unless `is_leaderless`."""
-
-    @property
-    @abstractmethod
-    def error(self) -> NoLeader:
-        """The error that requests get while `is_leaderless`."""
-
-    def _notify(self, *, is_lost: bool) -> None:
-        for callback in self.on_lost if is_lost else self.on_found:
-            callback()
 
 
 class LeaderTransfer(Protocol):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from coordinator.node.group import LeaderState
+from coordinator.node.faults.leader_state import LeaderState
 from coordinator.raft.quorum import joint_committed
 from coordinator_sdk.errors import NoLeader
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from coordinator.node.group import LeaderState
+from coordinator.node.faults.leader_state import LeaderState
 from coordinator_sdk.errors import NoLeader
 
 if TYPE_CHECKING:
