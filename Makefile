@@ -8,7 +8,7 @@ PORT ?= 2379
 DATA ?= .data
 ENGINE ?=
 export PYTHON
-# Where an image forbids it, every process would compile all modules and tests anew.
+# If a container image disables bytecode, every process would recompile all modules and tests.
 export PYTHONDONTWRITEBYTECODE :=
 
 BIN := .venv/bin
@@ -32,17 +32,17 @@ help: ## This list
 
 # ---------------------------------------------------------------- using it
 
-# Says at once, before anything is installed, what would stop it.
+# Fails early, before anything is installed, if the server could not start.
 .PHONY: preflight
 preflight:
 	@sh tools/venv.sh check "$(PORT)"
 
-# Quick when nothing has changed; where it can't be built, the server runs without it.
+# Quick when nothing has changed; if it can't be built, the server runs without it.
 .PHONY: dashboard-if-possible
 dashboard-if-possible: $(RUN_STAMP)
 	@sh tools/dashboard.sh try
 
-# Takes a minute or two the first time, and nobody waits for it.
+# Takes a minute or two the first time, so it runs in the background.
 .PHONY: manual-beside
 manual-beside: $(RUN_STAMP)
 	@[ -f dashboards/manual/dist/index.html ] || { \
@@ -70,14 +70,14 @@ dashboard: $(RUN_STAMP) ## Build the dashboard that the server shows at /
 	@sh tools/dashboard.sh build
 
 .PHONY: docs
-docs: $(DEV_STAMP) ## Build the manual that the server shows at /manual/; SERVE=1 shows it at once
+docs: $(DEV_STAMP) ## Build the manual that the server shows at /manual/; SERVE=1 also serves it
 	@$(BIN)/python -m tools.manual $(if $(SERVE),serve)
 
 # ---------------------------------------------------------------- checking it
 
-# What `make check` looks at, the shape of the project, is not looked at again. Each file is run by one
-# process, so that its tests share their servers. As some tests wait, there is one process more than cores.
-# The pure rooms have nothing to show, and do not wait for the dashboard to be built.
+# tests/shape is left to `make check`. Each file runs in one process, so that its tests share
+# their servers. Some tests wait, so there is one process more than there are cores.
+# Tests of the pure packages do not need the dashboard, and do not wait for its build.
 PURE := tests/access% tests/keyspace% tests/raft% tests/replica% tests/sessions% tests/wire%
 .PHONY: test
 test: $(DEV_STAMP) $(if $(filter tests/%,$(ARGS)),$(if $(filter-out $(PURE),$(filter tests/%,$(ARGS))),dashboard-if-possible),dashboard-if-possible) ## Tests without the slow ones: ARGS="-k lease" JOBS=1
@@ -88,28 +88,28 @@ test: $(DEV_STAMP) $(if $(filter tests/%,$(ARGS)),$(if $(filter-out $(PURE),$(fi
 test-full: $(DEV_STAMP) dashboard-if-possible ## All tests, also repeated kills, chaos and large data: MARK= ARGS=
 	@$(BIN)/python -m pytest -m "$(MARK)" $(ARGS)
 
-# Recorded outputs are replayed if CONFORMANCE_DIR tells where they are.
+# Recorded outputs are replayed if CONFORMANCE_DIR points to them.
 .PHONY: compat
-compat: $(DEV_STAMP) ## What etcd's users have, on members of this program and on etcd: ARGS= PAGE=1 (writes the table)
+compat: $(DEV_STAMP) ## Run etcd's clients and applications against this server and against etcd: ARGS= PAGE=1 (writes the table)
 	@COMPAT_WHOLE=1 COMPAT_PAGE=$(PAGE) $(BIN)/python -m pytest tests/compat tests/etcd $(ARGS)
 
 .PHONY: compat-clients
-compat-clients: ## Environments with other people's clients of etcd, for `make compat`
+compat-clients: ## Install third-party etcd clients, for `make compat`
 	@sh tools/compat_clients.sh .data/compat-clients
 
 .PHONY: pythons
-pythons: ## A Python of each supported version, for the slow tests and `make bench NAME=pythons`
+pythons: ## Install each supported Python version, for the slow tests and `make bench NAME=pythons`
 	@sh tools/pythons.sh .data/pythons
 
 .PHONY: compat-applications
-compat-applications: ## Programs made for etcd, for `make compat`, 1.9 GB: NAMES="node tooz"
+compat-applications: ## Install programs made for etcd, for `make compat`, 1.9 GB: NAMES="node tooz"
 	@sh tools/compat_applications.sh .data/compat-clients $(NAMES)
 
 .PHONY: compat-upstream
 compat-upstream: $(DEV_STAMP) ## Run a checked-out suite of aetcd or python-etcd3: DIR= ARGS=
 	@$(BIN)/python -m tests.compat.upstream $(DIR) $(ARGS)
 
-# The types of the dashboard are checked beside those of Python, which take longer.
+# The dashboard is type-checked in parallel with Python, which takes longer.
 .PHONY: check
 check: $(DEV_STAMP) ## Lint, formatting, types, import rules, shape
 	@$(MAKE) --no-print-directory -j2 check-dashboard check-python check-editors
@@ -118,7 +118,7 @@ check: $(DEV_STAMP) ## Lint, formatting, types, import rules, shape
 check-dashboard: $(RUN_STAMP)
 	@sh tools/dashboard.sh check
 
-# Of a module with a stub, mypy looks at the stub alone, unless the module is named.
+# For a module with a stub, mypy checks only the stub, unless the module is named.
 .PHONY: check-python
 check-python: $(DEV_STAMP)
 	@$(BIN)/ruff check
@@ -129,13 +129,13 @@ check-python: $(DEV_STAMP)
 	@$(BIN)/lint-imports --config tools/cycles.toml
 	@$(BIN)/python -m pytest -q tests/shape -m "not slow"
 
-# What editors know of the SDK.
+# The SDK's types as editors see them.
 .PHONY: check-editors
 check-editors: $(DEV_STAMP)
 	@$(BIN)/python -m tools.check_editors
 
 .PHONY: fix
-fix: $(DEV_STAMP) ## Mend what `make check` can mend by itself
+fix: $(DEV_STAMP) ## Apply automatic lint and format fixes, and regenerate derived files
 	@$(BIN)/ruff check --fix --exit-zero
 	@$(BIN)/ruff format
 	@$(BIN)/python -m tools.errors_page --write
@@ -146,7 +146,7 @@ fix: $(DEV_STAMP) ## Mend what `make check` can mend by itself
 	@$(BIN)/python -m tools.without_await
 
 .PHONY: new-domain
-new-domain: $(DEV_STAMP) ## Make a domain that works and is tested: NAME=barriers ABOUT="where parties meet"
+new-domain: $(DEV_STAMP) ## Generate a working, tested domain: NAME=barriers ABOUT="where parties meet"
 	@$(BIN)/python -m tools.new_domain "$(NAME)" "$(ABOUT)"
 
 .PHONY: ci
@@ -160,7 +160,7 @@ bench: $(DEV_STAMP) ## Measure: NAME=toolbox ARGS= CHECK=1 (exit 1 below a floor
 	@$(BIN)/python -m tests.bench$(if $(NAME),.$(NAME)) $(if $(CHECK),--check) $(ARGS)
 
 .PHONY: bench-peers
-bench-peers: $(DEV_STAMP) ## Measure etcd, Redis and ZooKeeper beside this: ARGS= CHECK=1 (exit 1 off a goal)
+bench-peers: $(DEV_STAMP) ## Measure etcd, Redis and ZooKeeper beside this: ARGS= CHECK=1 (exit 1 if a goal is missed)
 	@sh tools/bench_peers.sh .data/bench-peers
 	@$(BIN)/python -m tests.bench.peers $(if $(CHECK),--check) $(ARGS)
 
@@ -173,7 +173,7 @@ pictures: $(DEV_STAMP) dashboard-if-possible ## Take the pictures of the dashboa
 	@$(BIN)/python -m tests.dashboard.pictures $(ARGS)
 
 .PHONY: fuzz-api
-fuzz-api: $(DEV_STAMP) ## Ask every route what nobody meant, and look for server errors: N=100 ARGS=
+fuzz-api: $(DEV_STAMP) ## Fuzz every route, and look for server errors: N=100 ARGS=
 	@PYTHON=$(BIN)/python sh tools/fuzz_api.sh $(if $(N),$(N),100) $(ARGS)
 
 .PHONY: sim
@@ -192,7 +192,7 @@ mutants: $(DEV_STAMP) ## Plant mistakes in the simulator and hunt them: SEEDS=10
 raft-referee: $(DEV_STAMP) ## Compare the Raft core with recorded transcripts: DIR=
 	@$(BIN)/python -m tests.raft.referee $(DIR)
 
-# ---------------------------------------------------------------- keeping it
+# ---------------------------------------------------------------- maintaining it
 
 .PHONY: dist
 dist: $(DEV_STAMP) dashboard docs ## Both wheels and source archives, into dist/
@@ -202,11 +202,11 @@ dist: $(DEV_STAMP) dashboard docs ## Both wheels and source archives, into dist/
 	@ls -l dist
 
 .PHONY: lock
-lock: $(DEV_STAMP) ## Resolve the dependencies anew and write both lock files: ARGS=--upgrade
+lock: $(DEV_STAMP) ## Resolve the dependencies and rewrite both lock files: ARGS=--upgrade
 	@PATH="$(CURDIR)/$(BIN):$$PATH" sh tools/lock.sh $(ARGS)
 
 .PHONY: system-deps
-system-deps: ## Install what a few tests want of the system (Debian, Ubuntu); nothing else does
+system-deps: ## Install the system packages that only a few tests need (Debian, Ubuntu)
 	@sh tools/system_deps.sh
 
 .PHONY: clean
