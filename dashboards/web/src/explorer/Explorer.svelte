@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { RapiDocElement } from "rapidoc";
 
-  import { BESIDES_COOKIE } from "../lib/login";
+  import { CSRF_HEADER } from "../lib/login";
   import { Attempt } from "../state/attempt.svelte";
   import { look, nextTheme } from "../state/theme.svelte";
   import { identity } from "./identity.svelte";
@@ -12,7 +12,7 @@
   const attempt = new Attempt();
   const isDark = $derived(look.version >= 0 && isDarkNow());
 
-  void identity.look();
+  void identity.refresh();
 
   function isDarkNow(): boolean {
     if (look.theme !== "system") return look.theme === "dark";
@@ -28,9 +28,9 @@
   function complete(element: HTMLElement): void {
     // The cookie alone is not enough for a request that changes something.
     (element as RapiDocElement).addEventListener("before-try", ({ detail }) => {
-      for (const [name, value] of Object.entries(BESIDES_COOKIE)) detail.request.headers.set(name, value);
+      for (const [name, value] of Object.entries(CSRF_HEADER)) detail.request.headers.set(name, value);
     });
-    // The filter waits for Enter: so it works while one types.
+    // RapiDoc's filter waits for Enter; make it filter as the user types.
     element.addEventListener("input", (event) => {
       const field = event.composedPath()[0] as HTMLElement;
       if (field.id === "nav-bar-search") field.dispatchEvent(new Event("change"));

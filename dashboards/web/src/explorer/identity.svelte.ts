@@ -1,22 +1,22 @@
-/** Whom the member takes this page for. */
+/** The user that this page is logged in as. */
 
 import { logIn, logOut } from "../lib/login";
 
 class Identity {
   isKnown = $state(false);
-  /** Whether the cluster asks who somebody is at all. */
+  /** Whether authentication is on. */
   isOn = $state(false);
   user = $state("");
 
   constructor() {
     // The login may have been made, or have ended, in another tab.
-    document.addEventListener("visibilitychange", () => document.hidden || void this.look());
+    document.addEventListener("visibilitychange", () => document.hidden || void this.refresh());
   }
 
-  async look(): Promise<void> {
+  async refresh(): Promise<void> {
     const answer = await fetch("/v1/auth/whoami").catch(() => undefined);
     if (!answer) return;
-    // A cookie that is void is refused.
+    // An invalid cookie is refused.
     const { user, enabled } = answer.ok ? await answer.json() : { user: "", enabled: true };
     this.user = user;
     this.isOn = enabled;
@@ -25,12 +25,12 @@ class Identity {
 
   async login(user: string, password: string): Promise<void> {
     await logIn(user, password);
-    await this.look();
+    await this.refresh();
   }
 
   async logout(): Promise<void> {
     await logOut();
-    await this.look();
+    await this.refresh();
   }
 }
 

@@ -1,9 +1,9 @@
-/** Streams never end, and an answer is shown when it is whole: here they end after some seconds. */
+/** Ends streams after a few seconds, because the explorer shows a response only once it is complete. */
 
 const STREAM_MS = 3_000;
 const STREAMS = ["text/event-stream", "application/x-ndjson"];
 
-/** Have `fetch` end every stream in time, with what has come until then. */
+/** Patch `fetch` to end every stream in time, with the data received so far. */
 export function endStreams(): void {
   const send = window.fetch.bind(window);
   window.fetch = async (input, options) => {

@@ -39,7 +39,7 @@ export function hex(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Bytes as text; null if they are none. */
+/** Bytes as text; null if they are not valid UTF-8. */
 export function textOf(bytes: Uint8Array): string | null {
   try {
     return strict.decode(bytes);
@@ -53,7 +53,7 @@ export function shown(bytes: Uint8Array): string {
   return textOf(bytes) ?? `0x${hex(bytes)}`;
 }
 
-/** Tell which of two comes first: negative for the first, positive for the other, 0 for equal. */
+/** Compare in byte order: negative if `a` comes first, positive if `b` does, 0 if equal. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const common = Math.min(a.length, b.length);
   for (let at = 0; at < common; at++) {
@@ -62,16 +62,16 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
-/** Keys from the first up to, and without, the end. */
+/** The keys from `key` up to, but excluding, `range_end`. */
 export interface KeyRange {
   key: Bytes;
   range_end: Bytes;
 }
 
-/** As the first key of a range and as its end: there is nothing before it, or behind it. */
+/** As the start or the end of a range: no bound on that side. */
 export const UNBOUNDED: Bytes = "AA==";
 
-/** The range of all keys that begin with a prefix; of all there are, if it is empty. */
+/** The range of all keys that begin with a prefix; all keys if it is empty. */
 export function rangeBelow(prefix: Uint8Array): KeyRange {
   return {
     key: prefix.length ? toBase64(prefix) : UNBOUNDED,
@@ -79,7 +79,7 @@ export function rangeBelow(prefix: Uint8Array): KeyRange {
   };
 }
 
-/** The first bytes that no longer begin with a prefix: the end of its range. */
+/** The smallest key after all keys with a prefix: the end of its range. */
 export function prefixEnd(prefix: Uint8Array): Uint8Array {
   const end = prefix.slice();
   for (let at = end.length - 1; at >= 0; at--) {

@@ -1,33 +1,33 @@
 /**
- * A client of the coordinator's WebSocket: calls, streams, and the way to another member.
+ * A client of the coordinator's WebSocket: calls, streams, and failover to another member.
  *
- * A message to a member is `[floor, [[id, [operation, field, ...]], ...]]`, one from it
- * `[[cluster, member, term, revision, members, clock, leaderless], [item, ...]]`. Ids count up for the
- * life of the client. A change that was sent when the connection broke is sent again under its id, and applied
- * once: after a reconnect nothing is asked twice and nothing is lost.
+ * A message to a member is `[floor, [[id, [operation, field, ...]], ...]]`, a message from it is
+ * `[[cluster, member, term, revision, members, clock, leaderless], [item, ...]]`. Request ids increase
+ * for the life of the client. A write that was in flight when the connection broke is resent with the same id,
+ * so it is applied exactly once.
  *
- * A member without a leader serves us too, with what it has: then reads are asked of its own state, and
- * the other members are tried now and then, for one that has a leader.
+ * A member without a leader still serves reads from its own state. Meanwhile the client probes the other
+ * members for one that has a leader.
  */
 
 import { decodeAnswer, encodeRequest, hasField } from "./codec";
 import type { Calls, HelloResult, Id, LoginResult, Streams } from "./protocol";
 
 const SUBPROTOCOL = "coordinator.v1.json";
-const FIRST_PAUSE_MS = 200;
-const LONGEST_PAUSE_MS = 5_000;
+const BACKOFF_MIN_MS = 200;
+const BACKOFF_MAX_MS = 5_000;
 const PING_MS = 2_000;
 const SILENCE_MS = 6_000;
-const GREETING_MS = 4_000;
-const LOOK_ELSEWHERE_MS = 3_000;
-/** A member that knows us no more so soon after it greeted us will not know us on the next try. */
-const KNOWN_MS = 1_000;
+const HELLO_TIMEOUT_MS = 4_000;
+const PROBE_INTERVAL_MS = 3_000;
+/** If a member rejects our credentials this soon after the hello, reconnecting will not help. */
+const REAUTHENTICATE_AFTER_MS = 1_000;
 const RESULT = 0;
 const FAILURE = 1;
 const STREAM = 2;
 const CLOSING = 3;
 const NO_ID = "0000000000000000";
-/** What we can do: be served by a member that has no leader. */
+/** Feature of the hello: this client accepts being served by a member without a leader. */
 const ALONE = "alone";
 
 /** A request was refused; `code` is stable, see docs/errors.md. */
@@ -41,7 +41,7 @@ export class Refusal extends Error {
   }
 }
 
-/** Who answered, and where it stood. */
+/** The header of a message: the member that sent it, and that member's position. */
 export interface Header {
   cluster: Id;
   member: Id;
@@ -52,13 +52,13 @@ export interface Header {
 }
 
 export interface Handlers {
-  /** A member has greeted us: streams may be opened. */
+  /** The hello has succeeded: streams may be opened. */
   connected(hello: HelloResult): void;
-  /** The connection is gone; every stream with it. Another is being made. */
+  /** The connection is lost, and every stream with it. The client is reconnecting. */
   disconnected(reason: string): void;
-  /** The member wants to know who we are first; `retry` once it can. */
+  /** The member requires a login; call `connect` once there are credentials. */
   unauthenticated(reason: string): void;
-  /** Something has arrived. */
+  /** A message has arrived. */
   seen(header: Header): void;
 }
 
@@ -66,14 +66,14 @@ interface Call {
   operation: string;
   request: object;
   body: unknown[];
-  /** False for what only makes sense on this very connection. */
-  isLasting: boolean;
+  /** False for calls that belong to the current connection, such as the hello and pings. */
+  survivesReconnect: boolean;
   isSent: boolean;
   resolve(value: unknown): void;
   reject(error: Error): void;
 }
 
-interface Open {
+interface OpenStream {
   operation: string;
   item(value: unknown): void;
   ended(error: Refusal): void;
@@ -81,9 +81,9 @@ interface Open {
 
 /** An open stream. */
 export interface Stream {
-  /** Let the member send that many items more. */
+  /** Let the member send that many more items. */
   credit(amount: number): void;
-  /** End it. */
+  /** Close the stream. */
   cancel(): void;
 }
 
@@ -94,16 +94,16 @@ function connectTo(endpoint: string | undefined): WebSocket {
 }
 
 export class Client {
-  /** The greeting of the member that serves us; null while there is none. */
+  /** The hello of the member that we are connected to; null while disconnected. */
   hello: HelloResult | null = null;
   #endpoints: string[];
-  #at = 0;
+  #endpointIndex = 0;
   #socket: WebSocket | null = null;
   #client: Id = NO_ID;
   #cluster: Id = NO_ID;
   #nextId = 1;
   #pending = new Map<number, Call>();
-  #streams = new Map<number, Open>();
+  #streams = new Map<number, OpenStream>();
   #queue: [number, unknown[]][] = [];
   #failures = 0;
   #timer = 0;
@@ -113,12 +113,12 @@ export class Client {
   #password: { user: string; password: string } | null = null;
   #token = "";
   #leaderlessMs = 0;
-  #elsewhere: WebSocket | null = null;
-  #lookedAt = 0;
+  #probe: WebSocket | null = null;
+  #probedAt = 0;
 
   /**
    * @param endpoints The URLs of members; more are learned from the first that answers.
-   * @param agent What the cluster knows this client as.
+   * @param agent The name that this client reports to the cluster.
    */
   constructor(
     endpoints: string[],
@@ -126,30 +126,30 @@ export class Client {
     private readonly handlers: Handlers,
   ) {
     this.#endpoints = endpoints;
-    setInterval(() => this.#listen(), PING_MS);
+    setInterval(() => this.#checkAlive(), PING_MS);
   }
 
-  /** Where members are tried, in this order. */
+  /** The members' URLs, in the order in which they are tried. */
   get endpoints(): readonly string[] {
     return this.#endpoints;
   }
 
-  /** Hear of members: theirs are the endpoints that are tried from now on. */
-  learn(urls: string[]): void {
-    const current = this.#endpoints[this.#at];
+  /** Replace the endpoints with the members' URLs, keeping the current one. */
+  setEndpoints(urls: string[]): void {
+    const current = this.#endpoints[this.#endpointIndex];
     const endpoints = [...new Set(urls.map((url) => url.replace(/\/+$/, "")))];
     if (!endpoints.length || endpoints.join() === this.#endpoints.join()) return;
     if (current && !endpoints.includes(current)) endpoints.unshift(current);
     this.#endpoints = endpoints;
-    this.#at = Math.max(0, endpoints.indexOf(current ?? ""));
+    this.#endpointIndex = Math.max(0, endpoints.indexOf(current ?? ""));
   }
 
-  /** Connect, as a user who proves itself by a password unless a cookie does. */
+  /** Connect; log in with the password if one is given, otherwise the cookie identifies the user. */
   connect(password: { user: string; password: string } | null = null): void {
     if (password) this.#password = password;
     clearTimeout(this.#timer);
     this.#timer = 0;
-    const socket = connectTo(this.#endpoints[this.#at]);
+    const socket = connectTo(this.#endpoints[this.#endpointIndex]);
     this.#socket = socket;
     this.#reason = "";
     this.#heardAt = Date.now();
@@ -158,29 +158,29 @@ export class Client {
     socket.onclose = (event) => this.#lost(socket, this.#reason || event.reason || "no answer");
     setTimeout(() => {
       if (socket === this.#socket && !this.hello && !this.#reason) this.#drop("no answer");
-    }, GREETING_MS);
+    }, HELLO_TIMEOUT_MS);
   }
 
-  /** Try at once if an attempt is pending. */
-  hurry(): void {
+  /** Skip the backoff delay, if a reconnect is scheduled. */
+  skipBackoff(): void {
     if (this.#timer) this.connect();
   }
 
   /**
-   * Connect to the same member anew, with the cookie as it is now. Streams end and `connected` tells
-   * when they may be opened again; what waits for an answer gets it on the new connection.
+   * Reconnect to the same member, with the current cookie. Streams end, and may be reopened after
+   * `connected`; pending calls are answered on the new connection.
    */
-  again(): void {
+  reconnect(): void {
     const socket = this.#socket;
     if (!socket || !this.hello) return;
-    this.#forget("connecting anew");
+    this.#resetConnection("connecting anew");
     socket.close();
     this.connect();
   }
 
-  /** Ask. What is not answered when the connection breaks is asked again on the next one. */
+  /** Call an operation. If the connection breaks before the answer, the call is resent on the next one. */
   call<K extends keyof Calls>(operation: K, request: Calls[K][0]): Promise<Calls[K][1]> {
-    return this.#ask(operation, request, true) as Promise<Calls[K][1]>;
+    return this.#request(operation, request, true) as Promise<Calls[K][1]>;
   }
 
   /** Open a stream. It ends with the connection at the latest. */
@@ -194,7 +194,7 @@ export class Client {
     const id = this.#nextId++;
     this.#streams.set(id, { operation, item: item as (value: unknown) => void, ended });
     if (this.hello) this.#send(id, body);
-    else queueMicrotask(() => this.#end(id, new Refusal("closed", "not connected")));
+    else queueMicrotask(() => this.#endStream(id, new Refusal("closed", "not connected")));
     return {
       credit: (amount) => {
         if (this.#streams.has(id)) this.#send(this.#nextId++, ["stream.credit", id, amount]);
@@ -207,7 +207,7 @@ export class Client {
     };
   }
 
-  #ask(operation: string, request: object, isLasting: boolean): Promise<unknown> {
+  #request(operation: string, request: object, survivesReconnect: boolean): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const body = this.#encode(operation, request);
       const id = this.#nextId++;
@@ -215,25 +215,25 @@ export class Client {
         operation,
         request,
         body,
-        isLasting,
+        survivesReconnect,
         isSent: this.hello !== null,
         resolve,
         reject,
       });
-      if (this.hello || !isLasting) this.#send(id, body);
+      if (this.hello || !survivesReconnect) this.#send(id, body);
     });
   }
 
   /** Without a leader only the member's own state can be read. */
   #encode(operation: string, request: object): unknown[] {
-    const isOwn = this.#leaderlessMs > 0 && hasField(operation, "serializable");
-    return encodeRequest(operation, isOwn ? { ...request, serializable: true } : request);
+    const isLocalRead = this.#leaderlessMs > 0 && hasField(operation, "serializable");
+    return encodeRequest(operation, isLocalRead ? { ...request, serializable: true } : request);
   }
 
   async #greet(socket: WebSocket): Promise<void> {
     try {
-      await this.#prove();
-      const hello = (await this.#ask(
+      await this.#authenticate();
+      const hello = (await this.#request(
         "hello",
         { client: this.#client, cluster: this.#cluster, agent: this.agent, features: [ALONE] },
         false,
@@ -244,9 +244,9 @@ export class Client {
       this.#failures = 0;
       this.#greetedAt = Date.now();
       this.hello = hello;
-      this.learn(hello.endpoints.length ? hello.endpoints : [...this.#endpoints]);
-      if (hello.leaderless_ms) this.#readAgain();
-      else this.#sendAgain(hello.resumed);
+      this.setEndpoints(hello.endpoints.length ? hello.endpoints : [...this.#endpoints]);
+      if (hello.leaderless_ms) this.#resendWithoutLeader();
+      else this.#resendPending(hello.resumed);
       this.handlers.connected(hello);
     } catch (error) {
       if (socket !== this.#socket) return;
@@ -262,25 +262,25 @@ export class Client {
     }
   }
 
-  async #prove(): Promise<void> {
+  async #authenticate(): Promise<void> {
     if (this.#password) {
       const password = this.#password;
       this.#password = null;
-      const { token } = (await this.#ask("auth.login", password, false)) as LoginResult;
+      const { token } = (await this.#request("auth.login", password, false)) as LoginResult;
       this.#token = token;
     } else if (this.#token) {
-      await this.#ask("auth.reauthenticate", { token: this.#token }, false);
+      await this.#request("auth.reauthenticate", { token: this.#token }, false);
     }
   }
 
   /**
-   * What waited for an answer or for a connection goes out under the id that it had. If the cluster
-   * has forgotten us, it may not know any more what it has applied: then only what never went out.
+   * Send the pending calls with their original ids. If the cluster has forgotten this client, it can't
+   * detect duplicates: then calls that were sent before fail with `outcome_unknown`.
    */
-  #sendAgain(isKnown: boolean): void {
+  #resendPending(isResumed: boolean): void {
     for (const [id, call] of [...this.#pending]) {
-      if (!call.isLasting) continue;
-      if (call.isSent && !isKnown) {
+      if (!call.survivesReconnect) continue;
+      if (call.isSent && !isResumed) {
         this.#pending.delete(id);
         call.reject(new Refusal("outcome_unknown", "the connection broke before the answer came"));
         continue;
@@ -290,10 +290,10 @@ export class Client {
     }
   }
 
-  /** Only reads make sense without a leader; what may have been applied waits for the cluster's word. */
-  #readAgain(): void {
+  /** Without a leader, send reads and unsent calls; writes that may have been applied stay pending. */
+  #resendWithoutLeader(): void {
     for (const [id, call] of this.#pending) {
-      if (!call.isLasting || !(hasField(call.operation, "serializable") || !call.isSent)) continue;
+      if (!call.survivesReconnect || !(hasField(call.operation, "serializable") || !call.isSent)) continue;
       call.isSent = true;
       this.#send(id, this.#encode(call.operation, call.request));
     }
@@ -320,41 +320,41 @@ export class Client {
     const [cluster, member, term = 0, revision = 0, , , leaderlessMs = 0] = header;
     this.#leaderlessMs = leaderlessMs;
     this.handlers.seen({ cluster, member, term, revision, leaderlessMs });
-    for (const item of items) this.#take(item);
-    if (leaderlessMs) this.#lookElsewhere();
-    // The cluster knows us no more, or not yet: it is told who we are before the next change.
-    else if (this.hello?.leaderless_ms) this.again();
+    for (const item of items) this.#handleItem(item);
+    if (leaderlessMs) this.#probeForLeader();
+    // The hello was made without a leader: repeat it, so that the cluster knows us before the next write.
+    else if (this.hello?.leaderless_ms) this.reconnect();
   }
 
-  /** Try another member now and then: if it has a leader, go there. */
-  #lookElsewhere(): void {
+  /** Probe another member now and then, and move there if it has a leader. */
+  #probeForLeader(): void {
     const now = Date.now();
-    if (this.#elsewhere || this.#endpoints.length < 2 || now - this.#lookedAt < LOOK_ELSEWHERE_MS) return;
-    this.#lookedAt = now;
-    const places = this.#endpoints.length;
-    const at = (this.#at + 1 + (Math.floor(now / LOOK_ELSEWHERE_MS) % (places - 1))) % places;
+    if (this.#probe || this.#endpoints.length < 2 || now - this.#probedAt < PROBE_INTERVAL_MS) return;
+    this.#probedAt = now;
+    const count = this.#endpoints.length;
+    const at = (this.#endpointIndex + 1 + (Math.floor(now / PROBE_INTERVAL_MS) % (count - 1))) % count;
     const socket = connectTo(this.#endpoints[at]);
-    this.#elsewhere = socket;
-    const giveUp = setTimeout(() => socket.close(), GREETING_MS);
+    this.#probe = socket;
+    const giveUp = setTimeout(() => socket.close(), HELLO_TIMEOUT_MS);
     socket.onopen = () => {
       socket.send(JSON.stringify([0, [[1, encodeRequest("hello", { agent: this.agent })]]]));
     };
     socket.onmessage = (message) => {
       const [, items] = JSON.parse(message.data as string) as [unknown, unknown[][]];
       socket.close();
-      // Refused without a leader; or it wants to know who we are, which it asks us there.
+      // A member without a leader refuses this hello. If it asks for a login, we log in after moving.
       const isServing = items.some((item) => item[0] === RESULT || item[2] === "unauthenticated");
       if (!isServing || !this.#leaderlessMs) return;
-      this.#at = at;
-      this.again();
+      this.#endpointIndex = at;
+      this.reconnect();
     };
     socket.onclose = () => {
       clearTimeout(giveUp);
-      this.#elsewhere = null;
+      this.#probe = null;
     };
   }
 
-  #take(item: unknown[]): void {
+  #handleItem(item: unknown[]): void {
     if (item[0] === RESULT) {
       const id = item[1] as number;
       const call = this.#pending.get(id);
@@ -366,9 +366,9 @@ export class Client {
       const call = this.#pending.get(id);
       this.#pending.delete(id);
       if (call) call.reject(error);
-      else this.#end(id, error);
-      // What proved who we are has run out: the next connection has a newer one, or has us asked.
-      if (code === "unauthenticated" && Date.now() - this.#greetedAt > KNOWN_MS) this.again();
+      else this.#endStream(id, error);
+      // Our credentials have expired: the next connection uses a newer cookie, or asks for a login.
+      if (code === "unauthenticated" && Date.now() - this.#greetedAt > REAUTHENTICATE_AFTER_MS) this.reconnect();
     } else if (item[0] === STREAM) {
       for (const id of item[1] as number[]) {
         const open = this.#streams.get(id);
@@ -379,17 +379,17 @@ export class Client {
     }
   }
 
-  #end(id: number, error: Refusal): void {
+  #endStream(id: number, error: Refusal): void {
     const open = this.#streams.get(id);
     this.#streams.delete(id);
     open?.ended(error);
   }
 
-  /** A connection that is silent although it was asked for a sign of life is dead. */
-  #listen(): void {
+  /** Ping the member, and drop the connection if it has been silent for too long. */
+  #checkAlive(): void {
     if (!this.hello) return;
     if (Date.now() - this.#heardAt > SILENCE_MS) this.#drop("the member is silent");
-    else this.#ask("ping", {}, false).catch(() => undefined);
+    else this.#request("ping", {}, false).catch(() => undefined);
   }
 
   #drop(reason: string): void {
@@ -402,25 +402,25 @@ export class Client {
   #lost(socket: WebSocket, reason: string): void {
     if (socket !== this.#socket) return;
     const wasGreeted = this.hello !== null;
-    this.#forget(reason);
-    // The other members at once, one after the other; then again, with longer and longer pauses.
-    this.#at = (this.#at + 1) % this.#endpoints.length;
+    this.#resetConnection(reason);
+    // Try each other member at once; after a full round, retry with exponential backoff.
+    this.#endpointIndex = (this.#endpointIndex + 1) % this.#endpoints.length;
     const round = Math.floor(++this.#failures / this.#endpoints.length);
-    const isFresh = this.#failures < this.#endpoints.length;
-    const longest = Math.min(LONGEST_PAUSE_MS, FIRST_PAUSE_MS * 2 ** round);
-    const pause = isFresh ? 0 : longest * (0.5 + Math.random() / 2);
+    const isFirstRound = this.#failures < this.#endpoints.length;
+    const longest = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** round);
+    const pause = isFirstRound ? 0 : longest * (0.5 + Math.random() / 2);
     this.#timer = window.setTimeout(() => this.connect(), pause);
     if (wasGreeted || this.#failures === 1) this.handlers.disconnected(reason);
   }
 
-  /** Have no connection: streams end, and what makes sense only there is not answered any more. */
-  #forget(reason: string): void {
+  /** Discard the connection's state: end all streams, and reject the calls that belong to it. */
+  #resetConnection(reason: string): void {
     this.#socket = null;
     this.hello = null;
     this.#queue = [];
     const error = new Refusal("closed", reason);
     for (const [id, call] of [...this.#pending]) {
-      if (call.isLasting) continue;
+      if (call.survivesReconnect) continue;
       this.#pending.delete(id);
       call.reject(error);
     }

@@ -8,7 +8,7 @@ import { FIELDS, OPERATIONS } from "./protocol";
 interface Field {
   name: string;
   inner: string;
-  fallback: string | undefined;
+  defaultJson: string | undefined;
 }
 
 interface Shape {
@@ -26,8 +26,8 @@ function shapeOf(struct: string): Shape {
     const words = text.split(" ").filter(Boolean);
     const tag = words[0]?.startsWith("#") ? words.shift()!.slice(1) : undefined;
     const fields = words.map((word) => {
-      const [, name, inner, fallback] = /^(\w+)(?::([\w|]+))?(?:=(.*))?$/.exec(word)!;
-      return { name: name!, inner: inner ?? "", fallback };
+      const [, name, inner, defaultJson] = /^(\w+)(?::([\w|]+))?(?:=(.*))?$/.exec(word)!;
+      return { name: name!, inner: inner ?? "", defaultJson };
     });
     shape = { tag, fields };
     shapes.set(struct, shape);
@@ -50,11 +50,11 @@ export function hasField(operation: string, name: string): boolean {
 function encode(struct: string, value: Plain): unknown[] {
   const { tag, fields } = shapeOf(struct);
   const values: unknown[] = tag === undefined ? [] : [tag];
-  for (const { name, inner, fallback } of fields) {
+  for (const { name, inner, defaultJson } of fields) {
     const given = value[name];
     if (given === undefined) {
-      if (fallback === undefined) throw new Error(`${struct}.${name} is required`);
-      values.push(JSON.parse(fallback));
+      if (defaultJson === undefined) throw new Error(`${struct}.${name} is required`);
+      values.push(JSON.parse(defaultJson));
     } else values.push(inner ? encodeInner(inner, given) : given);
   }
   return values;
@@ -87,8 +87,8 @@ function decode(struct: string, value: unknown[]): Plain {
   const record: Plain = {};
   let at = 0;
   if (tag !== undefined) record["tag"] = value[at++];
-  for (const { name: field, inner, fallback } of fields) {
-    const given = at < value.length ? value[at] : JSON.parse(fallback ?? "null");
+  for (const { name: field, inner, defaultJson } of fields) {
+    const given = at < value.length ? value[at] : JSON.parse(defaultJson ?? "null");
     record[field] = inner ? decodeInner(inner, given) : given;
     at++;
   }

@@ -1,4 +1,4 @@
-/** Locks, semaphores, elections: somebody holds each, and others wait in the order of their turn. */
+/** What locks, semaphores and elections have in common: a holder, and a queue of waiters. */
 
 import type { Action, ElectionCandidate, ElectionLeader, LockWaiter } from "./protocol";
 
@@ -10,36 +10,36 @@ export type Waiter = ElectionCandidate & Partial<LockWaiter>;
 export interface Grant<H extends Holder> {
   name: string;
   holder: H | null;
-  /** Of what several hold at a time, up to a limit if there is one; a list may leave out who they are. */
+  /** Set if there can be several holders, up to an optional limit; a list may omit the holders. */
   shared?: { limit?: number; taken: number; holders: H[] };
   queue: Waiter[];
-  /** How many wait, also where the queue does not name them. */
+  /** The number of waiters, even if `queue` does not list them. */
   waiting: number;
 }
 
-/** How the grants of a domain are read and ended, and the words of their page. */
+/** How the grants of a domain are read and ended, and the texts of their page. */
 export interface Kind<Info, H extends Holder> {
   domain: "locks" | "semaphores" | "elections" | "groups";
-  /** What the domain tells of one, as a grant. */
+  /** Convert the domain's record to a grant. */
   grantOf: (info: Info) => Grant<H>;
   noun: string;
   about: (held: number, waiting: number) => string;
-  /** What the filter looks at. */
+  /** Names the fields that the filter matches. */
   filter: string;
   none: string;
   noneFits: string;
   command: string;
-  /** What the number beside the name is. */
+  /** The label of the number beside the name. */
   token: string;
   line?: string;
   holder?: string;
-  /** A sign before the holder. */
+  /** A symbol shown before the holder. */
   mark?: string;
   held?: string;
   waiting?: string;
   nobody?: string;
   changes?: string;
-  /** The permission to take it from its holder, and the words for that. */
+  /** The permission to revoke a grant, and the texts for that action. */
   permission: Action;
   verb: string;
   question: string;

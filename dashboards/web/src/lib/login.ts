@@ -1,24 +1,24 @@
-/** Logins by cookie: scripts never see the token, and a change needs a header besides. */
+/** Logins by cookie: scripts never see the token, and writes also need a CSRF header. */
 
 import { Refusal } from "./client";
 
-/** What a request that changes something needs beside the cookie. */
-export const BESIDES_COOKIE = { "x-coordinator-csrf": "1" };
+/** The header that a write needs in addition to the cookie. */
+export const CSRF_HEADER = { "x-coordinator-csrf": "1" };
 
 export async function logIn(user: string, password: string): Promise<void> {
   const answer = await fetch("/v1/auth/login", {
     method: "POST",
-    headers: { "content-type": "application/json", ...BESIDES_COOKIE },
+    headers: { "content-type": "application/json", ...CSRF_HEADER },
     body: JSON.stringify({ user, password, cookie: true }),
   });
   if (!answer.ok) throw await refusalOf(answer);
 }
 
 export async function logOut(): Promise<void> {
-  await fetch("/v1/auth/logout", { method: "POST", headers: BESIDES_COOKIE });
+  await fetch("/v1/auth/logout", { method: "POST", headers: CSRF_HEADER });
 }
 
-/** What an HTTP answer was refused with. */
+/** Convert an HTTP error response to a `Refusal`. */
 export async function refusalOf(answer: Response): Promise<Refusal> {
   try {
     const { error } = (await answer.json()) as { error: { code: string; message: string } };

@@ -1,4 +1,4 @@
-/** Show a dialog above everything else, as soon as it is there: `<dialog {@attach modal}>`. */
+/** Show a dialog modally as soon as it is mounted: `<dialog {@attach modal}>`. */
 export function modal(dialog: HTMLDialogElement): void {
   dialog.showModal();
 }

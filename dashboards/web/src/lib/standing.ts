@@ -1,8 +1,8 @@
-/** How a member stands, by what the one that serves this page has heard of it. */
+/** A member's status, as seen by the member that serves this page. */
 
 import type { ClusterSample, MemberStanding } from "./protocol";
 
-/** After so long without a word a member counts as lost. */
+/** A member that has been silent for this long counts as lost. */
 const SILENT_MS = 2_500;
 
 const SYSTEMS: Record<string, string> = { etcd: "etcd", postgres: "PostgreSQL" };

@@ -17,7 +17,7 @@
   import WholeText from "./WholeText.svelte";
 
   const panel = $derived(panelOf(place.panel));
-  /** What has a page of its own within the panel, if one is chosen. */
+  /** The selected item, if the panel has a page for single items. */
   const item = $derived((panel?.loadItem && place.name) || "");
   const page = $derived(panel && load(panel, item));
   let main: HTMLElement | undefined = $state();
@@ -28,27 +28,27 @@
 
   const PREFETCH_MS = 500;
 
-  /** Load a page, together with the name that it shows: no page ever gets the name of the next. */
+  /** Load a page together with its item's name, so that the old page never gets the new page's name. */
   async function load(panel: Panel, item: string) {
     const loaded = await (item && panel.loadItem ? panel.loadItem() : panel.loadPage());
     return { Page: loaded.default, name: item || panel.name };
   }
 
   $effect(() => {
-    if (cluster.epoch > 0) void session.look();
+    if (cluster.epoch > 0) void session.refresh();
     if (cluster.epoch === 1) setTimeout(() => prefetch().catch(() => undefined), PREFETCH_MS);
   });
 
   const hasLeader = $derived(cluster.leaderlessMs === 0);
   $effect(() => {
     void [cluster.epoch, hasLeader];
-    untrack(() => void health.look());
+    untrack(() => void health.refresh());
   });
 
   $effect(() => {
     document.title = `${panel?.title ?? "Not found"} – Coordinator`;
     isMenuOpen = false;
-    // A new page begins at its top, with the focus there; at the start the browser does that.
+    // Scroll a new page to its top and focus it; on the first load the browser does that.
     if (shownPanel && shownPanel !== place.panel) {
       main?.focus();
       scrollTo(0, 0);
@@ -121,7 +121,7 @@
     padding: 20px 24px 48px;
   }
 
-  /* What is shown is of the past, and nobody knows of how much. */
+  /* The data is stale, by an unknown amount. */
   .stale main {
     filter: grayscale(0.85);
   }

@@ -1,4 +1,4 @@
-<!-- Over the page, so that the place is kept. -->
+<!-- The login form. It overlays the page, so that the route is kept. -->
 <script lang="ts">
   import { modal } from "../lib/modal";
   import { Attempt } from "../state/attempt.svelte";

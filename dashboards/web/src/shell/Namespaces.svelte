@@ -1,4 +1,4 @@
-<!-- Chooses the namespace; they are found by leaping from one to the next in the domains' records. -->
+<!-- The namespace selector. Finds the namespaces with a skip scan over the domains' records. -->
 <script lang="ts">
   import { fromBase64, toBase64, UNBOUNDED } from "../lib/bytes";
   import { unpack } from "../lib/systemkey";
@@ -28,7 +28,7 @@
       const key = fromBase64(first.key);
       const [namespace] = unpack(key);
       if (namespace && typeof namespace === "string") namespaces.push(namespace);
-      let end = 1; // behind the text of the namespace
+      let end = 1; // skip to the end of the namespace
       while (end < key.length && (key[end] !== 0 || key[end + 1] === 0xff)) end += key[end] ? 1 : 2;
       start = Uint8Array.of(...key.subarray(0, end + 1), 0xff);
     }

@@ -2,7 +2,7 @@
   import { allowedPanels } from "../state/panels";
   import { href, place } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
-  import { span } from "../lib/words";
+  import { span } from "../lib/format";
   import { ticking } from "../state/ticking.svelte";
 
   let { isOpen, close }: { isOpen: boolean; close: () => void } = $props();

@@ -1,6 +1,6 @@
-<!-- What everybody has to know, first on every page: an outage, what still works and what to do; or an open door. -->
+<!-- Banners on every page: an outage, with what still works and what to do; or unauthenticated access. -->
 <script lang="ts">
-  import { clock, span } from "../lib/words";
+  import { clock, span } from "../lib/format";
   import { cluster } from "../state/cluster.svelte";
   import { health } from "../state/health.svelte";
   import { href } from "../state/place.svelte";

@@ -1,4 +1,4 @@
-<!-- Go anywhere, or do something, by typing: pages, commands, and the name of whatever there is. -->
+<!-- The command palette: type to find pages, commands and named items. -->
 <script lang="ts">
   import { modal } from "../lib/modal";
   import type { FoundName } from "../lib/protocol";
@@ -13,7 +13,7 @@
   interface Command {
     words: string;
     hint: string;
-    /** What it is, before the name. */
+    /** The kind of item, shown before the name. */
     noun?: string;
     run: () => void;
   }
@@ -23,10 +23,10 @@
   let typed = $state("");
   let chosen = $state(0);
   const text = $derived(typed.trim());
-  /** What the member has found, and for which text. */
+  /** The member's search results, and the text that they are for. */
   let answer = $state.raw<{ text: string; found: FoundName[] }>({ text: "", found: [] });
   let problem = $state("");
-  /** Whether the first is to be taken as soon as all is known. */
+  /** Whether to choose the first entry as soon as the results arrive. */
   let isDecided = false;
 
   const commands = $derived.by(() => {
@@ -55,7 +55,7 @@
       hint: found.about,
       run: () => goTo(found),
     }));
-    // Of what fits alike, pages come before names.
+    // Among equal matches, pages come before names.
     return [...fitting, ...names].sort((a, b) => rankOf(text, a.words) - rankOf(text, b.words));
   });
 
@@ -98,7 +98,7 @@
       chosen = (chosen + step + shown.length) % shown.length;
     } else if (event.key === "Enter") {
       event.preventDefault();
-      // Whoever types quickly means the name that the member is still looking for.
+      // A fast typist presses Enter before the search results arrive: wait for them.
       if (text && answer.text !== text && !chosen && cluster.isLive) isDecided = true;
       else run(shown[chosen]);
     }

@@ -1,6 +1,6 @@
 <script lang="ts">
   import { logSystem } from "../lib/standing";
-  import { count, span } from "../lib/words";
+  import { count, span } from "../lib/format";
   import { cluster, type Connection } from "../state/cluster.svelte";
   import { place } from "../state/place.svelte";
   import { look, nextTheme } from "../state/theme.svelte";
@@ -151,7 +151,7 @@
     }
   }
 
-  /* One line: the revision stands below on every page that has a past. */
+  /* One line: the revision is shown below on every page that has a history. */
   @media (max-width: 480px) {
     dl {
       display: none;

@@ -1,6 +1,6 @@
-<!-- The slider over the history, and the banner of the past. -->
+<!-- The history slider, and the banner shown at a past revision. -->
 <script lang="ts">
-  import { count } from "../lib/words";
+  import { count } from "../lib/format";
   import { cluster } from "../state/cluster.svelte";
   import type { Panel } from "../state/panels";
   import { place } from "../state/place.svelte";
@@ -10,13 +10,13 @@
 
   const oldest = $derived(Math.max(1, cluster.own?.compact_revision ?? 1));
   const head = $derived(Math.max(cluster.revision, oldest));
-  /** Where the slider is while it is moved; what is read follows when it rests. */
+  /** The slider's position while it is dragged; the data follows when it stops. */
   let moved = $state(0);
   let timer = 0;
   const shown = $derived(moved || place.rev || head);
 
   $effect(() => {
-    // Compaction has overtaken what is shown.
+    // The revision that is shown has been compacted.
     if (cluster.own && place.rev && place.rev < cluster.own.compact_revision) {
       overtaken = place.rev;
       place.travel(cluster.own.compact_revision);
@@ -63,7 +63,7 @@
     else if (direction > 0) slide(head);
   }
 
-  /** Set the ends before the value: what lies outside of them at that moment is cut off. */
+  /** Set min and max before the value, which the browser clamps to them. */
   function point(slider: HTMLInputElement): void {
     slider.min = String(oldest);
     slider.max = String(head);
@@ -161,7 +161,7 @@
     flex: 1 1 160px;
   }
 
-  /* Changes of what is shown, below the slider that goes there. */
+  /* Marks below the slider, at the revisions that changed the item shown. */
   .scale i {
     position: absolute;
     bottom: -4px;

@@ -1,4 +1,4 @@
-<!-- Shows a text whole that had no room: in a tooltip for the mouse, in a line below after a touch. -->
+<!-- Shows a truncated text in full: in a tooltip for the mouse, in a line below after a touch. -->
 <script lang="ts">
   const CUT = ".cut, .lines > *";
 
@@ -21,7 +21,7 @@
 
   function touch(event: MouseEvent): void {
     const element = cutAt(event);
-    // What is a link leads to where it stands whole.
+    // A link already leads to the full text.
     whole = element && !element.closest("a, button") ? text(element) : "";
   }
 </script>

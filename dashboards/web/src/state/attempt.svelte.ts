@@ -1,4 +1,4 @@
-/** Something that is tried now and then, and what went wrong the last time. */
+/** Runs a user's action, and tracks whether it is in progress and its last error. */
 export class Attempt {
   problem = $state("");
   isBusy = $state(false);

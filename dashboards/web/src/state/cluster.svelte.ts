@@ -1,14 +1,14 @@
-/** The connection, and how all members stand: one client for the whole page. */
+/** The connection, and the status of all members: one client for the whole page. */
 
 import { Client, Refusal, type Header } from "../lib/client";
 import type { ClusterSample, HelloResult, MemberStanding } from "../lib/protocol";
-import { inOrder } from "../lib/words";
-import { KEPT, Recent } from "./recent";
+import { inOrder } from "../lib/format";
+import { CHART_METRICS, Recent } from "./recent";
 
 export type Connection = "connecting" | "live" | "disconnected" | "login";
 
-const NOBODY = "0000000000000000";
-const WATCH_AGAIN_MS = 1_000;
+const NO_LEADER = "0000000000000000";
+const WATCH_RETRY_MS = 1_000;
 
 /** One point of the charts. */
 export interface Point {
@@ -26,15 +26,15 @@ class Cluster {
   connection = $state<Connection>("connecting");
   reason = $state("");
   hello = $state.raw<HelloResult | null>(null);
-  /** Counts connections; what was read over an earlier one may be old. */
+  /** Counts connections; data read over an earlier one may be stale. */
   epoch = $state(0);
   revision = $state(0);
-  /** When something was last heard, in milliseconds of Unix time. */
+  /** When the last message arrived, in milliseconds of Unix time. */
   heardAt = $state(0);
   /** For how long the member that serves us has had no leader, in milliseconds; 0 if it has one. */
   leaderlessMs = $state(0);
   sample = $state.raw<ClusterSample | null>(null);
-  /** The last hour, in the end a point for each sample. */
+  /** The points of the last hour; the newest ones are one per sample. */
   recent = $state.raw<readonly Point[]>([]);
 
   readonly client = new Client([location.origin], "dashboard", {
@@ -51,9 +51,9 @@ class Cluster {
   #latest: Header | null = null;
 
   constructor() {
-    addEventListener("online", () => this.client.hurry());
+    addEventListener("online", () => this.client.skipBackoff());
     document.addEventListener("visibilitychange", () => {
-      if (!document.hidden) this.client.hurry();
+      if (!document.hidden) this.client.skipBackoff();
     });
   }
 
@@ -62,14 +62,14 @@ class Cluster {
   }
 
   get hasLeader(): boolean {
-    return this.sample !== null && this.sample.leader !== NOBODY;
+    return this.sample !== null && this.sample.leader !== NO_LEADER;
   }
 
   get leader(): MemberStanding | undefined {
     return this.sample?.members.find(({ member }) => member.member === this.sample?.leader);
   }
 
-  /** How the member that serves this page stands. */
+  /** The status of the member that serves this page. */
   get own() {
     return this.sample?.members.find(({ member }) => member.member === this.sample?.member)?.status;
   }
@@ -89,7 +89,7 @@ class Cluster {
     this.reason = "";
     this.epoch++;
     this.#watch();
-    if (this.epoch === 1) void this.#remember();
+    if (this.epoch === 1) void this.#loadHistory();
   }
 
   #disconnected(reason: string): void {
@@ -117,14 +117,14 @@ class Cluster {
       if (error.code === "closed") return;
       setTimeout(() => {
         if (epoch === this.epoch && this.isLive) this.#watch();
-      }, WATCH_AGAIN_MS);
+      }, WATCH_RETRY_MS);
     });
   }
 
-  /** Draw the hour before the page was opened as well. */
-  async #remember(): Promise<void> {
+  /** Load the hour before the page was opened into the charts. */
+  async #loadHistory(): Promise<void> {
     try {
-      const kept = await this.client.call("cluster.metrics", { names: KEPT });
+      const kept = await this.client.call("cluster.metrics", { names: CHART_METRICS });
       this.recent = this.#points.begin(kept);
     } catch {
       // Then the charts begin now.
@@ -132,10 +132,10 @@ class Cluster {
   }
 
   #sampled(sample: ClusterSample): void {
-    // Members keep their place, whoever leads.
+    // Sort by name, so that members keep their places when the leader changes.
     sample.members.sort((a, b) => inOrder(a.member.name, b.member.name));
     this.sample = sample;
-    this.client.learn(sample.members.flatMap(({ member }) => member.client_urls));
+    this.client.setEndpoints(sample.members.flatMap(({ member }) => member.client_urls));
     this.recent = this.#points.add(sample);
   }
 }

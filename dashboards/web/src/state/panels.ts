@@ -1,8 +1,8 @@
 /**
- * The pages. Each is a folder of `panels/` whose `panel.ts` says all that other pages know of it.
+ * The pages. Each is a folder of `panels/` whose `panel.ts` describes it to the rest of the dashboard.
  *
- * `Page.svelte` beside it is the page; without one, all that the domain's `list` answers is shown.
- * `Item.svelte` is the page of one thing, at `#/panel/name`.
+ * `Page.svelte` beside it is the page; without one, the result of the domain's `list` is shown.
+ * `Item.svelte` is the page of one item, at `#/panel/name`.
  */
 
 import type { Component } from "svelte";
@@ -12,19 +12,19 @@ import { session } from "./session.svelte";
 
 export interface PanelFacts {
   title: string;
-  /** Where it stands in the navigation. */
+  /** Its position in the navigation. */
   order?: number;
-  /** The letter that, after `g`, goes there; if left out, a free one, of its name if there is one. */
+  /** Its shortcut after `g`; by default a free letter, preferably from its name. */
   letter?: string;
-  /** What somebody must be allowed to see anything there. */
+  /** The permission needed to see anything on it. */
   needs?: Action;
-  /** Whether it knows no past revisions, and says so. */
+  /** Whether it can't show past revisions, and says so. */
   isLiveOnly?: boolean;
   /** The namespace of its records, if it is not the one that is shown. */
   namespace?: string;
-  /** The kind of record that the Overview counts, and what it calls them; `domain` has them, if another one. */
+  /** The kind of record that the Overview counts, and its label; `domain` if another domain stores them. */
   counts?: { kind: string; title: string; domain?: string };
-  /** How the search offers to look for a text there: in a filter, or as the name of one thing. */
+  /** The search's entry for this page: it puts the text in a filter, or uses it as an item's name. */
   search?: { words: string; filter?: string };
 }
 
@@ -61,12 +61,12 @@ for (const panel of panels) {
   panel.letter ||= letters.find((letter) => panels.every((other) => other.letter !== letter)) ?? "";
 }
 
-/** The pages that whoever is logged in may see something on. */
+/** The pages that the current user may see. */
 export function allowedPanels(): Panel[] {
   return panels.filter((panel) => !panel.needs || session.may(panel.needs));
 }
 
-/** Fetch all pages: when the member that serves them is gone, it is too late. */
+/** Fetch the code of all pages now, in case the member that serves them goes down. */
 export async function prefetch(): Promise<void> {
   for (const panel of panels) await Promise.all([panel.loadPage(), panel.loadItem?.()]);
   document.documentElement.dataset["complete"] = "true";

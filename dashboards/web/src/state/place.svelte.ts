@@ -1,13 +1,13 @@
 /**
- * Where the reader is: `/?namespace=N&rev=R#/panel/part/...?filter=...`.
+ * The current route: `/?namespace=N&rev=R#/panel/part/...?filter=...`.
  *
  * The query holds what is the same on every page, the fragment the page and what it shows.
  */
 
 const DEFAULT_NAMESPACE = "default";
 const HOME = "overview";
-/** What stands in the query, and not in the fragment. */
-const OF_ALL_PAGES = ["namespace", "rev"];
+/** Parameters that go in the query, not in the fragment. */
+const GLOBAL_PARAMETERS = ["namespace", "rev"];
 
 function segments(hash: string): [string[], URLSearchParams] {
   const [path = "", query = ""] = hash.replace(/^#\/?/, "").split("?", 2);
@@ -23,13 +23,13 @@ function decode(text: string): string {
   }
 }
 
-/** Go on at the address that a typed one such as `/locks/nightly?filter=x` stands for. */
-function adopt({ pathname, search, hash }: Location): void {
+/** Rewrite a typed URL such as `/locks/nightly?filter=x` to its canonical form. */
+function canonicalize({ pathname, search, hash }: Location): void {
   const path = pathname.replace(/^\/+|\/+$/g, "");
   if (!path || path === "index.html") return;
   const query = new URLSearchParams(search);
   const filters = new URLSearchParams(search);
-  for (const name of OF_ALL_PAGES) filters.delete(name);
+  for (const name of GLOBAL_PARAMETERS) filters.delete(name);
   for (const name of filters.keys()) query.delete(name);
   const [before, fragment] = [query.toString(), filters.toString()];
   const target = hash || `#/${path}${fragment ? `?${fragment}` : ""}`;
@@ -53,7 +53,7 @@ class Place {
   marks = $state.raw<readonly number[]>([]);
 
   constructor() {
-    adopt(location);
+    canonicalize(location);
     this.#read();
     addEventListener("hashchange", () => this.#read());
     addEventListener("popstate", () => this.#read());
@@ -63,12 +63,12 @@ class Place {
     return this.rev > 0;
   }
 
-  /** The one thing that is shown, where the page shows one. */
+  /** The name of the item that is shown, on a page for a single item. */
   get name(): string {
     return this.rest.join("/");
   }
 
-  /** What somebody has typed into the filter of the page. */
+  /** The text in the page's filter. */
   get wanted(): string {
     return this.filters.get("filter") ?? "";
   }
@@ -83,7 +83,7 @@ class Place {
     this.rev = revisionOf(query.get("rev"));
   }
 
-  /** Change one filter of the page; an empty one goes away. */
+  /** Change one filter of the page; an empty value removes it. */
   filter(name: string, value: string): void {
     const filters = new URLSearchParams(this.filters);
     if (value) filters.set(name, value);

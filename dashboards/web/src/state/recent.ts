@@ -1,21 +1,21 @@
-/** Rates and latencies of the last hour: what the member has kept, then from one sample to the next. */
+/** Rates and latencies of the last hour: the member's stored history, then live samples. */
 
 import type { ClusterMetricsResult, ClusterSample } from "../lib/protocol";
 import type { Point } from "./cluster.svelte";
 
 const POINTS_MAX = 600;
-/** Points that are older stand so far apart, in seconds, and are kept for an hour. */
-const APART_S = 10;
+/** Older points are thinned to this spacing in seconds, and kept for an hour. */
+const SPACING_S = 10;
 const HOUR_S = 3_600;
 
-/** What a member keeps of the whole cluster, for `Recent.begin`. */
-export const KEPT = ["cluster.reads", "cluster.writes", "cluster.read_ms", "cluster.peers_ms"];
+/** The cluster-wide metrics that `Recent.begin` needs. */
+export const CHART_METRICS = ["cluster.reads", "cluster.writes", "cluster.read_ms", "cluster.peers_ms"];
 
 interface Counted {
   reads: number;
   writes: number;
   at: number;
-  /** Per second, between the last two times that the member told. */
+  /** Per second, between the member's last two reports. */
   rates: { reads: number; writes: number } | null;
 }
 
@@ -24,16 +24,16 @@ export class Recent {
   #points: Point[] = [];
   #members = new Map<string, Counted>();
 
-  /** Begin with what a member has kept from before the page was opened. */
+  /** Start with the member's history from before the page was opened. */
   begin({ times_ms: times, thousandths }: ClusterMetricsResult): readonly Point[] {
-    const [reads, writes, read, peers] = KEPT.map((name) => (thousandths[name] ?? []).map((value) => (value ?? 0) / 1000));
+    const [reads, writes, read, peers] = CHART_METRICS.map((name) => (thousandths[name] ?? []).map((value) => (value ?? 0) / 1000));
     const first = this.#points[0]?.at ?? Infinity;
     this.#older = times.flatMap((time, at) => {
       if (!at || time / 1000 >= first) return [];
       const seconds = (time - times[at - 1]!) / 1000;
       return {
         at: time / 1000,
-        // A count that has gone down is that of a member that was started anew.
+        // A counter that went down means that the member restarted.
         reads: Math.max(0, reads![at]! - reads![at - 1]!) / seconds,
         writes: Math.max(0, writes![at]! - writes![at - 1]!) / seconds,
         read: read![at]!,
@@ -51,11 +51,11 @@ export class Recent {
     this.#points.push(point);
     if (this.#points.length <= POINTS_MAX) return;
     const oldest = this.#points.shift()!;
-    if (oldest.at - (this.#older.at(-1)?.at ?? 0) >= APART_S) this.#older.push(oldest);
+    if (oldest.at - (this.#older.at(-1)?.at ?? 0) >= SPACING_S) this.#older.push(oldest);
     while (this.#older[0] && this.#older[0].at < point.at - HOUR_S) this.#older.shift();
   }
 
-  /** Begin anew: the next sample may come from another member. */
+  /** Reset the counters: the next sample may come from another member. */
   interrupt(): void {
     this.#members.clear();
   }
@@ -68,7 +68,7 @@ export class Recent {
       const seconds = before ? (at - before.at) / 1000 : 0;
       if (before && seconds < 0.05) continue;
       const { reads, writes } = status;
-      // A count that has gone down is that of a member that was started anew.
+      // A counter that went down means that the member restarted.
       const isRate = before && reads >= before.reads && writes >= before.writes;
       const rates = isRate
         ? { reads: (reads - before.reads) / seconds, writes: (writes - before.writes) / seconds }

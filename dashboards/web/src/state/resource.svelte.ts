@@ -1,9 +1,8 @@
 /**
- * Something that a page reads, and reads again when it changes.
+ * Data that a page loads, and reloads when it changes.
  *
- * In the present a watch with room for one event tells of a change; it is given up for the next
- * reading and a new one opened before it, so that a flood of changes costs a reading now and then
- * and no more. A past revision is read once.
+ * A watch with a credit of one event signals a change. It is replaced by a new watch just before each
+ * reload, so a flood of changes costs only an occasional reload. A past revision is loaded once.
  */
 
 import { untrack } from "svelte";
@@ -16,48 +15,48 @@ import { records } from "../lib/systemkey";
 import { cluster } from "./cluster.svelte";
 import { place } from "./place.svelte";
 
-const PAUSE_MS = 120;
-/** Readings that take long come less often: so many times their own duration apart. */
-const REST = 4;
-/** How much of a long list is asked for at once. */
+const DEBOUNCE_MS = 120;
+/** Slow loads are repeated less often: the cooldown is this multiple of their duration. */
+const COOLDOWN_FACTOR = 4;
+/** Page size for long lists. */
 const PAGE_ITEMS = 1_000;
-/** The same for longer lists, so that an open page costs a member next to nothing. */
-const REST_OF_LONG = 100;
-/** How long a list rests for each of its items: read every second, a thousand would take 2 % of a core. */
-const REST_OF_ITEM_MS = 4;
-const AGAIN_MS = 1_500;
-/** How often somebody reads who may not watch. */
-const UNWATCHED_MS = 5_000;
+/** The factor for lists longer than a page, so that an open tab costs a member next to nothing. */
+const LONG_LIST_COOLDOWN_FACTOR = 100;
+/** Cooldown per item of a list: reloading a thousand items every second would take 2 % of a core. */
+const COOLDOWN_PER_ITEM_MS = 4;
+const RETRY_MS = 1_500;
+/** Poll interval for a user without permission to watch. */
+const POLL_MS = 5_000;
 
 export interface Options<T> {
-  /** What is read depends on this besides namespace and revision; read inside an effect. */
+  /** What the data depends on besides namespace and revision; called inside an effect. */
   key?: () => unknown;
-  /** Read it; `revision` is 0 for the present. */
+  /** Load the data; `revision` is 0 for the present. */
   ask: (revision: number) => Promise<T>;
-  /** The keys that must change for it to be read again; `space` 1 is that of the domains' records. */
+  /** The key ranges whose changes trigger a reload; `space` 1 holds the domains' records. */
   scopes?: () => (KeyRange & { space?: 0 | 1 })[];
-  /** Read it again so often in any case. */
+  /** Reload at this interval even without a change. */
   everyMs?: number;
-  /** Whether there is only the present of it: then it is read even while the past is shown. */
+  /** Whether the data has no history: then the present is loaded even while the past is shown. */
   isLiveOnly?: boolean;
 }
 
 export class Resource<T> {
   value = $state.raw<T | undefined>(undefined);
   error = $state.raw<Error | null>(null);
-  /** Whether an answer for what is wanted now has come. */
+  /** Whether the answer to the current request has arrived. */
   isFresh = $state(false);
-  /** Read it again now. */
-  again: () => void = () => undefined;
+  /** Reload now. */
+  reload: () => void = () => undefined;
 }
 
 type Request<K extends keyof Calls> = Omit<Calls[K][0], "namespace" | "revision"> &
   Partial<Calls[K][0]>;
 
 /**
- * Read what an operation answers for the namespace and the revision that are shown.
+ * Load the result of an operation for the selected namespace and revision.
  *
- * What has a past is read again when a record of the domain changes; everything else with `everyMs`.
+ * Data with a history is reloaded when a record of its domain changes; other data only with `everyMs`.
  */
 export function read<K extends keyof Calls>(
   operation: K,
@@ -69,7 +68,7 @@ export function read<K extends keyof Calls>(
   return resource({
     key: request,
     isLiveOnly: !hasPast,
-    ask: (revision) => whole(operation, { namespace: place.namespace, revision, ...request() }),
+    ask: (revision) => callAllPages(operation, { namespace: place.namespace, revision, ...request() }),
     scopes: () => (hasPast && domain ? [records(place.namespace, domain)] : []),
     ...options,
   });
@@ -77,8 +76,8 @@ export function read<K extends keyof Calls>(
 
 type Page = Record<string, unknown> & { next: string };
 
-/** Ask for all of it; a long list of the present comes page by page. */
-async function whole<K extends keyof Calls>(operation: K, request: Calls[K][0]): Promise<Calls[K][1]> {
+/** Call an operation and join all its pages. Past revisions are not paged. */
+async function callAllPages<K extends keyof Calls>(operation: K, request: Calls[K][0]): Promise<Calls[K][1]> {
   const { client } = cluster;
   const isPast = "revision" in request && Boolean(request.revision);
   if (isPast || !hasField(operation, "page")) return client.call(operation, request);
@@ -117,43 +116,43 @@ export function resource<T>(options: Options<T>): Resource<T> {
 }
 
 function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () => void {
-  let isOver = false;
-  let isAsking = false;
+  let isStopped = false;
+  let isLoading = false;
   let isDue = false;
-  /** For the next reading after a change, and for the one that comes in any case. */
+  /** The timers for the reload after a change, and for the periodic reload. */
   let changeTimer = 0;
   let periodTimer = 0;
-  /** Before that, nothing is read again by itself. */
-  let restUntil = 0;
-  /** How long the reading before took; 0 if it failed. */
-  let formerMs = 0;
+  /** No automatic reload happens before this time. */
+  let cooldownUntil = 0;
+  /** Duration of the previous load; 0 if it failed. */
+  let previousMs = 0;
   let streams: Stream[] = [];
   let mayWatch = true;
 
-  function soon(): void {
-    if (isAsking) isDue = true;
-    else changeTimer ||= window.setTimeout(askIfSeen, rested(PAUSE_MS));
+  function reloadSoon(): void {
+    if (isLoading) isDue = true;
+    else changeTimer ||= window.setTimeout(loadIfVisible, withCooldown(DEBOUNCE_MS));
   }
 
-  function later(pauseMs: number): void {
-    periodTimer ||= window.setTimeout(askIfSeen, rested(pauseMs));
+  function reloadAfter(pauseMs: number): void {
+    periodTimer ||= window.setTimeout(loadIfVisible, withCooldown(pauseMs));
   }
 
-  /** A tab in the background asks once it is looked at. */
-  function askIfSeen(): void {
+  /** A background tab reloads when it becomes visible. */
+  function loadIfVisible(): void {
     if (document.hidden) isDue = true;
-    else void ask();
+    else void load();
   }
 
-  function rested(pauseMs: number): number {
-    return Math.max(pauseMs, restUntil - performance.now());
+  function withCooldown(pauseMs: number): number {
+    return Math.max(pauseMs, cooldownUntil - performance.now());
   }
 
   function watchFailed(code: string): void {
     if (code === "permission_denied") {
       mayWatch = false;
-      if (!isAsking) later(UNWATCHED_MS);
-    } else if (code !== "closed") soon();
+      if (!isLoading) reloadAfter(POLL_MS);
+    } else if (code !== "closed") reloadSoon();
   }
 
   function watch(): void {
@@ -162,22 +161,22 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
       cluster.client.open(
         "watch.create",
         { ...scope, credit: 1 },
-        (item) => item.tag !== "progress" && soon(),
+        (item) => item.tag !== "progress" && reloadSoon(),
         (error) => watchFailed(error.code),
       ),
     );
   }
 
-  function rest(): void {
+  function cancelTimers(): void {
     clearTimeout(changeTimer);
     clearTimeout(periodTimer);
     changeTimer = 0;
     periodTimer = 0;
   }
 
-  async function ask(): Promise<void> {
-    rest();
-    isAsking = true;
+  async function load(): Promise<void> {
+    cancelTimers();
+    isLoading = true;
     isDue = false;
     const began = performance.now();
     let tookMs = 0;
@@ -185,50 +184,50 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
     let pauseMs = options.everyMs ?? 0;
     try {
       const value = await options.ask(rev);
-      if (isOver) return;
+      if (isStopped) return;
       result.value = value;
       result.error = null;
       result.isFresh = true;
       tookMs = performance.now() - began;
     } catch (error) {
-      if (isOver) return;
+      if (isStopped) return;
       const refusal = error as Error;
       if (!(refusal instanceof Refusal && refusal.code === "closed")) result.error = refusal;
-      if (!(refusal instanceof Refusal) || isPassing(refusal)) pauseMs = AGAIN_MS;
+      if (!(refusal instanceof Refusal) || isTransient(refusal)) pauseMs = RETRY_MS;
     }
-    isAsking = false;
-    // A reading that failed or took long may have waited for a leader, which costs nobody anything:
-    // only two long ones in a row are dear.
+    isLoading = false;
+    // A failed or slow load may only have waited for a leader, which costs the member nothing:
+    // only two slow loads in a row count as expensive.
     const items = result.error ? 0 : itemsOf(result.value);
-    const restTimes = items > PAGE_ITEMS ? REST_OF_LONG : REST;
-    const restMs = Math.max(restTimes * Math.min(formerMs, tookMs), REST_OF_ITEM_MS * items);
-    restUntil = performance.now() + restMs;
-    formerMs = tookMs;
-    if (isDue) soon();
-    else if (!rev && (pauseMs || !mayWatch)) later(pauseMs || UNWATCHED_MS);
+    const factor = items > PAGE_ITEMS ? LONG_LIST_COOLDOWN_FACTOR : COOLDOWN_FACTOR;
+    const cooldownMs = Math.max(factor * Math.min(previousMs, tookMs), COOLDOWN_PER_ITEM_MS * items);
+    cooldownUntil = performance.now() + cooldownMs;
+    previousMs = tookMs;
+    if (isDue) reloadSoon();
+    else if (!rev && (pauseMs || !mayWatch)) reloadAfter(pauseMs || POLL_MS);
   }
 
-  function shown(): void {
-    if (!document.hidden && isDue && !isAsking) void ask();
+  function onVisibilityChange(): void {
+    if (!document.hidden && isDue && !isLoading) void load();
   }
 
-  document.addEventListener("visibilitychange", shown);
-  result.again = () => void (isAsking ? (isDue = true) : ask());
-  void ask();
+  document.addEventListener("visibilitychange", onVisibilityChange);
+  result.reload = () => void (isLoading ? (isDue = true) : load());
+  void load();
   return () => {
-    isOver = true;
-    rest();
-    document.removeEventListener("visibilitychange", shown);
+    isStopped = true;
+    cancelTimers();
+    document.removeEventListener("visibilitychange", onVisibilityChange);
     for (const stream of streams) stream.cancel();
   };
 }
 
-/** How long the longest list of an answer is. */
+/** The length of the longest list in an answer. */
 function itemsOf(value: unknown): number {
   return Math.max(0, ...Object.values(value ?? {}).map((part) => (Array.isArray(part) ? part.length : 0)));
 }
 
-function isPassing(refusal: Refusal): boolean {
+function isTransient(refusal: Refusal): boolean {
   return ["unavailable", "no_leader", "stopping", "exhausted", "outcome_unknown"].includes(
     refusal.code,
   );

@@ -1,4 +1,4 @@
-/** Names that somebody looks for: asked of the member, which compares them where they lie. */
+/** Search by name; the member does the matching. */
 
 import { encodeText } from "../lib/bytes";
 import { partsOf } from "../lib/keynames";
@@ -14,14 +14,14 @@ export async function search(text: string): Promise<FoundName[]> {
   return (await cluster.client.call("cluster.search", request)).names;
 }
 
-/** How well a name fits what was typed, the best first; the member ranks what it finds alike. */
+/** How well a name matches the typed text, 0 being best; the member ranks its results the same way. */
 export function rankOf(text: string, name: string): number {
   const [typed, word] = [text.toLowerCase(), name.toLowerCase()];
   if (word === typed) return 0;
   return word.startsWith(typed) ? 1 : word.includes(` ${typed}`) ? 2 : 3;
 }
 
-/** What one is called, such as `Lock`. */
+/** The noun for a search result, such as `Lock`. */
 export function nounOf({ kind, part }: FoundName): string {
   if (kind === "services") return part ? "Instance" : "Service";
   if (kind === "members") return "Member";
@@ -29,7 +29,7 @@ export function nounOf({ kind, part }: FoundName): string {
   return title.split(" ")[0] === "Rate" ? "Rate limit" : title.split(" ")[0]!.replace(/(ch)es$|s$/, "$1");
 }
 
-/** Go to the page of what was found. */
+/** Go to the page of a search result. */
 export function goTo({ kind, name, part }: FoundName): void {
   if (kind === "members") place.go("operations");
   else if (kind === "sessions") place.go(kind, [part]);

@@ -1,29 +1,29 @@
-/** Who the reader is, and what that allows. */
+/** The logged-in user and their permissions. */
 
 import { compareBytes, fromBase64, UNBOUNDED } from "../lib/bytes";
 import { Refusal } from "../lib/client";
-import { BESIDES_COOKIE, logIn, logOut } from "../lib/login";
+import { CSRF_HEADER, logIn, logOut } from "../lib/login";
 import type { Action, Bytes, DomainPermission, KeyPermission } from "../lib/protocol";
 import { cluster } from "./cluster.svelte";
 import { place } from "./place.svelte";
 
-/** A login is renewed when half to three quarters of the time that it has left are over. */
+/** A login is renewed after half to three quarters of its remaining time. */
 const RENEWAL = { from: 0.5, upTo: 0.75 };
-const RENEW_AGAIN_MS = 30_000;
-const SHORTEST_MS = 1_000;
-const LONGEST_MS = 2 ** 31 - 1;
+const RENEW_RETRY_MS = 30_000;
+const TIMER_MIN_MS = 1_000;
+const TIMER_MAX_MS = 2 ** 31 - 1;
 
 class Session {
-  /** Whether the cluster asks who somebody is at all. */
+  /** Whether authentication is on. */
   isOn = $state(false);
-  /** Whether the member was told to serve whoever reaches its addresses. */
+  /** Whether the member runs with `--insecure-open`. */
   isOpen = $state(false);
   user = $state("");
   roles = $state.raw<string[]>([]);
   expiresMs = $state(0);
-  /** What the roles allow besides keys. */
+  /** The domain permissions of the user's roles. */
   rights = $state.raw<DomainPermission[]>([]);
-  /** What the roles allow with keys. */
+  /** The key permissions of the user's roles. */
   keyRights = $state.raw<KeyPermission[]>([]);
   isKnown = $state(false);
   /** When the login is renewed, in milliseconds of this machine's time; 0 for never. */
@@ -31,7 +31,7 @@ class Session {
   #timer = 0;
 
   constructor() {
-    // Timers rest with the machine, and are late on a tab that nobody looks at.
+    // Timers stop while the machine sleeps, and are throttled in background tabs.
     document.addEventListener("visibilitychange", () => {
       if (!document.hidden && this.#dueMs && Date.now() >= this.#dueMs) void this.#renew();
     });
@@ -41,8 +41,8 @@ class Session {
     return this.roles.includes("root");
   }
 
-  /** Ask the member whom it takes us for. */
-  async look(): Promise<void> {
+  /** Fetch the user's identity and permissions. */
+  async refresh(): Promise<void> {
     try {
       const answer = await cluster.client.call("auth.whoami", {});
       this.user = answer.user;
@@ -50,18 +50,18 @@ class Session {
       this.isOn = answer.enabled;
       this.isOpen = answer.insecure_open;
       this.expiresMs = answer.expires_ms && Date.now() + answer.expires_ms - answer.clock_ms;
-      this.#renewIn((this.expiresMs && this.expiresMs - Date.now()) * someOf(RENEWAL));
+      this.#renewIn((this.expiresMs && this.expiresMs - Date.now()) * randomIn(RENEWAL));
       this.rights = answer.domains;
       this.keyRights = answer.keys;
       this.isKnown = true;
     } catch {
-      // Without an answer what was known stays; the cluster judges every request by itself.
+      // Keep the previous values; the cluster authorizes every request anyway.
     }
   }
 
   /**
-   * Prove who we are: with a cookie that scripts do not see, or, where the member that gave us this
-   * page is gone, over the connection to another one.
+   * Log in with a cookie that scripts can't read; or, if the member that served this page is gone,
+   * over the WebSocket to another member.
    */
   async login(user: string, password: string): Promise<void> {
     try {
@@ -78,23 +78,23 @@ class Session {
     clearTimeout(this.#timer);
     this.#dueMs = 0;
     if (ms <= 0) return;
-    const waitMs = Math.min(Math.max(ms, SHORTEST_MS), LONGEST_MS);
+    const waitMs = Math.min(Math.max(ms, TIMER_MIN_MS), TIMER_MAX_MS);
     this.#dueMs = Date.now() + waitMs;
     this.#timer = window.setTimeout(() => void this.#renew(), waitMs);
   }
 
   /**
-   * Have the cookie live on. What stands was made with the old one, so the connection is made anew,
-   * and whoami tells when the next is due. If it is refused, the password is asked for at the end.
+   * Renew the cookie. The open connection used the old one, so reconnect; whoami then schedules the
+   * next renewal. If the renewal is refused, the user logs in again when the cookie expires.
    */
   async #renew(): Promise<void> {
-    this.#renewIn(RENEW_AGAIN_MS);
+    this.#renewIn(RENEW_RETRY_MS);
     try {
-      const answer = await fetch("/v1/auth/renew", { method: "POST", headers: BESIDES_COOKIE });
-      if (answer.ok) cluster.client.again();
+      const answer = await fetch("/v1/auth/renew", { method: "POST", headers: CSRF_HEADER });
+      if (answer.ok) cluster.client.reconnect();
       else if (answer.status < 500) this.#renewIn(0);
     } catch {
-      // The member that gave us this page is gone; it may be back in time.
+      // The member that served this page is gone; it may be back in time.
     }
   }
 
@@ -103,29 +103,29 @@ class Session {
     location.reload();
   }
 
-  /** Tell whether a key may be written; without one, whether any may. */
+  /** Whether the user may write a key; without a key, whether they may write any. */
   mayWrite(key?: Bytes): boolean {
     if (!this.isKnown || !this.isOn || this.isRoot) return true;
     return this.keyRights.some(
-      (right) => allows(right, WRITE) && (key === undefined || holds(right, fromBase64(key))),
+      (right) => allows(right, WRITE) && (key === undefined || containsKey(right, fromBase64(key))),
     );
   }
 
-  /** The keys that may be read, where those are not all; null where they are. */
+  /** The readable key ranges; null if all keys are readable. */
   get readable(): KeyPermission[] | null {
     if (!this.isKnown || !this.isOn || this.isRoot) return null;
     const readable = this.keyRights.filter((right) => allows(right, READ));
     return readable.some(isForAll) ? null : readable;
   }
 
-  /** Tell whether somebody may change something now: in the past nothing can be. */
+  /** Whether the user may make a change now; never while a past revision is shown. */
   mayChange(action: Action, name?: string): boolean {
     return !place.isPast && this.may(action, name, name === undefined ? "" : place.namespace);
   }
 
   /**
-   * Tell whether an action, such as `lock:force-release`, is allowed to something. What it decides
-   * is only what is offered: the cluster judges every request by itself.
+   * Whether the user may perform an action, such as `lock:force-release`. This decides only what the
+   * page offers: the cluster authorizes every request anyway.
    */
   may(action: Action, name = "", namespace = ""): boolean {
     if (!this.isKnown || !this.isOn || this.isRoot) return true;
@@ -146,19 +146,19 @@ function allows(right: KeyPermission, access: number): boolean {
   return right.access === access || (right.access !== READ && right.access !== WRITE);
 }
 
-function holds(right: KeyPermission, key: Uint8Array): boolean {
+function containsKey(right: KeyPermission, key: Uint8Array): boolean {
   const begin = compareBytes(fromBase64(right.key), key);
   if (!right.range_end) return begin === 0;
   const isBefore = right.range_end === UNBOUNDED || compareBytes(key, fromBase64(right.range_end)) < 0;
   return begin <= 0 && isBefore;
 }
 
-/** Whether a right holds for whatever key there may be: one has a byte at least. */
+/** Whether a permission covers all keys; a key has at least one byte. */
 function isForAll(right: KeyPermission): boolean {
   return right.range_end === UNBOUNDED && (!right.key || right.key === UNBOUNDED);
 }
 
-function someOf({ from, upTo }: { from: number; upTo: number }): number {
+function randomIn({ from, upTo }: { from: number; upTo: number }): number {
   return from + (upTo - from) * Math.random();
 }
 

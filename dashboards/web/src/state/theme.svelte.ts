@@ -1,4 +1,4 @@
-/** Light, dark, or as the system has it. */
+/** The colour theme: light, dark, or the system's. */
 
 export type Theme = "system" | "light" | "dark";
 
@@ -6,14 +6,14 @@ const KEY = "theme";
 const NEXT: Record<Theme, Theme> = { system: "light", light: "dark", dark: "system" };
 
 class Look {
-  theme = $state<Theme>(kept());
-  /** Counts changes of what the page looks like, for what paints by itself. */
+  theme = $state<Theme>(storedTheme());
+  /** Counts theme changes, so that canvases can repaint. */
   version = $state(0);
 }
 
 export const look = new Look();
 
-function kept(): Theme {
+function storedTheme(): Theme {
   const text = localStorage.getItem(KEY);
   return text === "light" || text === "dark" ? text : "system";
 }

@@ -1,4 +1,4 @@
-/** The time of day, once a second, for what counts up or down. */
+/** The current time, updated once a second, for ages and countdowns. */
 
 class Ticking {
   now = $state(Date.now());

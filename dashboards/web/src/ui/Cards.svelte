@@ -1,8 +1,8 @@
-<!-- A page with a card for each thing of a domain, those that fit the filter. -->
+<!-- A page with a card for each item of a domain that matches the filter. -->
 <script lang="ts" generics="A, T extends { name: string }">
   import type { Snippet } from "svelte";
 
-  import { plural } from "../lib/words";
+  import { plural } from "../lib/format";
   import { href, place } from "../state/place.svelte";
   import type { Resource } from "../state/resource.svelte";
   import Card from "./Card.svelte";
@@ -14,16 +14,16 @@
   interface Props {
     title: string;
     of: Resource<A>;
-    /** All of them, in their order. */
+    /** All items, in display order. */
     items: T[];
-    /** What one is called. */
+    /** The noun for one item. */
     noun: string;
-    /** One line on all of them. */
+    /** A one-line summary of all items. */
     about: string;
-    /** What the filter looks at besides names. */
+    /** Names the fields that the filter matches, for its label. */
     filter?: string;
     wordsOf?: (item: T) => string[];
-    /** What to say if there is none, and the command that makes one. */
+    /** The text for an empty list, and the command that creates an item. */
     none: string;
     noneFits?: string;
     command?: string;

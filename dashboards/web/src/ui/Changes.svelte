@@ -1,6 +1,6 @@
-<!-- Who changed what of something, the newest first; read when it is opened. -->
+<!-- An item's audit trail, newest first; loaded when opened. -->
 <script lang="ts">
-  import { count, moment } from "../lib/words";
+  import { count, moment } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
   import Loaded from "./Loaded.svelte";
@@ -9,7 +9,7 @@
   interface Props {
     domain: string;
     name: string;
-    /** How many of the newest. */
+    /** The number of changes to show. */
     limit?: number;
   }
 

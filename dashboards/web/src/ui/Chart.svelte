@@ -1,4 +1,4 @@
-<!-- Lines over time. Painted on a canvas, so it is made anew when the theme changes. -->
+<!-- Lines over time. Painted on a canvas, so it is recreated when the theme changes. -->
 <script lang="ts">
   import uPlot from "uplot";
   import "uplot/dist/uPlot.min.css";
@@ -6,7 +6,7 @@
   import { look } from "../state/theme.svelte";
 
   interface Props {
-    /** Says what is shown, for those who do not see it. */
+    /** A description for screen readers. */
     label: string;
     names: string[];
     /** Seconds of Unix time, then the values of each line. */
@@ -24,7 +24,7 @@
   let chart: uPlot | undefined;
 
   function color(name: string, at: Element): string {
-    // A custom property holds light-dark() as it is written; a real one is resolved.
+    // A custom property keeps light-dark() unresolved; a real property resolves it.
     const probe = document.createElement("i");
     probe.style.color = `var(${name})`;
     at.append(probe);
@@ -44,7 +44,7 @@
         cursor: { points: { size: 6 }, y: false, ...(together && { sync: { key: together } }) },
         legend: { show: false },
         scales: {
-          // One point alone has no width: then a little of what was before it.
+          // A single point has no width: extend the axis a little into the past.
           x: { range: (_, min, max) => [min === max && max !== null ? max - ALONE_S : min, max] },
           y: { range: (_, __, max) => [0, Math.max(max * 1.15, 1)] },
         },

@@ -1,4 +1,4 @@
-<!-- Asks before something is done that cannot be undone: says what will happen, and wants a name. -->
+<!-- Confirms an irreversible action: says what will happen, and may require typing a name. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
 
@@ -13,7 +13,7 @@
     /** What has to be typed; empty for a plain question. */
     name?: string;
     isDanger?: boolean;
-    /** Whether the other fields are filled in well. */
+    /** Whether the other fields are valid. */
     isReady?: boolean;
     act: () => Promise<unknown>;
     close: () => void;

@@ -1,4 +1,4 @@
-<!-- More of something, made only once somebody wants to see it. -->
+<!-- A collapsed section whose content is rendered only when it is opened. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
 

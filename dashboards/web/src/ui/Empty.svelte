@@ -1,10 +1,10 @@
-<!-- What is not there, and the command or line of code that makes one. -->
+<!-- An empty state, with the command or line of code that creates an item. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
 
   interface Props {
     command?: string;
-    /** What stands before the command. */
+    /** The text before the command. */
     lead?: string;
     children: Snippet;
   }

@@ -1,4 +1,4 @@
-<!-- A field of a form, below the words that say what belongs there. -->
+<!-- A form field below its label. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
   import type { HTMLInputAttributes } from "svelte/elements";

@@ -1,13 +1,13 @@
-<!-- Every field of a record that says something, in the words of the protocol. -->
+<!-- Every non-empty field of a record, under its name in the protocol. -->
 <script lang="ts">
-  import { count, span } from "../lib/words";
+  import { count, span } from "../lib/format";
   import { ticking } from "../state/ticking.svelte";
   import Fields from "./Fields.svelte";
   import Since from "./Since.svelte";
 
   let { of }: { of: object } = $props();
 
-  /** What is longer in milliseconds is no duration but a time of the clock. */
+  /** Larger millisecond values are timestamps, not durations. */
   const DURATION_MAX_MS = 1e12;
   const fields = $derived(
     Object.entries(of).filter(([, value]) =>

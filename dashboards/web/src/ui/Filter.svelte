@@ -1,4 +1,4 @@
-<!-- The filter of a page, kept in its address; `/` goes there. -->
+<!-- The filter of a page, kept in the URL; the key `/` focuses it. -->
 <script lang="ts">
   import { place } from "../state/place.svelte";
 

@@ -1,12 +1,12 @@
-<!-- What is wrong: each with since when, and what to do about it. -->
+<!-- The findings, each with its age and remedy. -->
 <script lang="ts">
   import type { ClusterFinding } from "../lib/protocol";
-  import { clock } from "../lib/words";
+  import { clock } from "../lib/format";
   import { href } from "../state/place.svelte";
 
   let { findings }: { findings: readonly ClusterFinding[] } = $props();
 
-  /** The page of what it is about, if it is one thing with a page. */
+  /** The page of the finding's subject, if it has one. */
   function place({ domain, name }: ClusterFinding): string {
     if (domain === "topics" && !/[*>]/.test(name)) return href("topics", [name]);
     return domain === "locks" ? href("locks", [], new URLSearchParams({ filter: name })) : "";

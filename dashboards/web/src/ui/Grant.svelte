@@ -1,10 +1,10 @@
-<!-- One lock, semaphore or election: who has it, and who would be next. -->
+<!-- One lock, semaphore or election: its holder and its queue. -->
 <script lang="ts" generics="Info, H extends Holder">
   import type { Snippet } from "svelte";
 
   import type { Grant, Holder, Kind, Waiter } from "../lib/grants";
   import { records } from "../lib/systemkey";
-  import { count, process } from "../lib/words";
+  import { count, process } from "../lib/format";
   import { cluster } from "../state/cluster.svelte";
   import { href, place } from "../state/place.svelte";
   import { resource } from "../state/resource.svelte";
@@ -20,9 +20,9 @@
   interface Props {
     kind: Kind<Info, H>;
     grant: Grant<H>;
-    /** What else the holder says. */
+    /** Further details of the holder. */
     details: Snippet<[H]>;
-    /** What happens if it is taken from its holder, given who would be next, and who else has it. */
+    /** Explains the effect of revoking the grant, given the next waiter and the number of other holders. */
     loss: Snippet<[H, Waiter | undefined, number]>;
     hasHistory?: boolean;
   }
@@ -30,10 +30,10 @@
   let { kind, grant, details, loss, hasHistory = true }: Props = $props();
 
   const HOLDERS_SHOWN = 20;
-  /** From whom it is to be taken, as it was when somebody asked for that: only that holder loses it. */
+  /** The holder when the dialog was opened; only that holder is revoked. */
   let losing = $state.raw<H | null>(null);
   let reason = $state("");
-  // The list tells how many wait; who they are is asked for here.
+  // The list has only the number of waiters; the queue is fetched here.
   const hasMore = $derived(grant.waiting > 0 || !!grant.shared?.taken);
   const detail = resource({
     key: () => [grant.name, grant.waiting, grant.holder?.token, grant.shared?.taken],
@@ -48,7 +48,7 @@
       ),
   });
   const queue = $derived(detail.value?.queue ?? []);
-  // What holders wait for themselves is told with the queue only.
+  // What the holders themselves wait for is returned only with the queue.
   const seen = $derived(detail.value?.holder);
   const holders = $derived(
     grant.holder

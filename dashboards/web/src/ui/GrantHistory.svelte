@@ -1,7 +1,7 @@
-<!-- Who held something, for how long and how that ended, the newest first; read when it is opened. -->
+<!-- Past holders, for how long each held it and how that ended, newest first; loaded when opened. -->
 <script lang="ts">
   import type { GrantDomain, PastGrant } from "../lib/protocol";
-  import { count, day, moment, process, span } from "../lib/words";
+  import { count, day, moment, process, span } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
   import { ticking } from "../state/ticking.svelte";
@@ -18,7 +18,7 @@
   let limit = $state(STEP);
   const history = read("cluster.grants", () => ({ domain, name, limit }), { everyMs: 5_000 });
 
-  /** What was taken from somebody stands out. */
+  /** Highlight the grants that their holders lost. */
   function mood({ ending }: PastGrant): string {
     if (ending === "forced" || ending === "expired") return "bad";
     return ending === "replaced" || ending === "closed" ? "warn" : "dim";

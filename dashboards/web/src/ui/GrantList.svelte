@@ -1,4 +1,4 @@
-<!-- All locks, semaphores or elections that somebody holds, the longest queue first. -->
+<!-- All locks, semaphores or elections that are held, the longest queue first. -->
 <script lang="ts" generics="Info, H extends Holder">
   import type { ComponentProps } from "svelte";
 

@@ -1,4 +1,4 @@
-<!-- One lock, semaphore or election, also one that nobody holds: who has it, and who had it before. -->
+<!-- One lock, semaphore or election, held or not: its current and past holders. -->
 <script lang="ts" generics="Info, H extends Holder">
   import type { ComponentProps } from "svelte";
 

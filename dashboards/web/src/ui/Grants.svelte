@@ -1,4 +1,4 @@
-<!-- The page of locks, semaphores or elections: all that somebody holds, or the one in the address. -->
+<!-- The page of locks, semaphores or elections: all that are held, or the one named in the URL. -->
 <script lang="ts" generics="Info, H extends Holder">
   import type { ComponentProps } from "svelte";
 

@@ -1,7 +1,7 @@
-<!-- Asks a holder to leave, for the first of those who wait. -->
+<!-- Asks a holder to hand over to the first waiter. -->
 <script lang="ts" generics="H extends Holder">
   import type { Holder, Waiter } from "../lib/grants";
-  import { process } from "../lib/words";
+  import { process } from "../lib/format";
   import { cluster } from "../state/cluster.svelte";
   import { place } from "../state/place.svelte";
   import Confirm from "./Confirm.svelte";
@@ -11,14 +11,14 @@
     domain: "locks" | "elections";
     name: string;
     holder: H;
-    /** Who would follow. */
+    /** The successor. */
     next: Waiter;
   }
 
   let { domain, name, holder, next }: Props = $props();
 
   const WITHIN_MS = 30_000;
-  /** Who is to be asked, as it was when somebody wanted that: only that holder is. */
+  /** The holder when the dialog was opened; only that holder is asked. */
   let leaving = $state.raw<H | null>(null);
   let reason = $state("");
 

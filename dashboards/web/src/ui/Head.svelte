@@ -1,4 +1,4 @@
-<!-- The head of a page: its title, one line that sums it up, and what can be done there. -->
+<!-- A page's header: title, one-line summary and actions. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
 

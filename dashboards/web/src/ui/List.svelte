@@ -1,4 +1,4 @@
-<!-- Rows of what a resource has brought, or a word for nothing. -->
+<!-- The rows of a resource, or a message if there are none. -->
 <script lang="ts" generics="A, T">
   import type { ComponentProps } from "svelte";
 
@@ -9,10 +9,10 @@
 
   type Props = ComponentProps<typeof Rows<T>> & {
     of: Resource<A>;
-    /** How many there are, also those that do not fit the filter. */
+    /** The number of items before filtering. */
     total: number;
     noun: string;
-    /** What to say if there is none, and the command that makes one. */
+    /** The text for an empty list, and the command that creates an item. */
     none: string;
     command?: string;
   };

@@ -1,4 +1,4 @@
-<!-- What a resource has brought, or how far it has come: waiting, refused, or old. -->
+<!-- A resource's data, or its state: loading, failed or stale. -->
 <script lang="ts" generics="T">
   import type { Snippet } from "svelte";
 
@@ -25,7 +25,7 @@
         {refusal ? `${refusal.code} · ` : ""}member {cluster.hello?.member_name ?? "unknown"}
       </span>
     </p>
-    <button type="button" class="small" onclick={() => of.again()}>Try again</button>
+    <button type="button" class="small" onclick={() => of.reload()}>Try again</button>
   </div>
 {/if}
 {#if of.value !== undefined}

@@ -1,4 +1,4 @@
-<!-- The card of one thing with a name, and behind a click who held or changed it. -->
+<!-- The card of a named item, with its past holders or changes in a collapsed section. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
 
@@ -15,9 +15,9 @@
     /** Beside the name. */
     facts?: Snippet;
     actions?: Snippet;
-    /** What its changes are called. */
+    /** The label for its changes. */
     changes?: string;
-    /** Whether they are behind a click; a page of its own has them beside the card. */
+    /** Whether to include the history; an item's own page shows it beside the card instead. */
     hasHistory?: boolean;
     children: Snippet;
   }

@@ -1,19 +1,19 @@
-<!-- Somebody, and those who stand in line behind: in the order in which it will be their turn. -->
+<!-- A holder, followed by its waiters in queue order. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
 
   import type { Waiter } from "../lib/grants";
-  import { count, process } from "../lib/words";
+  import { count, process } from "../lib/format";
   import Since from "./Since.svelte";
 
   interface Props {
     label: string;
     queue: Waiter[];
-    /** How many there are, also if they are not known one by one. */
+    /** The number of waiters, even if they are not listed. */
     waiting: number;
     verb: string;
     nobody: string;
-    /** Who stands before them. */
+    /** The holder. */
     children: Snippet;
   }
 
@@ -56,7 +56,7 @@
     container-type: inline-size;
   }
 
-  /* All of them are seen: the line goes on in the next row. */
+  /* Show all waiters: the queue wraps to the next row. */
   ol {
     display: grid;
     grid-template-columns: repeat(auto-fill, minmax(min(250px, 100%), 1fr));
@@ -112,7 +112,7 @@
     overflow-wrap: anywhere;
   }
 
-  /* There is room for the next beside the first. */
+  /* Wide enough for the next waiter beside the holder. */
   @container (min-width: 798px) {
     .first + .waiter::before {
       content: "←";

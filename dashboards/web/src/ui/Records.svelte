@@ -1,7 +1,7 @@
-<!-- The page of a domain that has none of its own: all that its `list` operation answers. -->
+<!-- The default page of a domain: the result of its `list` operation. -->
 <script lang="ts">
   import type { Calls } from "../lib/protocol";
-  import { plural } from "../lib/words";
+  import { plural } from "../lib/format";
   import { panelOf } from "../state/panels";
   import { read } from "../state/resource.svelte";
   import Cards from "./Cards.svelte";

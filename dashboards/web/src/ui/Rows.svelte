@@ -1,8 +1,8 @@
-<!-- A long list of rows of one height, of which only those in sight are in the document. -->
+<!-- A virtualized list: rows have one height, and only the visible ones are in the document. -->
 <script lang="ts" generics="T">
   import type { Snippet } from "svelte";
 
-  import { plural } from "../lib/words";
+  import { plural } from "../lib/format";
 
   interface Props {
     items: readonly T[];
@@ -14,9 +14,9 @@
     /** The widths of the columns, and those on a small screen, which leaves out what is `wide`. */
     columns: string;
     narrow?: string;
-    /** Whether a medium screen is too small already. */
+    /** Whether a medium screen already counts as small. */
     isBroad?: boolean;
-    /** Where a row leads. */
+    /** The link target of a row. */
     href?: (item: T) => string;
     head?: Snippet;
     row: Snippet<[T]>;
@@ -43,13 +43,13 @@
   const first = $derived(Math.max(0, Math.floor(top / rowHeight) - AROUND));
   const last = $derived(Math.min(items.length, Math.ceil((top + height) / rowHeight) + AROUND));
   const shown = $derived(items.slice(first, Math.max(last, first)));
-  /** How many are further down, out of sight. */
+  /** The number of rows below the viewport. */
   const below = $derived(height ? items.length - Math.round((top + height) / rowHeight) : 0);
 </script>
 
 <div class:broad={isBroad} style:--columns={columns} style:--narrow={narrow}>
   {#if head}<div class="line head small dim" aria-hidden="true">{@render head()}</div>{/if}
-  <!-- svelte-ignore a11y_no_noninteractive_tabindex -- what scrolls is reached with the keyboard -->
+  <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
   <div
     class="rows"
     role="list"
@@ -136,7 +136,7 @@
       display: none;
     }
 
-    /* Names are whole, in two lines if need be. */
+    /* Names are shown in full, on two lines if necessary. */
     .line :global(strong.name.cut) {
       display: -webkit-box;
       line-height: 16px;

@@ -1,6 +1,6 @@
-<!-- How long ago a moment of the cluster's clock was. -->
+<!-- The age of a timestamp of the cluster's clock. -->
 <script lang="ts">
-  import { moment, span } from "../lib/words";
+  import { moment, span } from "../lib/format";
   import { ticking } from "../state/ticking.svelte";
 
   let { ms }: { ms: number } = $props();

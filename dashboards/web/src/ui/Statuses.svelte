@@ -1,6 +1,6 @@
-<!-- How many instances are in which status: a sign each while they are few, then figures. -->
+<!-- Instances by status: one symbol each if there are few, otherwise counts. -->
 <script lang="ts">
-  import { count } from "../lib/words";
+  import { count } from "../lib/format";
   import { SIGNS, STATUSES } from "./statuses";
 
   let { statuses, total }: { statuses: Record<string, number>; total: number } = $props();

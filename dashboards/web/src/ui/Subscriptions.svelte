@@ -1,6 +1,6 @@
-<!-- Who reads, and how far behind; each member knows those that it serves. -->
+<!-- Subscribers and their lag; each member knows only its own. -->
 <script lang="ts">
-  import { count } from "../lib/words";
+  import { count } from "../lib/format";
   import { cluster } from "../state/cluster.svelte";
   import { href } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";

@@ -1,7 +1,7 @@
-<!-- How long a session lives on unless it is renewed; asked for now and then. -->
+<!-- A session's remaining TTL, polled. -->
 <script lang="ts">
   import type { Id } from "../lib/protocol";
-  import { span } from "../lib/words";
+  import { span } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
 

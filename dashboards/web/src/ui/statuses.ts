@@ -1,4 +1,4 @@
-/** The statuses of an instance, the worst first, and their signs: colour never tells alone. */
+/** The statuses of an instance, the worst first, and their symbols: colour is never the only cue. */
 
 import type { ServiceSummary } from "../lib/protocol";
 
@@ -12,7 +12,7 @@ export const SIGNS: Record<string, string> = {
   passing: "●",
 };
 
-/** How much a service needs a look: its critical instances, then those with a warning. */
+/** How urgently a service needs attention: critical instances count first, then warnings. */
 export function trouble({ statuses }: ServiceSummary): number {
   return (statuses["critical"] ?? 0) * 1e6 + (statuses["warning"] ?? 0);
 }

@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { ApiKeyInfo } from "../../lib/protocol";
-  import { moment } from "../../lib/words";
+  import { moment } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
@@ -12,7 +12,7 @@
   import Loaded from "../../ui/Loaded.svelte";
   import NewApiKey from "./NewApiKey.svelte";
 
-  /** Of one user, or of all. */
+  /** Show the keys of one user; empty for all users. */
   let { user = "" }: { user?: string } = $props();
 
   const answer = read("api_keys.list", () => ({ user }), { everyMs: 3_000 });
@@ -65,7 +65,7 @@
     {/snippet}
   </Loaded>
 </Card>
-{#if isMaking}<NewApiKey {user} close={() => ((isMaking = false), answer.again())} />{/if}
+{#if isMaking}<NewApiKey {user} close={() => ((isMaking = false), answer.reload())} />{/if}
 {#if revoked}
   <Confirm
     title="Revoke this API key?"
@@ -73,7 +73,7 @@
     name={revoked.key}
     act={async () => {
       await cluster.client.call("api_keys.revoke", { key: revoked!.key });
-      answer.again();
+      answer.reload();
     }}
     close={() => (revoked = null)}
   >

@@ -23,7 +23,7 @@
   async function add(): Promise<void> {
     if (isUser) await cluster.client.call("users.add", { user: name, password, no_password: !password });
     else await cluster.client.call("roles.add", { role: name });
-    answer.again();
+    answer.reload();
     place.go("access", [kind, name]);
   }
 </script>

@@ -31,7 +31,7 @@
       {/if}
     {/snippet}
     {#snippet actions()}
-      {#if status.value}<Switch isOn={status.value.enabled} done={() => status.again()} />{/if}
+      {#if status.value}<Switch isOn={status.value.enabled} done={() => status.reload()} />{/if}
     {/snippet}
   </Head>
   <div class="columns">

@@ -23,7 +23,7 @@
 
   async function revoke(right: { key?: KeyPermission; domain?: DomainPermission }): Promise<void> {
     await attempt.run(() => cluster.client.call("roles.revoke", { role: name, ...right }));
-    role.again();
+    role.reload();
   }
 </script>
 
@@ -73,7 +73,7 @@
   </Loaded>
 </Card>
 {#if dialog === "grant"}
-  <Grant role={name} close={() => ((dialog = ""), role.again())} />
+  <Grant role={name} close={() => ((dialog = ""), role.reload())} />
 {:else if dialog === "delete"}
   <Confirm
     title="Delete the role {name}?"

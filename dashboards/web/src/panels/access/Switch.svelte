@@ -19,7 +19,7 @@
       await session.login("root", password);
     }
     password = "";
-    await session.look();
+    await session.refresh();
     done();
   }
 </script>

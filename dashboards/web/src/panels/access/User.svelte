@@ -27,7 +27,7 @@
 
   async function change(done: Promise<unknown>): Promise<void> {
     await attempt.run(() => done);
-    user.again();
+    user.reload();
   }
 </script>
 

@@ -1,7 +1,7 @@
-<!-- Who changed a document, or what is on trial, the newest first. -->
+<!-- Who changed a document, or its trial version, the newest first. -->
 <script lang="ts">
   import type { Bytes } from "../../lib/protocol";
-  import { count, moment } from "../../lib/words";
+  import { count, moment } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
@@ -17,7 +17,7 @@
     ask: async () => {
       const asked = keys.map((key) => cluster.client.call("cluster.blame", { key, limit: LIMIT }));
       const lines = (await Promise.all(asked)).flatMap((changes) => changes.lines);
-      // What changed both keys is one change.
+      // A revision that changed both keys is shown once.
       const byRevision = new Map(lines.map((line) => [line.revision, line]));
       return [...byRevision.values()].sort((a, b) => b.revision - a.revision).slice(0, LIMIT);
     },

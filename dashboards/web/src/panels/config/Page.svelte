@@ -1,7 +1,7 @@
-<!-- The documents that programs follow, and what some of the instances try out. -->
+<!-- The configuration documents, and their trial versions. -->
 <script lang="ts">
   import { partsOf } from "../../lib/keynames";
-  import { count, plural } from "../../lib/words";
+  import { count, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
@@ -34,11 +34,11 @@
         <h2 class="name">{name}</h2>
         <a href={href("keys", partsOf(keys[0]))}>Its key<span class="visually-hidden">, that of {name}</span></a>
       </div>
-      <!-- svelte-ignore a11y_no_noninteractive_tabindex -- what scrolls is reached with the keyboard -->
+      <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
       <pre class="pre" tabindex="0" aria-label="{name}, for all">{value}</pre>
       {#if trial}
         <p><strong class="warn">On trial</strong> with {triedBy}</p>
-        <!-- svelte-ignore a11y_no_noninteractive_tabindex -- what scrolls is reached with the keyboard -->
+        <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
         <pre class="pre" tabindex="0" aria-label="{name}, on trial">{trial}</pre>
       {/if}
       <p class="small dim">Revision {count(revision)}{reason && `: ${reason}`}</p>

@@ -1,11 +1,11 @@
-/** Documents that programs are configured with, out of the keys that they lie in. */
+/** Configuration documents, assembled from their keys. */
 
 import { encodeText, fromBase64, rangeBelow, shown, textOf, utf8, type KeyRange } from "../../lib/bytes";
 import type { Bytes, KeyValue } from "../../lib/protocol";
 
 const BESIDE = "#change";
 
-/** What lies beside a document. */
+/** The record in the key beside a document. */
 interface Change {
   reason?: string;
   trial?: unknown;
@@ -20,7 +20,7 @@ export interface ConfigDocument {
   revision: number;
   value: string;
   reason: string;
-  /** What some of the instances have instead, and who they are; nothing without a trial. */
+  /** The trial version, and which instances get it; empty without a trial. */
   trial: string;
   triedBy: string;
 }

@@ -1,7 +1,7 @@
-<!-- One consumer group: what its members have, what waits, and how far it has come. -->
+<!-- One consumer group: messages in flight, messages waiting, and its progress. -->
 <script lang="ts">
   import type { ConsumerGroupInfo } from "../../lib/protocol";
-  import { count, plural, span } from "../../lib/words";
+  import { count, plural, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
@@ -15,7 +15,7 @@
 
   let { group }: { group: ConsumerGroupInfo } = $props();
 
-  /** In so many topics the messages are counted: a group with more of them lacks more. */
+  /** The backlog is counted in at most this many topics; with more topics it is a lower bound. */
   const TOPICS_COUNTED = 50;
   const counted = resource({
     key: () => group.name,

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { fromBase64, shown } from "../../lib/bytes";
   import type { ConsumerGroupInfo } from "../../lib/protocol";
-  import { count, plural } from "../../lib/words";
+  import { count, plural } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
@@ -26,11 +26,11 @@
     void attempt.run(async () => {
       const { namespace } = place;
       await cluster.client.call(operation, { namespace, name: group.name, ids });
-      answer.again();
+      answer.reload();
     });
   }
 
-  /** Change all that there are now, a hundred at a time; what dies meanwhile comes behind them. */
+  /** Change all current dead letters, a hundred at a time; newer ones sort after them. */
   async function changeAll(operation: Change): Promise<void> {
     const request = { namespace: place.namespace, name: group.name };
     let left = group.dead;
@@ -38,7 +38,7 @@
       const { count } = await cluster.client.call(operation, request);
       left = count ? left - count : 0;
     }
-    answer.again();
+    answer.reload();
   }
 </script>
 

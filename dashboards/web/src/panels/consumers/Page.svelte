@@ -1,12 +1,12 @@
 <script lang="ts">
   import { records } from "../../lib/systemkey";
-  import { plural } from "../../lib/words";
+  import { plural } from "../../lib/format";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Cards from "../../ui/Cards.svelte";
   import Group from "./Group.svelte";
 
-  // Their records lie among those of topics.
+  // Consumer groups are stored in the topics domain.
   const answer = read("consumers.list", undefined, {
     scopes: () => ["group", "batch"].map((kind) => records(place.namespace, "topics", kind)),
   });

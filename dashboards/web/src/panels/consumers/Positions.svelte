@@ -1,6 +1,6 @@
-<!-- What a group has yet to begin with, topic by topic; read when it is opened. -->
+<!-- A group's backlog by topic; loaded when opened. -->
 <script lang="ts">
-  import { count } from "../../lib/words";
+  import { count } from "../../lib/format";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Loaded from "../../ui/Loaded.svelte";

@@ -8,7 +8,7 @@
 
   let { group, close }: { group: ConsumerGroupInfo; close: () => void } = $props();
 
-  // svelte-ignore state_referenced_locally -- the form begins with what is there
+  // svelte-ignore state_referenced_locally -- the form starts with the current values
   const now = group;
   let seconds = $state(now.ack_within_ms / 1_000);
   let tries = $state(now.tries);
@@ -19,7 +19,7 @@
     return cluster.client.call("consumers.set", {
       ...{ namespace: place.namespace, name: group.name },
       ...{ ack_within_ms: Math.round(seconds * 1_000), tries: Math.round(tries) },
-      // Only who may hold messages may say so again.
+      // Send `hold` only if it changed: setting it needs an extra permission.
       ...(hold === now.hold ? {} : { hold }),
     });
   }

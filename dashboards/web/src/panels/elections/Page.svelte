@@ -2,7 +2,7 @@
   import { fromBase64, shown } from "../../lib/bytes";
   import type { Kind } from "../../lib/grants";
   import type { ElectionInfo, ElectionLeader } from "../../lib/protocol";
-  import { count, plural, process } from "../../lib/words";
+  import { count, plural, process } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";

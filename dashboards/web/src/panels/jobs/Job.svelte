@@ -1,7 +1,7 @@
 <!-- One job: who runs it, and how its last run ended. -->
 <script lang="ts">
   import type { JobInfo, JobRun } from "../../lib/protocol";
-  import { count, millis, process, span } from "../../lib/words";
+  import { count, millis, process, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
@@ -15,7 +15,7 @@
   let { job }: { job: JobInfo } = $props();
 
   const TONES: Record<string, string> = { running: "accent", done: "ok", failed: "bad" };
-  /** The run as it was when somebody asked to forget it: no later one is. */
+  /** The run when the dialog was opened; a later run is not forgotten. */
   let forgotten = $state.raw<JobRun | null>(null);
   const runner = $derived(job.runner);
   const last = $derived(job.last);

@@ -1,4 +1,4 @@
-<!-- What a job has returned; read when it is opened, as lists do not have it. -->
+<!-- What a job has returned; loaded when opened, as lists omit it. -->
 <script lang="ts">
   import { fromBase64, shown } from "../../lib/bytes";
   import { read } from "../../state/resource.svelte";

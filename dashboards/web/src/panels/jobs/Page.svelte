@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { JobInfo } from "../../lib/protocol";
-  import { count, plural } from "../../lib/words";
+  import { count, plural } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
   import Cards from "../../ui/Cards.svelte";
   import Job from "./Job.svelte";
@@ -9,7 +9,7 @@
   const jobs = $derived((answer.value?.jobs ?? []).toSorted((a, b) => activeAt(b) - activeAt(a)));
   const running = $derived(jobs.filter((job) => job.runner).length);
 
-  /** What runs stands first, then what ended last. */
+  /** Sort key: running jobs first, then the most recently finished. */
   function activeAt(job: JobInfo): number {
     return job.runner ? Number.MAX_SAFE_INTEGER : (job.last?.ended_ms ?? 0);
   }

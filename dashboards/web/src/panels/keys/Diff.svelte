@@ -2,7 +2,7 @@
 <script lang="ts">
   import { fromBase64 } from "../../lib/bytes";
   import type { Bytes, KeyValue } from "../../lib/protocol";
-  import { count } from "../../lib/words";
+  import { count } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import { diff } from "./diff";
@@ -39,7 +39,7 @@
       <button type="button" class="small" onclick={close}>Close the comparison</button>
     </p>
     {#if lines}
-      <!-- svelte-ignore a11y_no_noninteractive_tabindex -- what scrolls is reached with the keyboard -->
+      <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
       <div class="pre" data-fact="diff" role="group" aria-label="Difference" tabindex="0">
         {#each lines as line, at (at)}
           <div class={line.sign === "-" ? "old" : line.sign === "+" ? "new" : ""}><span

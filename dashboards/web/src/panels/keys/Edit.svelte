@@ -2,16 +2,16 @@
 <script lang="ts">
   import { fromBase64, hex, textOf, toBase64, utf8 } from "../../lib/bytes";
   import type { Bytes, KeyValue } from "../../lib/protocol";
-  import { count } from "../../lib/words";
+  import { count } from "../../lib/format";
   import Confirm from "../../ui/Confirm.svelte";
   import { write } from "./write";
 
   interface Props {
     key: Bytes;
     name: string;
-    /** What is there now; null for nothing. */
+    /** The current value; null if the key does not exist. */
     now: KeyValue | null;
-    /** A former value to begin with. */
+    /** An earlier value to start from. */
     restored: Bytes | null;
     close: () => void;
   }
@@ -19,7 +19,7 @@
   let { key, name, now, restored, close }: Props = $props();
   const uid = $props.id();
 
-  // What was read when the dialog was opened is what the change is compared with.
+  // The write is conditional on the version that was read when the dialog opened.
   // svelte-ignore state_referenced_locally
   const base = now;
   // svelte-ignore state_referenced_locally

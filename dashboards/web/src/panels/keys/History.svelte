@@ -1,7 +1,7 @@
-<!-- Every change of a key that is kept, deletions too, with who made it and when. -->
+<!-- Every retained change of a key, deletions too, with who made it and when. -->
 <script lang="ts">
   import type { Bytes } from "../../lib/protocol";
-  import { count, moment } from "../../lib/words";
+  import { count, moment } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
@@ -42,7 +42,7 @@
 
 <Loaded of={changes}>
   {#snippet children({ lines, more, compact_revision })}
-    <!-- svelte-ignore a11y_no_noninteractive_tabindex -- what scrolls is reached with the keyboard -->
+    <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
     <ol reversed tabindex="0" aria-label="Changes, the newest first">
       {#each lines as line (line.revision)}
         {@const isGone = line.kind === "delete"}

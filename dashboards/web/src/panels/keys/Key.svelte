@@ -1,8 +1,8 @@
-<!-- One key: its value, what changed, who did it, and editing that overwrites nobody unseen. -->
+<!-- One key: its value, its changes and their authors, and editing with conflict detection. -->
 <script lang="ts">
   import { fromBase64, shown, sizeOf } from "../../lib/bytes";
   import type { Bytes, KeyValue } from "../../lib/protocol";
-  import { count, plural } from "../../lib/words";
+  import { count, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
@@ -33,7 +33,7 @@
   let compared = $state(0);
   const mayWrite = $derived(!place.isPast && session.mayWrite(key));
   let isEditing = $state(false);
-  /** The key as it was when somebody asked to delete it. */
+  /** The key's version when the delete dialog was opened. */
   let deleted = $state.raw<KeyValue | null>(null);
   let restored = $state.raw<Bytes | null>(null);
 
@@ -59,7 +59,7 @@
           {#if compared && compared !== kv.mod_revision}
             <Diff {key} from={compared} to={kv} {view} close={() => (compared = 0)} />
           {:else}
-            <!-- svelte-ignore a11y_no_noninteractive_tabindex -- what scrolls is reached with the keyboard -->
+            <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
             <pre class="pre" data-fact="value" tabindex="0" aria-label="Value">{render(bytes, view)}</pre>
           {/if}
           <p class="facts small dim">

@@ -15,7 +15,7 @@
   let wanted = $state(STEP);
   let open = $state<Record<string, boolean>>({});
 
-  /** A folder is open if somebody has opened it, or if what is chosen lies in it. */
+  /** A folder is open if the user opened it, or if it contains the selected key. */
   function isOpen(folder: Bytes): boolean {
     const within = chosen ? fromBase64(chosen) : null;
     return open[folder] ?? (within !== null && fromBase64(folder).every((byte, at) => within[at] === byte));

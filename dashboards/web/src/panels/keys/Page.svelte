@@ -1,7 +1,7 @@
 <script lang="ts">
   import { encodeText } from "../../lib/bytes";
   import { keyOf } from "../../lib/keynames";
-  import { plural } from "../../lib/words";
+  import { plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";

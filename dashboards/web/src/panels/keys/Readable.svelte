@@ -1,4 +1,4 @@
-<!-- Where somebody may look who may not look everywhere. -->
+<!-- The readable key ranges of a user who may not read all keys. -->
 <script lang="ts">
   import { fromBase64, prefixEnd, shown, textOf, toBase64 } from "../../lib/bytes";
   import { partsOf } from "../../lib/keynames";
@@ -7,7 +7,7 @@
 
   let { rights }: { rights: KeyPermission[] } = $props();
 
-  /** The prefix that a right stands for, if it stands for one that can be written down. */
+  /** The prefix that a permission covers, if it covers a prefix that is valid text. */
   function prefixOf(right: KeyPermission): string | null {
     const begin = fromBase64(right.key);
     return toBase64(prefixEnd(begin)) === right.range_end ? textOf(begin) : null;

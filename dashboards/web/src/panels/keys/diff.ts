@@ -7,7 +7,7 @@ export interface DiffLine {
 
 const CELLS_MAX = 4_000_000;
 
-/** Give all lines in order; null if the texts are too long to compare. */
+/** Return all lines in order; null if the texts are too long to compare. */
 export function diff(before: string, after: string): DiffLine[] | null {
   const old = before.split("\n");
   const now = after.split("\n");

@@ -1,6 +1,6 @@
 /**
- * One level of the tree of keys, cut at slashes. Nothing is ever listed as a whole: behind the first
- * key of a folder the reading leaps to what follows the folder.
+ * One level of the tree of keys, split at slashes. Folders are never listed in full: after a folder's
+ * first key, the scan skips to the end of the folder.
  */
 
 import { fromBase64, prefixEnd, rangeBelow, shown, toBase64 } from "../../lib/bytes";
@@ -12,7 +12,7 @@ const BATCH = 40;
 const READINGS_MAX = 60;
 
 export interface Entry {
-  /** What stands behind the prefix. */
+  /** The part after the prefix. */
   name: string;
   /** The key, or the prefix of all keys in the folder. */
   key: Bytes;
@@ -21,11 +21,11 @@ export interface Entry {
 
 export interface Level {
   entries: Entry[];
-  /** Where to go on; null at the end. */
+  /** The key to continue from; null at the end. */
   next: Bytes | null;
 }
 
-/** Read at least `wanted` entries below a prefix, as far as there are as many. */
+/** Read at least `wanted` entries below a prefix, if there are that many. */
 export async function level(
   prefix: Bytes,
   wanted: number,

@@ -1,4 +1,4 @@
-/** Changes of a key that overwrite nobody unseen. */
+/** Conditional writes, which never overwrite a concurrent change. */
 
 import { Refusal } from "../../lib/client";
 import type { Bytes, Delete, Put } from "../../lib/protocol";
@@ -21,7 +21,7 @@ async function unless(key: Bytes, modRevision: number, change: Put | Delete): Pr
   }
 }
 
-/** Write a key that was last changed at a revision; 0 for one that must not exist. */
+/** Write a key if its mod revision matches; 0 means that it must not exist. */
 export function write(key: Bytes, value: Bytes, modRevision: number): Promise<void> {
   return unless(key, modRevision, {
     tag: "kv.put",
@@ -31,7 +31,7 @@ export function write(key: Bytes, value: Bytes, modRevision: number): Promise<vo
   } as Put);
 }
 
-/** Delete a key that was last changed at a revision. */
+/** Delete a key if its mod revision matches. */
 export function remove(key: Bytes, modRevision: number): Promise<void> {
   return unless(key, modRevision, { tag: "kv.delete", key } as Delete);
 }

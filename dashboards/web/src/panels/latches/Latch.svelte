@@ -1,7 +1,7 @@
-<!-- One latch: how many have arrived, and behind a click who. -->
+<!-- One latch: the number of arrivals, with their names in a collapsed section. -->
 <script lang="ts">
   import type { LatchInfo } from "../../lib/protocol";
-  import { count } from "../../lib/words";
+  import { count } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";

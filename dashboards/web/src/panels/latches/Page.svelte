@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { plural } from "../../lib/words";
+  import { plural } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
   import Cards from "../../ui/Cards.svelte";
   import Latch from "./Latch.svelte";

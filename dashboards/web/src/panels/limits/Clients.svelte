@@ -1,6 +1,6 @@
 <!-- Who has units of a rate limit, and who waits for some, in the order of service. -->
 <script lang="ts">
-  import { plural, process } from "../../lib/words";
+  import { plural, process } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Since from "../../ui/Since.svelte";

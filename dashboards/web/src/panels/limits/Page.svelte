@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { count, plural, span } from "../../lib/words";
+  import { count, plural, span } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
   import Cards from "../../ui/Cards.svelte";
   import Disclosure from "../../ui/Disclosure.svelte";

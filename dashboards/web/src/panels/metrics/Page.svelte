@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { plural } from "../../lib/words";
+  import { plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Card from "../../ui/Card.svelte";

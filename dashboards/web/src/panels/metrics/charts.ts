@@ -1,11 +1,11 @@
-/** What is drawn: figures as they are, or how fast they grow. */
+/** The charts: each shows a metric's value or its rate. */
 
 export interface Line {
   name: string;
   metric: string;
-  /** Whether what is drawn is the growth per second. */
+  /** Whether the chart shows the rate per second. */
   isRate?: boolean;
-  /** What the figure is divided by. */
+  /** The divisor for the values. */
   unit?: number;
 }
 

@@ -1,4 +1,4 @@
-/** What the member's metrics were in the last hour: first what it has kept, then what it tells now. */
+/** The member's metrics over the last hour: its stored history, then live scrapes. */
 
 import { refusalOf } from "../../lib/login";
 import type { ClusterMetricsResult } from "../../lib/protocol";
@@ -17,15 +17,15 @@ export class Scraping {
   drawn = $state.raw<(number[][] | null)[]>([]);
 
   follow(): () => void {
-    void this.#remember().then(() => this.#scrape());
+    void this.#loadHistory().then(() => this.#scrape());
     const timer = setInterval(() => {
       if (!document.hidden) void this.#scrape();
     }, EVERY_MS);
     return () => clearInterval(timer);
   }
 
-  /** Begin with the hour that the member has kept; of the same member as `/metrics`. */
-  async #remember(): Promise<void> {
+  /** Load the stored hour, from the same member that serves `/metrics`. */
+  async #loadHistory(): Promise<void> {
     const answer = await fetch("/v1/cluster/metrics").catch(() => null);
     if (!answer?.ok || this.#times.length) return;
     const { times_ms, thousandths } = (await answer.json()) as ClusterMetricsResult;
@@ -69,7 +69,7 @@ export class Scraping {
       return values.map((value, at) => {
         const before = values[at - 1];
         if (!isRate) return (value ?? NaN) / (unit ?? 1);
-        // A count that has gone down is that of a process that was started anew.
+        // A counter that went down means that the process restarted.
         if (value === undefined || before === undefined || value < before) return NaN;
         return (value - before) / (this.#times[at]! - this.#times[at - 1]!);
       });

@@ -45,7 +45,7 @@
     name={ended.alarm}
     act={async () => {
       await cluster.client.call("alarms.disarm", { member: ended!.member, alarm: ended!.alarm });
-      alarms.again();
+      alarms.reload();
     }}
     close={() => (ended = null)}
   >

@@ -1,6 +1,6 @@
-<!-- How much of the past is kept, and forgetting some of it. -->
+<!-- The size of the retained history, and manual compaction. -->
 <script lang="ts">
-  import { count, plural, size } from "../../lib/words";
+  import { count, plural, size } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";

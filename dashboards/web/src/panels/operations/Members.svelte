@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { MemberInfo } from "../../lib/protocol";
   import { isReached, logSystem } from "../../lib/standing";
-  import { count, inOrder, plural } from "../../lib/words";
+  import { count, inOrder, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
@@ -14,7 +14,7 @@
   type Act = "promote" | "remove" | "lead";
 
   const members = read("cluster.members", undefined, {
-    // Another term or member is a reason to read them again.
+    // Reload when the term or the number of members changes.
     key: () => [cluster.sample?.term, cluster.sample?.members.length],
     everyMs: 3_000,
   });
@@ -26,7 +26,7 @@
   const voters = $derived((members.value?.members ?? []).filter((member) => !member.is_learner).length);
 
   const standings = $derived(cluster.sample?.members ?? []);
-  /** What the newest member reads: the others hold the cluster back. */
+  /** The newest format that any member knows; members below it hold the cluster back. */
   const newest = $derived(Math.max(1, ...standings.map(({ status }) => status?.reads_format ?? 1)));
 
   function named(member: MemberInfo): string {
@@ -51,7 +51,7 @@
 
   async function act(): Promise<void> {
     await ACTS[chosen!.act].call(chosen!.member.member);
-    members.again();
+    members.reload();
   }
 </script>
 
@@ -123,7 +123,7 @@
     {/snippet}
   </Loaded>
 </Card>
-{#if isAdding}<Add {voters} close={() => ((isAdding = false), members.again())} />{/if}
+{#if isAdding}<Add {voters} close={() => ((isAdding = false), members.reload())} />{/if}
 {#if chosen}
   <Confirm
     title="{ACTS[chosen.act].verb}: {named(chosen.member)}?"

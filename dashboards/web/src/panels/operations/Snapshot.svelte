@@ -1,12 +1,12 @@
 <script lang="ts">
-  import { plural, size, span } from "../../lib/words";
+  import { plural, size, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
 
   const may = $derived(!session.isOn || session.isRoot);
   const members = $derived(cluster.sample?.members ?? []);
-  /** What the leader tells of the backups that the cluster makes by itself. */
+  /** The leader's report on scheduled backups. */
   const scheduled = $derived(
     members.find(({ member }) => member.member === cluster.sample?.leader)?.status?.backup,
   );

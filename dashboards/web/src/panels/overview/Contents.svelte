@@ -1,8 +1,8 @@
-<!-- How much of everything there is, each a link to its page. -->
+<!-- The number of items of each kind, linked to its page. -->
 <script lang="ts">
   import { UNBOUNDED, type KeyRange } from "../../lib/bytes";
   import { records } from "../../lib/systemkey";
-  import { count, size } from "../../lib/words";
+  import { count, size } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { panels } from "../../state/panels";
   import { href, place } from "../../state/place.svelte";
@@ -17,7 +17,7 @@
           .call("kv.range", { ...range, revision, count_only: true, serializable: true })
           .then((answer) => answer.count);
       const [keys, ...numbers] = await Promise.all([
-        revision ? ask({ key: UNBOUNDED, range_end: UNBOUNDED }) : 0, // the present number is told with every sample
+        revision ? ask({ key: UNBOUNDED, range_end: UNBOUNDED }) : 0, // the current count comes with every sample
         ...counted.map(({ name, domain, kind }) => ask(records(place.namespace, domain ?? name, kind))),
       ]);
       return { keys, numbers };

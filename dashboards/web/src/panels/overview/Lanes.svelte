@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { ClusterSample } from "../../lib/protocol";
   import { isReached, logSystem } from "../../lib/standing";
-  import { count, millis, size, span } from "../../lib/words";
+  import { count, millis, size, span } from "../../lib/format";
   import { LAG_ENTRIES, lagOf, lastIndex } from "./verdict";
 
   let { sample }: { sample: ClusterSample } = $props();

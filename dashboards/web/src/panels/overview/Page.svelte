@@ -1,6 +1,6 @@
 <script lang="ts">
   import { logSystem } from "../../lib/standing";
-  import { clock, count, plural, span } from "../../lib/words";
+  import { clock, count, plural, span } from "../../lib/format";
   import { cluster, type Point } from "../../state/cluster.svelte";
   import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";

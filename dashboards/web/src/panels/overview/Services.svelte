@@ -1,4 +1,4 @@
-<!-- The services that need a look first, then the largest. -->
+<!-- The services that need attention first, then the largest. -->
 <script lang="ts">
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";

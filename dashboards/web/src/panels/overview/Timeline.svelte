@@ -1,7 +1,7 @@
 <!-- What happened in the last hour, in words, as the member has seen it. -->
 <script lang="ts">
   import type { ClusterEvent } from "../../lib/protocol";
-  import { clock, count } from "../../lib/words";
+  import { clock, count } from "../../lib/format";
   import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";
   import Empty from "../../ui/Empty.svelte";
@@ -18,7 +18,7 @@
 </script>
 
 {#if health.events.length}
-  <!-- svelte-ignore a11y_no_noninteractive_tabindex -- what scrolls is reached with the keyboard -->
+  <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
   <ol class="divided" reversed tabindex="0" aria-label="What happened, the newest first">
     {#each health.events as event (event.id)}
       {@const { sign, tone } = signOf(event)}

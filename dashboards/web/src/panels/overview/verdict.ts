@@ -1,8 +1,8 @@
-/** How the cluster is, in one sentence. */
+/** The cluster's health in one sentence. */
 
 import type { ClusterSample, MemberStanding } from "../../lib/protocol";
 import { isReached, logSystem } from "../../lib/standing";
-import { plural } from "../../lib/words";
+import { plural } from "../../lib/format";
 
 /** Entries that a member may be behind without being called slow. */
 export const LAG_ENTRIES = 100;

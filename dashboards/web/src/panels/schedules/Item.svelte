@@ -1,6 +1,6 @@
-<!-- One schedule: its plan, who stands ready, what came of the last planned times. -->
+<!-- One schedule: its plan, its workers, and the outcomes of its last runs. -->
 <script lang="ts">
-  import { count, process, span } from "../../lib/words";
+  import { count, process, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
@@ -47,7 +47,7 @@
         "It goes with its history, and a run that goes on is cancelled. The next program that starts with its function defines it anew.",
     },
   };
-  /** What somebody has asked to do with it. */
+  /** The action that the user has chosen. */
   let change = $state<Change | null>(null);
 </script>
 

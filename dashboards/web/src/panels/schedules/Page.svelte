@@ -1,6 +1,6 @@
 <!-- All schedules of the namespace, each with its last run. -->
 <script lang="ts">
-  import { count, plural } from "../../lib/words";
+  import { count, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";

@@ -1,5 +1,5 @@
 import type { ScheduledRunInfo, ScheduleInfo } from "../../lib/protocol";
-import { span } from "../../lib/words";
+import { span } from "../../lib/format";
 
 /** When a schedule runs next, in words. */
 export function next(schedule: ScheduleInfo, now: number): string {

@@ -1,7 +1,7 @@
 <!-- One service: its instances, the ones in trouble first. -->
 <script lang="ts">
   import type { Instance } from "../../lib/protocol";
-  import { count, moment, plural } from "../../lib/words";
+  import { count, moment, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
@@ -36,7 +36,7 @@
     for (const { status } of all) counts[status] = (counts[status] ?? 0) + 1;
     return counts;
   });
-  /** What is wrong, in whole sentences: each reason once, that of the most instances first. */
+  /** The reasons for unhealthy statuses, as sentences: each once, the most frequent first. */
   const reasons = $derived.by(() => {
     const found = new Map<string, { status: string; reason: string; instances: string[] }>();
     for (const { status, status_reason: reason, instance } of all) {
@@ -56,7 +56,7 @@
     return !isEmpty && !["namespace", "service", "instance"].includes(field);
   }
 
-  /** The worst status first, and before it one that this page does not know. */
+  /** Sort key: unknown statuses first, then from worst to best. */
   function rank({ status }: Instance): number {
     return Math.max(0, STATUSES.findIndex((name) => name === status));
   }

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { count, plural } from "../../lib/words";
+  import { count, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";

@@ -1,4 +1,4 @@
-<!-- Only instances of one status, kept in the address. -->
+<!-- Filters instances by status; kept in the URL. -->
 <script lang="ts">
   import { place } from "../../state/place.svelte";
   import { SIGNS, STATUSES } from "../../ui/statuses";

@@ -1,4 +1,4 @@
-/** The instances of one service: a stream of changes in the present, one reading of the past. */
+/** The instances of one service: a stream of changes in the present, a single read in the past. */
 
 import { untrack } from "svelte";
 
@@ -9,7 +9,7 @@ import { place } from "../../state/place.svelte";
 import { Resource } from "../../state/resource.svelte";
 
 const AGAIN_MS = 1_000;
-/** Changes that come within this are shown together. */
+/** Changes within this interval are rendered together. */
 const FRAME_MS = 100;
 
 export function instancesOf(service: string): Resource<Instance[]> {
@@ -31,7 +31,7 @@ function read(
 ): () => void {
   let isOver = false;
   instances.value = undefined;
-  instances.again = () => {
+  instances.reload = () => {
     instances.error = null;
     cluster.client
       .call("services.discover", { namespace, service, revision, statuses: ["*"] })
@@ -44,7 +44,7 @@ function read(
         if (!isOver) instances.error = error;
       });
   };
-  instances.again();
+  instances.reload();
   return () => (isOver = true);
 }
 
@@ -83,7 +83,7 @@ function follow(instances: Resource<Instance[]>, namespace: string, service: str
     );
   }
 
-  instances.again = begin;
+  instances.reload = begin;
   begin();
   return () => {
     isOver = true;

@@ -1,10 +1,10 @@
-<!-- One session, or a lease that has no client: who stands behind it and what hangs on it. -->
+<!-- One session, or a lease that has no client: its owner, and everything attached to it. -->
 <script lang="ts">
   import { fromBase64, shown } from "../../lib/bytes";
   import { Refusal } from "../../lib/client";
   import { partsOf } from "../../lib/keynames";
   import type { LeaseInfo, SessionInfo } from "../../lib/protocol";
-  import { count, process, span } from "../../lib/words";
+  import { count, process, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { panelOf } from "../../state/panels";
   import { href, place } from "../../state/place.svelte";
@@ -44,7 +44,7 @@
   let isEnding = $state(false);
   const info = $derived(answer.value?.session);
   const lease = $derived(answer.value?.lease);
-  /** What hangs on it, and where that is shown. */
+  /** What is attached to it, with links. */
   const links = $derived(
     info?.holds.map((name) => ({ name, path: pathOf(name) })) ??
       (lease?.keys ?? []).map((key) => ({ name: shown(fromBase64(key)), path: href("keys", partsOf(key)) })),

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { span } from "../../lib/words";
+  import { span } from "../../lib/format";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import List from "../../ui/List.svelte";

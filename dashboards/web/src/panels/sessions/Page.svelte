@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { SessionInfo } from "../../lib/protocol";
-  import { plural, process, span } from "../../lib/words";
+  import { plural, process, span } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
@@ -13,7 +13,7 @@
   const HOLDS_SHOWN = 4;
   const answer = read("sessions.list", undefined, { everyMs: 2_000 });
   const sessions = $derived(answer.value?.sessions ?? []);
-  // Those that will end first, unless they are renewed, stand first.
+  // Sessions closest to expiry come first.
   const shown = $derived(sessions.filter(fits).toSorted((a, b) => a.remaining_ms - b.remaining_ms));
 
   function fits({ session, application, host, actor, pid, holds }: SessionInfo): boolean {

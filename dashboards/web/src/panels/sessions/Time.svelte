@@ -1,6 +1,6 @@
 <!-- What is left of a TTL, as a bar. -->
 <script lang="ts">
-  import { span } from "../../lib/words";
+  import { span } from "../../lib/format";
 
   let { leftMs, ttlMs }: { leftMs: number; ttlMs: number } = $props();
 

@@ -1,7 +1,7 @@
-<!-- One topic: what is kept, its messages as they come, who reads them. -->
+<!-- One topic: its retention, its live messages and its subscribers. -->
 <script lang="ts">
   import { records } from "../../lib/systemkey";
-  import { count, plural, size } from "../../lib/words";
+  import { count, plural, size } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
@@ -26,7 +26,7 @@
     scopes: () => [records(place.namespace, "topics", "topic", name)],
     everyMs: 1_000,
   });
-  /** Whether somebody looks at one message: then it stands first. */
+  /** Whether the URL selects a message, which is then shown first. */
   const isAtMessage = $derived(place.filters.has("from"));
   const measured = new Rates();
   const rate = $derived(topic.value && !place.isPast && measured.add([topic.value], Date.now()).get(name));

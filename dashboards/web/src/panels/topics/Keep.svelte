@@ -1,4 +1,4 @@
-<!-- Creates a topic, or changes how much one keeps. -->
+<!-- Creates a topic, or changes its retention. -->
 <script lang="ts">
   import type { TopicInfo } from "../../lib/protocol";
   import { cluster } from "../../state/cluster.svelte";
@@ -10,7 +10,7 @@
 
   const HOUR_MS = 3_600_000;
   const MIB = 1_048_576;
-  // svelte-ignore state_referenced_locally -- the form begins with what is there
+  // svelte-ignore state_referenced_locally -- the form starts with the current values
   const now = topic?.retention ?? { max_age_ms: 24 * HOUR_MS, max_messages: 100_000, max_bytes: 256 * MIB };
   let name = $state("");
   let hours = $state(now.max_age_ms / HOUR_MS);

@@ -1,16 +1,16 @@
 <script lang="ts">
   import { fromBase64, shown, sizeOf } from "../../lib/bytes";
   import type { TopicMessage } from "../../lib/protocol";
-  import { clock, count, size } from "../../lib/words";
+  import { clock, count, size } from "../../lib/format";
 
   let { message }: { message: TopicMessage } = $props();
 
-  /** Characters of base64 that are looked at; a multiple of four. */
+  /** Characters of base64 that are decoded; a multiple of four. */
   const SHOWN_MAX = 1_200;
   const length = $derived(sizeOf(message.payload));
   const text = $derived(shown(whole(fromBase64(message.payload.slice(0, SHOWN_MAX)))));
 
-  /** Without the beginning of a character at the end that was cut through. */
+  /** Drop an incomplete UTF-8 character at the end. */
   function whole(bytes: Uint8Array): Uint8Array {
     let end = bytes.length;
     while (end > bytes.length - 4 && end > 0 && (bytes[end - 1]! & 0xc0) === 0x80) end--;

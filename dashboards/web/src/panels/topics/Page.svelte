@@ -1,6 +1,6 @@
 <script lang="ts">
   import { records } from "../../lib/systemkey";
-  import { count, plural, size } from "../../lib/words";
+  import { count, plural, size } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
@@ -13,7 +13,7 @@
   import { keeps, perSecond, Rates } from "./topics";
 
   let isCreating = $state(false);
-  // Messages are no reason to read the list at once: their numbers are read now and then.
+  // New messages do not trigger a reload; their counts are polled.
   const answer = read("topics.list", undefined, {
     scopes: () => [records(place.namespace, "topics", "topic")],
     everyMs: 1_000,

@@ -1,11 +1,11 @@
-<!-- The messages that are still to be published, with a way to take them back; nothing if there is none. -->
+<!-- The messages that are still to be published, which can be cancelled here; hidden if there are none. -->
 <script lang="ts">
   import { MediaQuery } from "svelte/reactivity";
 
   import { fromBase64, shown, sizeOf } from "../../lib/bytes";
   import type { PlannedMessage } from "../../lib/protocol";
   import { records } from "../../lib/systemkey";
-  import { moment, plural, size, span } from "../../lib/words";
+  import { moment, plural, size, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
@@ -20,7 +20,7 @@
   const PAGE = 500;
   const isNarrow = new MediaQuery("max-width: 640px");
 
-  /** Where the pages begin that led here; the last one is shown. */
+  /** The page tokens visited so far; the last one is shown. */
   let pages = $state([""]);
   let hasTurned = $state(false);
   let cancelled = $state<PlannedMessage | null>(null);
@@ -40,7 +40,7 @@
   // While another page is read, the card and its buttons stay.
   const isTurning = $derived(hasTurned && answer.value === undefined);
   const isPaged = $derived(pages.length > 1 || next !== "" || isTurning);
-  // Pages are in the order of ids; only what is there as a whole can be in the order of time.
+  // Pages are ordered by id; sorting by time needs the complete list.
   const messages = $derived.by(() => {
     const listed = answer.value?.messages ?? [];
     return isPaged ? listed : listed.toSorted((a, b) => a.at_ms - b.at_ms);
@@ -117,7 +117,7 @@
     name={id}
     act={async () => {
       await cluster.client.call("topics.cancel", { namespace: place.namespace, topic, id });
-      answer.again();
+      answer.reload();
     }}
     close={() => (cancelled = null)}
   >

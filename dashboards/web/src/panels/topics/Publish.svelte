@@ -1,6 +1,6 @@
 <script lang="ts">
   import { encodeText } from "../../lib/bytes";
-  import { count, moment } from "../../lib/words";
+  import { count, moment } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { untrack } from "svelte";
 
-  import { count } from "../../lib/words";
+  import { count } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Card from "../../ui/Card.svelte";
@@ -37,7 +37,7 @@
       const topic = await cluster.client.call("topics.get", { namespace: place.namespace, topic: name });
       newest = topic.last_sequence;
     } catch {
-      // There is no such topic yet, or no answer: the stream tells what is wrong.
+      // There is no such topic yet, or no answer: the stream reports the error.
     }
   }
 </script>
@@ -61,7 +61,7 @@
   {/snippet}
   {#if tail.error}<p class="bad" role="alert">{tail.error}</p>{/if}
   {#if tail.messages.length}
-    <!-- svelte-ignore a11y_no_noninteractive_tabindex -- what scrolls is reached with the keyboard -->
+    <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
     <ol class="divided" tabindex="0" aria-label="Messages, the newest first" data-fact="tail">
       {#each tail.messages as message (message.sequence)}<Message {message} />{/each}
     </ol>

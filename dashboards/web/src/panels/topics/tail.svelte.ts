@@ -4,13 +4,13 @@ import { Refusal, type Stream } from "../../lib/client";
 import type { TopicMessage } from "../../lib/protocol";
 import { cluster } from "../../state/cluster.svelte";
 
-/** Messages that the member may send ahead: with the pace they bound what is taken in. */
+/** The stream's credit; together with the pace it bounds the intake. */
 const AHEAD = 100;
 const PACE_MS = 200;
-/** Messages behind from which on the tail goes on at the end. */
+/** A tail that is this many messages behind skips to the end. */
 const SKIP = 2_000;
 const AGAIN_MS = 1_000;
-/** Messages from before that a tail begins with. */
+/** The number of earlier messages that a tail starts with. */
 const EARLIER = 20;
 
 export class TopicTail {
@@ -30,7 +30,7 @@ export class TopicTail {
     private readonly topic: string,
   ) {}
 
-  /** Follow until told to stop; `last` tells the topic's newest sequence. */
+  /** Follow until the returned function is called; `last` returns the topic's newest sequence. */
   follow(last: () => number): () => void {
     let stream: Stream | undefined;
     let again = 0;
@@ -70,7 +70,7 @@ export class TopicTail {
         this.#owed = 0;
       }
     };
-    // The newest that are kept come first, so that there is something to see.
+    // Start with the newest stored messages, so that there is something to see.
     this.#sequence ||= Math.max(0, last() - EARLIER);
     begin(last() ? "sequence" : "latest");
     const timer = window.setInterval(pace, PACE_MS);

@@ -1,7 +1,7 @@
-/** What topics keep, in words. */
+/** Formatting of topics' retention. */
 
 import type { Retention, TopicInfo } from "../../lib/protocol";
-import { count, plural, size, span } from "../../lib/words";
+import { count, plural, size, span } from "../../lib/format";
 
 export function keeps({ max_age_ms, max_messages, max_bytes }: Retention): string {
   const limits = [
@@ -12,11 +12,11 @@ export function keeps({ max_age_ms, max_messages, max_bytes }: Retention): strin
   return limits.filter(Boolean).join(", ") || "everything";
 }
 
-/** How many messages come in a second, from one reading of the numbers to a later one. */
+/** Messages per second, computed from successive counts. */
 export class Rates {
   #before = new Map<string, { sequence: number; at: number; rate: number }>();
 
-  /** Take in a reading, made at a time in milliseconds; gives the rates by topic. */
+  /** Add the counts read at `now`, in milliseconds; return the rates by topic. */
   add(topics: readonly TopicInfo[], now: number): Map<string, number> {
     const rates = new Map<string, number>();
     const known = this.#before;
@@ -37,7 +37,7 @@ export class Rates {
   }
 }
 
-/** Over less than that, a rate would jump. */
+/** Over a shorter interval, a rate would be noisy. */
 const SHORTEST_S = 2;
 
 export function perSecond(rate: number | undefined): string {

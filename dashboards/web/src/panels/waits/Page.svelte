@@ -1,6 +1,6 @@
 <!-- Who waits for whom, over locks and permits: a picture, and the same in sentences. -->
 <script lang="ts">
-  import { plural, span } from "../../lib/words";
+  import { plural, span } from "../../lib/format";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
@@ -20,7 +20,7 @@
   const circle = $derived(graph.nodes.filter((node) => node.isInCircle));
   const near = $derived(graph.nodes.filter((node) => node.isNearCircle));
   const waiters = $derived(graph.nodes.filter((node) => node.wants.size));
-  /** When the circle ends by itself: the first of them gives up. */
+  /** When the cycle resolves itself: at the earliest timeout of its waiters. */
   const endsMs = $derived(Math.min(...circle.map(({ untilMs }) => untilMs ?? Infinity)));
 
   function names(nodes: Node[]): string {

@@ -1,6 +1,6 @@
-<!-- The graph as a picture: an arrow leads from whoever waits to whom it waits for. -->
+<!-- The graph as a picture: an arrow leads from a waiter to the holder that it waits for. -->
 <script lang="ts">
-  import { plural } from "../../lib/words";
+  import { plural } from "../../lib/format";
   import Since from "../../ui/Since.svelte";
   import type { Graph, Node } from "./graph";
 
@@ -30,7 +30,7 @@
       const half = (x + end) / 2;
       return `M${x} ${y}C${half} ${y} ${half} ${middle(to)} ${end + 7} ${middle(to)}`;
     }
-    // Back to one that stands further right: below both of them.
+    // An arrow to a node further right passes below both nodes.
     const below = Math.max(y, middle(to)) + HEIGHT / 2 + GAP.y - 2;
     return `M${x + WIDTH / 2} ${y + HEIGHT / 2}C${x + WIDTH / 2} ${below} ${end} ${below} ${end} ${middle(to) + HEIGHT / 2 + 7}`;
   }

@@ -1,29 +1,29 @@
-/** Who waits for whom, as a graph: in columns, so that those whom others wait for stand first. */
+/** The wait-for graph, laid out in columns with holders before their waiters. */
 
 import type { Awaiting, WaitParty } from "../../lib/protocol";
-import { process } from "../../lib/words";
+import { process } from "../../lib/format";
 
-/** Somebody who is waited for, or waits. */
+/** A holder or a waiter. */
 export interface Node {
   id: string;
   owner: string;
   process: string;
   session: string;
-  /** What it has that others want. */
+  /** What it holds that others wait for. */
   holds: Set<string>;
   /** What it waits for, since when and until when at most. */
   wants: Set<string>;
   sinceMs: number;
   untilMs: number | null;
-  /** For whom it waits. */
+  /** The nodes that it waits for. */
   behind: Set<string>;
-  /** How many wait for the same and stand for nobody else. */
+  /** The number of further waiters for the same thing that block nobody, merged into this node. */
   others: number;
   column: number;
   row: number;
-  /** Whether it waits for somebody who, in the end, waits for it. */
+  /** Whether it is on a cycle. */
   isInCircle: boolean;
-  /** Whether its process waits for one that waits for it: through other tasks, so far. */
+  /** Whether its process is on a cycle, so far only through different tasks. */
   isNearCircle: boolean;
 }
 
@@ -54,12 +54,12 @@ export function graphOf(awaited: Awaiting[]): Graph {
   const chained = new Set(awaited.flatMap(({ holders }) => holders.map((holder) => holder.waits_with)));
   for (const { name, holders, waiters, waiting } of awaited) {
     const ids = holders.map((holder) => {
-      // Whoever waits itself is known by that ticket; others of one session are the same process.
+      // A holder that waits is identified by that ticket; other holders by session and owner.
       const node = nodeOf(holder, holder.waits_with || `${holder.session} ${holder.owner}`);
       node.holds.add(name);
       return node.id;
     });
-    // Those who have nothing that others want stand together, behind the first of them.
+    // Waiters that hold nothing that others want are merged into the first of them.
     const links = waiters.filter(({ ticket }) => chained.has(ticket));
     const first = waiters.find(({ ticket }) => !chained.has(ticket));
     for (const waiter of first ? [...links, first] : links) {
@@ -75,7 +75,7 @@ export function graphOf(awaited: Awaiting[]): Graph {
   return inColumns([...nodes.values()]);
 }
 
-/** Tell for each whether a way leads from it back to it. */
+/** Mark the nodes that are on a cycle. */
 function markCircles(nodes: Node[]): void {
   const byId = new Map(nodes.map((node) => [node.id, node]));
   const bySession = new Map<string, Set<string>>();
@@ -104,7 +104,7 @@ function leadsTo(start: string, next: (id: string) => Set<string>): boolean {
   return false;
 }
 
-/** Put each behind all that it waits for; those in a circle stand as far as they are first reached. */
+/** Place each node after all that it waits for; nodes on a cycle go where they are first reached. */
 function inColumns(nodes: Node[]): Graph {
   const byId = new Map(nodes.map((node) => [node.id, node]));
   for (let pass = 0, isDone = false; !isDone && pass < COLUMNS_MAX; pass++) {
@@ -118,7 +118,7 @@ function inColumns(nodes: Node[]): Graph {
       }
     }
   }
-  // Two of a circle stand beside each other, so that the lines between them are seen.
+  // Alternate the columns within a cycle, so that the lines between its nodes are visible.
   nodes.filter((node) => node.isInCircle).forEach((node, at) => (node.column += at % 2));
   nodes.sort((a, b) => a.column - b.column || Number(b.isInCircle) - Number(a.isInCircle));
   const filled: number[] = [];

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { count, plural } from "../../lib/words";
+  import { count, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";

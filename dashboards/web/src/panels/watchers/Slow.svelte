@@ -1,6 +1,6 @@
-<!-- What this member took longest for, and who had asked. -->
+<!-- This member's slowest requests, and their callers. -->
 <script lang="ts">
-  import { day, millis, span } from "../../lib/words";
+  import { day, millis, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { read } from "../../state/resource.svelte";
   import Empty from "../../ui/Empty.svelte";

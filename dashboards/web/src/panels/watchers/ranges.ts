@@ -1,4 +1,4 @@
-/** What a stream is about, in words. */
+/** Describes the subject of a stream. */
 
 import { fromBase64, prefixEnd, shown, toBase64, UNBOUNDED } from "../../lib/bytes";
 import type { Bytes, StreamInfo } from "../../lib/protocol";

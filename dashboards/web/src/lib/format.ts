@@ -1,4 +1,4 @@
-/** Figures for people. */
+/** Formatting of numbers, sizes and times. */
 
 export function count(value: number): string {
   return value.toLocaleString("en");
@@ -10,7 +10,7 @@ export function plural(value: number, word: string, words?: string): string {
   return `${count(value)} ${word}${ending}`;
 }
 
-/** Names in the order of people: m2 before m10. */
+/** Compare names in natural order: m2 before m10. */
 export function inOrder(a: string, b: string): number {
   return a.localeCompare(b, "en", { numeric: true });
 }
@@ -47,7 +47,7 @@ interface Process {
   pid: number;
 }
 
-/** Who stands behind a session: its program, host and process. */
+/** Describe a session's client: its program, host and process id. */
 export function process({ application, host, pid }: Process): string {
   if (!application && !host) return pid ? `process ${pid}` : "unnamed";
   return `${application || "?"}@${host || "?"}${pid ? `/${pid}` : ""}`;
@@ -61,7 +61,7 @@ export function moment(ms: number): string {
   return new Date(ms).toLocaleString([], { hourCycle: "h23" });
 }
 
-/** A time as people say it: without the date if it is of today. */
+/** A short time, with the date only if it is not today. */
 export function day(ms: number): string {
   const then = new Date(ms);
   const isToday = then.toDateString() === new Date().toDateString();
