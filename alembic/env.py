@@ -14,7 +14,7 @@ from coordinator.storage.schema import metadata
 
 
 def database_url() -> URL:
-    """Return the address of the database; its path may hold any character."""
+    """Return the URL of the database; its path may contain any character."""
     path = (
         context.config.attributes.get("path") or context.get_x_argument(as_dictionary=True)["path"]
     )
@@ -22,7 +22,7 @@ def database_url() -> URL:
 
 
 def configure(connection: Connection | None = None) -> None:
-    """Set the options that all ways of running share."""
+    """Set the options that online and offline mode share."""
     context.configure(
         connection=connection,
         url=None if connection else database_url(),

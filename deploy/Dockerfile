@@ -4,7 +4,7 @@ ARG PYTHON_IMAGE=python:3.13-slim-bookworm
 
 FROM ${PYTHON_IMAGE} AS build
 WORKDIR /usr/src/coordinator
-# The dependencies have a layer of their own, which a change of the source leaves as it is.
+# The dependencies have a layer of their own, which stays cached when the source changes.
 COPY requirements.lock ./
 RUN python -m venv --without-pip /opt/coordinator \
     && python -m pip --python /opt/coordinator/bin/python install --no-cache-dir \
@@ -21,7 +21,7 @@ RUN sh tools/venv.sh run \
 FROM ${PYTHON_IMAGE}
 RUN install --directory --mode=0700 --owner=10001 --group=10001 /var/lib/coordinator
 COPY --from=build /opt/coordinator /opt/coordinator
-# An address that others reach is refused until it is said who may come: COORDINATOR_REQUIRE_AUTH or
+# An address that others reach is refused unless one of these is set: COORDINATOR_REQUIRE_AUTH or
 # COORDINATOR_INSECURE_OPEN.
 ENV PATH=/opt/coordinator/bin:$PATH \
     PYTHONDONTWRITEBYTECODE=1 \
@@ -33,7 +33,7 @@ WORKDIR /var/lib/coordinator
 VOLUME /var/lib/coordinator
 EXPOSE 2379 2380
 STOPSIGNAL SIGTERM
-# COORDINATOR_ENDPOINTS, COORDINATOR_CACERT and the like tell it of another address, or of TLS.
+# COORDINATOR_ENDPOINTS, COORDINATOR_CACERT and the like point the check at another address, or turn on TLS.
 HEALTHCHECK --interval=30s --timeout=10s --start-period=60s \
     CMD ["coordctl", "endpoint", "ready"]
 ENTRYPOINT ["coordinator"]

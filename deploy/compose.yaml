@@ -4,7 +4,7 @@
 # Clients on this machine: COORDINATOR_ENDPOINTS=http://localhost:12379,http://localhost:22379,http://localhost:32379
 # Dashboard http://localhost:12379 · Prometheus http://localhost:9090 · Grafana http://localhost:3000
 #
-# Whoever is in this network may do everything: let nothing else join it, and publish no port beyond this machine.
+# Every container in this network may do everything: let nothing else join it, and publish no port beyond this machine.
 name: coordinator
 
 x-member: &member

@@ -1,1 +1,1 @@
-"""Programs to look at and to try: a small order system, and a cluster on one machine."""
+"""Example programs: a small order system, and a cluster on one machine."""

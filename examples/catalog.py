@@ -13,7 +13,7 @@ app = FastAPI(lifespan=coordinated(service="catalog", port=int(os.environ.get("P
 
 @app.get("/prices/{item}")
 async def price(item: str) -> dict[str, str | int]:
-    """Tell what an item costs."""
+    """Return the price of an item."""
     if item not in PRICES:
         raise HTTPException(404, f"there is no {item}")
     return {"item": item, "price": PRICES[item]}

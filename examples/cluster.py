@@ -1,6 +1,6 @@
 """`make cluster`: three members on this machine, their logs in one view, until Ctrl-C.
 
-A member that ends is shown; the others go on. Try it: kill one with the pid that is printed.
+If a member exits, that is reported and the others keep running. Try it: kill one by its pid.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 SIZE = 3
-STEP = 10
-"""Between the ports of two members; a member's peer port is next to its client port."""
+PORT_STEP = 10
+"""Distance between the client ports of two members; a peer port is the client port plus one."""
 STOP_SECONDS = 10.0
 COLOURS = (36, 33, 35)
 
@@ -30,11 +30,11 @@ class Member:
     port: int
     data_dir: Path
     process: asyncio.subprocess.Process | None = None
-    reading: list[asyncio.Task[None]] = field(default_factory=list)
+    log_tasks: list[asyncio.Task[None]] = field(default_factory=list)
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The member's name."""
         return f"m{self.number}"
 
     @property
@@ -48,7 +48,7 @@ class Member:
         return f"http://127.0.0.1:{self.port + 1}"
 
     def flags(self, members: list[Member]) -> list[str]:
-        """Give the flags that it is started with."""
+        """Return the member's flags for `coordinator serve`."""
         return [
             *("--name", self.name),
             *("--data-dir", str(self.data_dir)),
@@ -56,12 +56,12 @@ class Member:
             *("--advertise-client-urls", self.url),
             *("--listen-peer-urls", self.peer_url),
             *("--initial-advertise-peer-urls", self.peer_url),
-            *("--initial-cluster", ",".join(f"{one.name}={one.peer_url}" for one in members)),
+            *("--initial-cluster", ",".join(f"{peer.name}={peer.peer_url}" for peer in members)),
         ]
 
 
 def taken_port(members: list[Member]) -> int | None:
-    """Find a port of the members that another program has."""
+    """Return a port of the members that is already in use, if any."""
     for port in (member.port + offset for member in members for offset in (0, 1)):
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -73,7 +73,7 @@ def taken_port(members: list[Member]) -> int | None:
 
 
 def say(text: str, member: Member | None = None, bold: bool = False) -> None:
-    """Print a line, with the member it is about in front, in its colour if this is a terminal."""
+    """Print a line, prefixed with the member's name; in colour on a terminal."""
     label = f"{member.name} | " if member is not None else ""
     if sys.stdout.isatty():
         if member is not None:
@@ -88,13 +88,13 @@ async def start(member: Member, members: list[Member]) -> None:
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
-        start_new_session=True,  # Ctrl-C is for us; we tell them.
+        start_new_session=True,  # Ctrl-C reaches only this process, which then stops the members.
     )
-    member.reading = [asyncio.ensure_future(show_log(member))]
+    member.log_tasks = [asyncio.ensure_future(show_log(member))]
 
 
 async def show_log(member: Member) -> None:
-    """Show what a member says, and that it has ended."""
+    """Print a member's output, and then its exit status."""
     assert member.process is not None
     assert member.process.stdout is not None
     async for line in member.process.stdout:
@@ -113,13 +113,13 @@ def is_ready(member: Member) -> bool:
 
 
 async def introduce(members: list[Member]) -> None:
-    """Wait until all are ready, then tell what to try."""
-    awaited = list(members)
-    while awaited:
-        awaited = [one for one in awaited if not await asyncio.to_thread(is_ready, one)]
+    """Wait until all are ready, then print commands to try."""
+    starting = list(members)
+    while starting:
+        starting = [member for member in starting if not await asyncio.to_thread(is_ready, member)]
         await asyncio.sleep(0.1)
     endpoints = ",".join(member.url for member in members)
-    pids = ", ".join(f"{one.name} {one.process.pid}" for one in members if one.process)
+    pids = ", ".join(f"{member.name} {member.process.pid}" for member in members if member.process)
     for line in (
         f"{SIZE} members are ready: {endpoints}",
         f"pids: {pids}",
@@ -134,13 +134,13 @@ async def introduce(members: list[Member]) -> None:
 
 
 async def stop(members: list[Member]) -> None:
-    """Ask all to end; end those that do not."""
+    """Terminate all members; kill those that do not exit in time."""
     for member in members:
         if member.process is not None and member.process.returncode is None:
             member.process.terminate()
     try:
         async with asyncio.timeout(STOP_SECONDS):
-            await asyncio.gather(*(task for one in members for task in one.reading))
+            await asyncio.gather(*(task for member in members for task in member.log_tasks))
     except TimeoutError:
         for member in members:
             if member.process is not None and member.process.returncode is None:
@@ -148,18 +148,18 @@ async def stop(members: list[Member]) -> None:
 
 
 async def run(members: list[Member]) -> int:
-    told = asyncio.Event()
+    interrupted = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, told.set)
+        loop.add_signal_handler(number, interrupted.set)
     introducing = asyncio.ensure_future(introduce(members))
-    stopping = asyncio.ensure_future(told.wait())
+    stopping = asyncio.ensure_future(interrupted.wait())
     try:
         for member in members:
             await start(member, members)
-        ended = asyncio.gather(*(task for one in members for task in one.reading))
+        ended = asyncio.gather(*(task for member in members for task in member.log_tasks))
         await asyncio.wait((stopping, ended), return_when=asyncio.FIRST_COMPLETED)
-        if not told.is_set():
+        if not interrupted.is_set():
             say("No member is left.", bold=True)
             return 1
         say("Stopping.", bold=True)
@@ -175,17 +175,17 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m examples.cluster", description=__doc__)
     parser.add_argument("--port", type=int, default=2379, help="of the first member")
     parser.add_argument("--data-dir", type=Path, default=Path(".data"))
-    given = parser.parse_args()
-    folder = given.data_dir / "cluster"
+    args = parser.parse_args()
+    folder = args.data_dir / "cluster"
     members = [
-        Member(number, given.port + STEP * (number - 1), folder / f"m{number}")
+        Member(number, args.port + PORT_STEP * (number - 1), folder / f"m{number}")
         for number in range(1, SIZE + 1)
     ]
     port = taken_port(members)
     if port is not None:
         say(
             f"Port {port} is in use: stop what holds it (`lsof -i :{port}`), or take other ports, "
-            f"as in `make cluster PORT={given.port + 1000}`."
+            f"as in `make cluster PORT={args.port + 1000}`."
         )
         return 1
     folder.mkdir(parents=True, exist_ok=True)

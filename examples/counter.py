@@ -1,6 +1,6 @@
 """A cron job for several hosts: `python -m examples.counter`, as often as you like.
 
-Every planned time is counted once in the whole fleet, by whichever process is there.
+Every planned time is counted once in the whole fleet, by any one of the running processes.
 """
 
 import asyncio
@@ -13,12 +13,12 @@ client = Client()
 
 @client.schedules.every(os.environ.get("EVERY", "10s"), "counter", overlap="wait", tries=2, ttl=3)
 async def count(run: ScheduledRun) -> None:
-    """Write down who served this planned time, unless the run is not ours any more."""
+    """Record which process served this planned time; refused if the run was lost."""
     await client.kv.put(f"counted/{run.planned:%Y-%m-%dT%H:%M:%S}", str(os.getpid()), guard=run)
 
 
 async def main() -> None:
-    """Stand ready until the program is stopped."""
+    """Wait for runs until the program is stopped."""
     async with client:
         await client.schedules.ready()
         print("standing ready", flush=True)

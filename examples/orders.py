@@ -1,4 +1,4 @@
-"""A service that asks another one by name: `PORT=8101 uvicorn examples.orders:app --port 8101`."""
+"""A service that calls another by name: `PORT=8101 uvicorn examples.orders:app --port 8101`."""
 
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,7 @@
-"""Prices while they last: `python -m examples.quotes`, as often as you like.
+"""Requests and signals: `python -m examples.quotes`, as often as you like.
 
-Each request for a price goes to one of the processes. New prices are signals: who listens at that
-moment gets them, and nobody keeps them.
+Each request for a price goes to one of the processes. New prices are signals: current listeners
+get them, and they are not stored.
 
     coordctl topic request price honey
     coordctl topic listen 'quote.*'
@@ -16,12 +16,12 @@ prices = {"honey": 9.0, "bread": 3.5}
 
 
 async def quote(question: Question) -> str:
-    """Tell a price; a KeyError reaches the caller as `AnswerFailed`."""
+    """Return a price; a KeyError reaches the caller as `AnswerFailed`."""
     return f"{prices[question.payload.decode()]:.2f}"
 
 
 async def change_prices(client: Client) -> None:
-    """Let one price change each second, and say so."""
+    """Change one price each second, and signal it."""
     while True:
         await asyncio.sleep(1)
         item = random.choice(list(prices))

@@ -1,4 +1,4 @@
-"""Threads move money between accounts; an account is touched by one of them at a time.
+"""Threads move money between accounts; locks let only one thread at a time use an account.
 
 Start as many of these as you like, on any machine: `python -m examples.transfers`.
 """
@@ -10,32 +10,31 @@ from coordinator_sdk import ops
 from coordinator_sdk.sync import Client
 
 ACCOUNTS = ("ann", "bob", "cid", "dee")
-OPENING = 100
+OPENING_BALANCE = 100
 THREADS = 8
-TRANSFERS = 25
-"""Each thread does so many."""
+TRANSFERS_PER_THREAD = 25
 
 client = Client()
 
 
 def balance(account: str) -> int:
-    """Tell what an account holds."""
+    """Return the balance of an account."""
     entry = client.kv.get(f"accounts/{account}")
-    return int(entry.value) if entry else OPENING
+    return int(entry.value) if entry else OPENING_BALANCE
 
 
 def transfer(source: str, target: str, amount: int) -> None:
-    """Move money if there is enough; whoever has lost the locks meanwhile changes nothing."""
+    """Move money if there is enough; the guard refuses the write if the locks were lost."""
     with client.locks.all(f"account/{source}", f"account/{target}") as held:
         if balance(source) >= amount:
-            taken = ops.put(f"accounts/{source}", str(balance(source) - amount))
-            given = ops.put(f"accounts/{target}", str(balance(target) + amount))
-            client.kv.txn(success=[taken, given], guard=held)
+            debit = ops.put(f"accounts/{source}", str(balance(source) - amount))
+            credit = ops.put(f"accounts/{target}", str(balance(target) + amount))
+            client.kv.txn(success=[debit, credit], guard=held)
 
 
 def work(_: int) -> None:
     """Do some transfers between accounts drawn at random."""
-    for _ in range(TRANSFERS):
+    for _ in range(TRANSFERS_PER_THREAD):
         source, target = random.sample(ACCOUNTS, 2)
         transfer(source, target, random.randint(1, 20))
 

@@ -1,4 +1,4 @@
-"""Run a command while no other that was started this way runs in the same folder.
+"""Run a command under an exclusive lock on the current folder.
 
 ``python tools/alone.py COMMAND...`` keeps two terminals from installing into one ``.venv`` at once.
 The command finds ``HAS_FOLDER`` in its environment.
@@ -12,7 +12,7 @@ import sys
 
 
 def main() -> None:
-    """Lock the folder, as soon as nobody else has it, until the command has ended."""
+    """Wait for the folder's lock, then exec the command, which holds it until it exits."""
     folder = os.open(".", os.O_RDONLY)
     os.set_inheritable(folder, True)
     try:

@@ -1,13 +1,13 @@
 #!/bin/sh
 # Gets the servers and clients that `make bench-peers` measures, into a folder of their own: nothing is
-# installed, so nothing starts by itself or takes a port. What can't be had is reported as not measured.
+# installed, so nothing starts by itself or takes a port. What can't be fetched is reported as not measured.
 set -eu
 
 folder=${1:-.data/bench-peers}
 python=${PYTHON:-python3}
 clients="aetcd==1.0.0 redis==8.1.0 hiredis==3.5.0 kazoo==2.11.0 uvloop psutil
     apscheduler==4.0.0a6 aiosqlite==0.22.1 sqlalchemy==2.1.10 greenlet sniffio"
-# From Debian: Redis with its libraries, ZooKeeper with what it wants of Java's classes.
+# From Debian: Redis with its libraries, ZooKeeper with the Java libraries that it needs.
 redis="redis-server redis-tools libjemalloc2 liblzf1 libatomic1"
 zookeeper="libzookeeper-java libslf4j-java libnetty-java libdropwizard-metrics-java libsnappy-java
     libsnappy-jni libcommons-cli-java libcommons-io-java libfindbugs-annotations-java

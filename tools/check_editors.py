@@ -1,6 +1,6 @@
-"""Have pyright, which VS Code and others have inside, look at the SDK as its users see it.
+"""Check the SDK as its users' editors see it, with pyright (the checker inside VS Code).
 
-A program with every call has to be accepted as it is, and the type of everything public known.
+A program that makes every call must pass, and every public symbol must have a known type.
 """
 
 import json
@@ -11,20 +11,20 @@ from typing import Any
 
 PROGRAM = "tests/sdk/every_call"
 WITHOUT_TYPES = {"coordinator_sdk.contrib.celery.Scheduler"}
-"""Built on a class of a library that tells no types."""
+"""Derived from a class of an untyped library."""
 
 
 def pyright(*arguments: str, **options: Any) -> subprocess.CompletedProcess[str]:
-    """Run pyright with the Python that runs this."""
+    """Run pyright with the current interpreter."""
     path = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
-    # Without the second, it asks the package index for a newer version.
+    # Without PYRIGHT_PYTHON_IGNORE_WARNINGS, pyright asks the package index for a newer version.
     environment = {**os.environ, "PATH": path, "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"}
     command = [sys.executable, "-m", "pyright", *arguments]
     return subprocess.run(command, env=environment, text=True, **options)
 
 
 def main() -> int:
-    """Check both; what type checkers may understand in different ways is shown and accepted."""
+    """Run both checks; ambiguous types are reported but accepted."""
     if pyright("--project", PROGRAM).returncode:
         return 1
     verify = ("--ignoreexternal", "--outputjson", "--verifytypes", "coordinator_sdk")

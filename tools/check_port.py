@@ -1,6 +1,6 @@
-"""Says with one line why the coordinator could not listen on a port: `check_port.py PORT`.
+"""Explain in one line why the coordinator could not listen on a port: `check_port.py PORT`.
 
-Runs on any Python 3, before the product's own packages are there.
+Runs on any Python 3, before the product's own packages are installed.
 """
 
 import socket
@@ -8,7 +8,7 @@ import sys
 
 
 def main(text: str) -> str | None:
-    """Return the one line that mends the port, or None when it is free."""
+    """Return the problem and its remedy in one line, or None if the port is free."""
     if not text.isdigit() or not 0 < int(text) < 65536:
         return f"PORT={text} is no port: give a number from 1 to 65535, as in `make run PORT=2380`."
     port = int(text)

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Gets programs that others made for etcd, for `make compat`: none is installed, so none starts by itself.
 #   compat_applications.sh FOLDER [NAME...]     all of them, 1.9 GB, or those that are named
-# What can't be had is said, and its tests skip.
+# A program that can't be fetched is reported, and its tests skip.
 set -eu
 
 folder=${1:-.data/compat-clients}
@@ -9,7 +9,7 @@ folder=${1:-.data/compat-clients}
 names=${*:-dynamo kubernetes mooncake node patroni rabbitmq seaweedfs tooz traefik}
 python=${PYTHON:-python3}
 
-# One folder for each, made anew when what it is made of has changed.
+# One folder for each, rebuilt when its install command changes.
 make_one() {
     name=$1
     shift
@@ -28,39 +28,39 @@ make_one() {
     fi
 }
 
-of_conda_forge() {
+from_conda_forge() {
     micromamba create --yes --prefix "$folder/$name" --override-channels --channel conda-forge "$@"
 }
 
-of_pypi() {
+from_pypi() {
     "$python" -m venv "$folder/$name"
     "$folder/$name/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
 }
 
-# Its master is linked with the libraries of InfiniBand, and does without the devices.
+# Its master is linked with the libraries of InfiniBand, but needs no such devices.
 with_verbs() {
-    of_pypi --no-deps "$@" && mkdir "$folder/$name/libraries" && cd "$folder/$name/libraries" &&
+    from_pypi --no-deps "$@" && mkdir "$folder/$name/libraries" && cd "$folder/$name/libraries" &&
         apt-get download libibverbs1 libnl-3-200 libnl-route-3-200 &&
         for package in *.deb; do dpkg -x "$package" . || return 1; done &&
         find . -name '*.so.*' -exec mv {} . \;
 }
 
-of_npm() {
+from_npm() {
     npm install --prefix "$folder/$name" --no-audit --no-fund --ignore-scripts "$@"
 }
 
 mkdir -p "$folder"
 for name in $names; do
     case $name in
-    dynamo) make_one dynamo of_pypi ai-dynamo-runtime==1.6.1 ;;
-    kubernetes) make_one kubernetes of_conda_forge kubernetes-server ;;
+    dynamo) make_one dynamo from_pypi ai-dynamo-runtime==1.6.1 ;;
+    kubernetes) make_one kubernetes from_conda_forge kubernetes-server ;;
     mooncake) make_one mooncake with_verbs mooncake-transfer-engine-non-cuda==0.3.13.post1 ;;
-    node) make_one node of_npm etcd3@1.1.2 ;;
-    patroni) make_one patroni of_pypi "patroni[etcd3]==4.1.5" psycopg2-binary ;;
-    rabbitmq) make_one rabbitmq of_conda_forge rabbitmq-server ;;
-    seaweedfs) make_one seaweedfs of_conda_forge seaweedfs ;;
-    tooz) make_one tooz of_pypi 'tooz[etcd3gw,ipc,memcached,redis]==9.1.0' pytest ddt fixtures testtools ;;
-    traefik) make_one traefik of_conda_forge traefik ;;
+    node) make_one node from_npm etcd3@1.1.2 ;;
+    patroni) make_one patroni from_pypi "patroni[etcd3]==4.1.5" psycopg2-binary ;;
+    rabbitmq) make_one rabbitmq from_conda_forge rabbitmq-server ;;
+    seaweedfs) make_one seaweedfs from_conda_forge seaweedfs ;;
+    tooz) make_one tooz from_pypi 'tooz[etcd3gw,ipc,memcached,redis]==9.1.0' pytest ddt fixtures testtools ;;
+    traefik) make_one traefik from_conda_forge traefik ;;
     *) echo "compat-applications: there is no $name" && exit 2 ;;
     esac
 done

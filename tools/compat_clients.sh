@@ -1,7 +1,7 @@
 #!/bin/sh
-# Makes environments with other people's clients of etcd, for `make compat`: two of them are both
-# called etcd3 inside, and one needs a protobuf that nobody else can use any more. APScheduler 4 is a
-# pre-release beside the version 3 of the other tests. Beside them lie the programs that judge deploy/.
+# Makes environments with third-party etcd clients, for `make compat`. They are separate because two of them
+# import as etcd3, one needs an obsolete protobuf, and APScheduler 4 is a pre-release while the other
+# tests use version 3. The linters for deploy/ are installed here too.
 set -eu
 
 folder=${1:-.data/compat-clients}
@@ -33,7 +33,7 @@ make_one apscheduler4 'apscheduler==4.0.0a6' msgspec websockets
 echo "compat-clients: ready in $folder"
 
 # Servers, unpacked and not installed: an installed one would start, and take the port.
-# With libraries that it needs, if others don't have them as well.
+# Further arguments name libraries that the server needs and the system may lack.
 unpack() {
     package=$1
     if [ -f "$folder/$package/.unpacked" ] || ! command -v apt-get >/dev/null 2>&1; then
@@ -54,7 +54,7 @@ unpack prometheus
 unpack pgbouncer libc-ares2
 
 # What Debian does not have, from conda-forge: another release line of etcd, a name server that
-# reads its zones from an etcd, later releases of PostgreSQL, and what judges compose files.
+# reads its zones from an etcd, later releases of PostgreSQL, and a checker for compose files.
 from_conda() {
     prefix=$folder/$1
     if [ -x "$prefix/bin/$2" ] || ! command -v micromamba >/dev/null 2>&1; then

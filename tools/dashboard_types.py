@@ -1,7 +1,7 @@
 """Prints the dashboard's view of the protocol, which its build writes to ``src/lib/protocol.ts``.
 
-From the structs that server and SDK share come the TypeScript types of all operations, and the
-order of their fields, by which the client makes arrays of requests and objects of answers.
+The structs that server and SDK share yield the TypeScript types of all operations, and the order
+of their fields, which the client needs to encode requests as arrays and decode answers to objects.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ NO_ID: Final = "0000000000000000"
 
 
 def structs() -> list[type[Any]]:
-    """List the structs of all operations and of what they are made of, by name."""
-    found: dict[type[Any], None] = {}
+    """List the structs of all operations, nested ones included, sorted by name."""
+    seen: dict[type[Any], None] = {}
 
     def visit(kind: inspect.Type) -> None:
         if isinstance(kind, inspect.StructType):
-            if kind.cls not in found:
-                found[kind.cls] = None
+            if kind.cls not in seen:
+                seen[kind.cls] = None
                 for part in kind.fields:
                     visit(part.type)
         for inner in _inner(kind):
@@ -46,7 +46,7 @@ def structs() -> list[type[Any]]:
     for request in REQUESTS:
         for kind in (request, answer_of(request), *items_of(request)):
             visit(inspect.type_info(kind))
-    return sorted(found, key=lambda kind: kind.__name__)
+    return sorted(seen, key=lambda kind: kind.__name__)
 
 
 def _inner(kind: inspect.Type) -> Iterable[inspect.Type]:
@@ -79,7 +79,7 @@ def typescript(kind: inspect.Type) -> str:
     if isinstance(kind, inspect.DictType):
         return f"Record<string, {typescript(kind.value_type)}>"
     if isinstance(kind, inspect.UnionType):
-        return " | ".join(typescript(one) for one in kind.types)
+        return " | ".join(typescript(choice) for choice in kind.types)
     names: dict[type[inspect.Type], str] = {
         inspect.IntType: "number",
         inspect.FloatType: "number",
@@ -95,7 +95,7 @@ def nested(kind: inspect.Type) -> str:
     """Return the structs that a field may hold, such as ``KeyValue`` or ``Put|Range``."""
     if isinstance(kind, inspect.StructType):
         return kind.cls.__name__
-    return "|".join(dict.fromkeys(name for one in _inner(kind) if (name := nested(one))))
+    return "|".join(dict.fromkeys(name for inner in _inner(kind) if (name := nested(inner))))
 
 
 def default_of(part: inspect.Field) -> str | None:
@@ -125,21 +125,21 @@ def render() -> str:
 
 
 def _interfaces() -> Iterator[str]:
-    asked = {*REQUESTS, kv.Guard, kv.Compare, auth.KeyPermission, auth.DomainPermission}
+    in_requests = {*REQUESTS, kv.Guard, kv.Compare, auth.KeyPermission, auth.DomainPermission}
     for kind in structs():
         yield f"export interface {kind.__name__} {{"
         tag = kind.__struct_config__.tag
         if tag is not None:
-            yield f"  tag{'?' if kind in asked else ''}: {json.dumps(tag)};"
+            yield f"  tag{'?' if kind in in_requests else ''}: {json.dumps(tag)};"
         for part in fields(kind):
-            mark = "?" if kind in asked and not part.required else ""
+            mark = "?" if kind in in_requests and not part.required else ""
             yield f"  {part.name}{mark}: {typescript(part.type)};"
         yield "}"
         yield ""
 
 
 def _calls() -> Iterator[str]:
-    yield "/** What each operation is asked with, and what it answers. */"
+    yield "/** The request and answer types of each operation. */"
     yield "export interface Calls {"
     for kind in REQUESTS:
         if not items_of(kind):
@@ -148,7 +148,7 @@ def _calls() -> Iterator[str]:
             yield f'  "{kind.__struct_config__.tag}": [{kind.__name__}, {name}];'
     yield "}"
     yield ""
-    yield "/** What each stream is opened with, and what its items are. */"
+    yield "/** The request and item types of each stream. */"
     yield "export interface Streams {"
     for kind in REQUESTS:
         if names := " | ".join(item.__name__ for item in items_of(kind)):
@@ -158,11 +158,11 @@ def _calls() -> Iterator[str]:
 
 
 def _tables() -> Iterator[str]:
-    yield "/** What a role may be allowed besides keys. */"
+    yield "/** The actions of domain permissions. */"
     yield f"export const ACTIONS = {json.dumps(auth.ACTIONS)} as const;"
     yield "export type Action = (typeof ACTIONS)[number];"
     yield ""
-    yield "/** The domains whose things somebody holds, and which so have a history of who did. */"
+    yield "/** The domains with grants, which therefore have a history of holders. */"
     yield f"export const GRANT_DOMAINS = {json.dumps(tickets.GRANT_DOMAINS)} as const;"
     yield "export type GrantDomain = (typeof GRANT_DOMAINS)[number];"
     yield ""

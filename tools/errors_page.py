@@ -35,7 +35,7 @@ def tree(
 
 
 def meaning(cls: type[CoordinatorError]) -> str:
-    """Return the first sentence of the class's docstring, for a table cell."""
+    """Return the first paragraph of the class's docstring, for a table cell."""
     first = inspect.cleandoc(cls.__doc__ or "").split("\n\n")[0]
     return " ".join(first.split()).replace("``", "`").replace("|", "\\|")
 

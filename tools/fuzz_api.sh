@@ -1,12 +1,12 @@
 #!/bin/sh
-# Asks every operation of the OpenAPI document what nobody meant, and counts server errors: of a
-# member of its own, first with authentication off, then as root. schemathesis has an environment of
-# its own, made when it is first needed.
+# Fuzzes every operation of the OpenAPI document and counts server errors. It starts its own member,
+# and runs first with authentication off, then as root. schemathesis is installed into a separate
+# environment on first use.
 #
 #   tools/fuzz_api.sh [examples per operation] [options of schemathesis ...]
 #
-# Streams, which do not end, and what takes the member away from under the test are asked in the end,
-# through a proxy that ends them, each group of a member of its own.
+# Endless streams, and operations that would make the member unusable for the test, are fuzzed last:
+# through a proxy that ends the streams, and with a fresh member for each group of such operations.
 set -eu
 
 examples=${1:-100}
@@ -15,7 +15,6 @@ python=${PYTHON:-python3}
 folder=.data/fuzz-api
 wanted='schemathesis==4.32.5'
 port=${PORT:-23790}
-peer_port=$((port + 1))
 
 if [ "$(cat "$folder/venv/.made" 2>/dev/null)" != "$wanted" ]; then
     rm -rf "$folder/venv"
@@ -37,7 +36,7 @@ proxy=''
 trap 'kill $members $proxy; wait $members; rm -rf "$folders"' EXIT
 trap 'exit 1' INT TERM
 
-# start NAME PORT: a member whose port it makes that of what follows.
+# start NAME PORT: starts a member, and points $port at it.
 start() {
     port=$2
     peer="http://127.0.0.1:$((port + 1))"
@@ -74,14 +73,14 @@ log_in() {
     token=$(ask /v1/auth/login "{\"user\": \"root\", \"password\": \"$secret\"}")
 }
 
-# fuzz FLAG OPERATIONS OPTIONS...: with --exclude-operation-id all others, with --include-operation-id
-# those alone.
+# fuzz FLAG OPERATIONS OPTIONS...: with --exclude-operation-id fuzzes all other operations, with
+# --include-operation-id only these.
 fuzz() (
     flag=$1 operations=$2
     shift 2
     options=''
-    for one in $operations; do
-        options="$options $flag $one"
+    for operation in $operations; do
+        options="$options $flag $operation"
     done
     # shellcheck disable=SC2086 # the options are words
     cd "$folder"  # It leaves files where it runs.
@@ -100,7 +99,7 @@ echo 'fuzz-api: as root'
 fuzz --exclude-operation-id "$membership $authentication $streams" \
     --header "Authorization: Bearer $token" "$@"
 
-# Options choose among those operations; with nothing left of a group schemathesis would fail.
+# Extra options may filter the operations, and schemathesis fails if that leaves a group empty.
 [ $# -eq 0 ] || exit 0
 
 "$python" tools/fuzz_proxy.py "$((port + 8))" "$port" &

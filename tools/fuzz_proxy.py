@@ -1,9 +1,9 @@
-"""Stands between a member and a fuzzer that waits for the end of answers: ends those of streams.
+"""A proxy between a member and a fuzzer that can't handle endless responses: it ends streams.
 
     python tools/fuzz_proxy.py PORT MEMBER_PORT
 
-An answer without a length ends after a short silence. 503 becomes 429: the fuzzer may take the
-quorum away, and a member that refuses then is right; what it looks for are failures.
+A response without a length ends after a short silence. 503 becomes 429: the fuzzer looks for
+crashes, and a member is right to refuse once the fuzzer has destroyed the quorum.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ SILENCE_SECONDS = 0.05
 async def answer(
     client: asyncio.StreamReader, to_client: asyncio.StreamWriter, member_port: int
 ) -> None:
-    """Hand one request to the member, and the answer back, with an end."""
+    """Forward one request to the member, and its response back, ending it if it is a stream."""
     member, to_member = await asyncio.open_connection("127.0.0.1", member_port)
-    asking = asyncio.ensure_future(hand_on(client, to_member))
+    forwarding = asyncio.ensure_future(forward_request(client, to_member))
     is_chunked = False
     try:
         first = (await member.readline()).replace(b" 503 ", b" 429 ")
@@ -40,15 +40,15 @@ async def answer(
         if is_chunked:
             to_client.write(b"0\r\n\r\n")
     except (asyncio.IncompleteReadError, ConnectionError):
-        """The member hung up; the fuzzer is to see it."""
+        """The member hung up; let the fuzzer see that."""
     finally:
-        asking.cancel()
+        forwarding.cancel()
         to_member.close()
         to_client.close()
 
 
-async def hand_on(client: asyncio.StreamReader, to_member: asyncio.StreamWriter) -> None:
-    """Hand on what the fuzzer sends."""
+async def forward_request(client: asyncio.StreamReader, to_member: asyncio.StreamWriter) -> None:
+    """Forward what the fuzzer sends."""
     with contextlib.suppress(ConnectionError):
         while data := await client.read(1 << 16):
             to_member.write(data)

@@ -1,6 +1,6 @@
 """Write the dashboards for Grafana, whose panels are listed here.
 
-Run as ``python -m tools.grafana_dashboards``; a test tells when the files are out of date.
+Run as ``python -m tools.grafana_dashboards``; a test fails when the files are out of date.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ class Panel:
 
     Attributes:
         title: What it shows.
-        about: What that means, for somebody who looks at it for the first time.
+        about: An explanation for a first-time viewer.
         unit: Grafana's name of the unit.
         queries: What it draws, as pairs of a query and the name of its lines.
-        kind: How it draws.
-        width: Of 24 columns.
+        kind: Grafana's panel type.
+        width: In columns, out of 24.
         is_bad_above: From this value on it is red; None for never.
     """
 
@@ -38,7 +38,7 @@ class Panel:
     is_bad_above: float | None = None
 
     def written(self, number: int, place: dict[str, int]) -> dict[str, Any]:
-        """Give the panel as Grafana reads it."""
+        """Return the panel as Grafana's JSON."""
         steps: list[dict[str, Any]] = [{"color": "green", "value": None}]
         if self.is_bad_above is not None:
             steps.append({"color": "red", "value": self.is_bad_above})
@@ -64,7 +64,7 @@ def stat(title: str, about: str, query: str, unit: str = "none", bad: float | No
 
 
 def quantile(metric: str, by: str, share: float = 0.99) -> str:
-    """Give the query for what a share of the observations of a histogram stays below."""
+    """Return the query for a quantile of a histogram."""
     rate = f"rate({metric}_bucket{JOB}[$__rate_interval])"
     return f"histogram_quantile({share}, sum by ({by}, le) ({rate}))"
 
@@ -285,7 +285,7 @@ DASHBOARDS = {
 
 
 def dashboard(name: str) -> str:
-    """Give a dashboard as Grafana reads it."""
+    """Return a dashboard as Grafana's JSON."""
     title, panels = DASHBOARDS[name]
     written, x, y, height = [], 0, 0, 0
     for number, panel in enumerate(panels, 1):

@@ -1,6 +1,6 @@
 """Write the tables of metrics into their page, from what a member registers.
 
-Run as ``python -m tools.metrics_page``; a test tells when the page is out of date.
+Run as ``python -m tools.metrics_page``; a test fails when the page is out of date.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ if TYPE_CHECKING:
     from coordinator.metrics import Metric
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "metrics.md"
-FIRST = ("What is stored", "Clients", "Clients of etcd", "This member", "Other members")
+FIRST_GROUPS = ("What is stored", "Clients", "Clients of etcd", "This member", "Other members")
 """The groups that people look up most."""
 BEGIN, END = "<!-- tables: begin -->", "<!-- tables: end -->"
 
 
 def tables(metrics: Sequence[Metric]) -> str:
-    """Give a table for each group of metrics; within one they stand as they are registered."""
+    """Return a table for each group of metrics, with rows in the order of registration."""
     lines = [BEGIN]
-    for group in dict.fromkeys((*FIRST, *(metric.group for metric in metrics))):
+    for group in dict.fromkeys((*FIRST_GROUPS, *(metric.group for metric in metrics))):
         lines += ["", f"### {group}", ""]
         lines += ["| metric | type | labels | |", "| --- | --- | --- | --- |"]
         for metric in (metric for metric in metrics if metric.group == group):
@@ -39,14 +39,14 @@ def tables(metrics: Sequence[Metric]) -> str:
 
 
 def with_tables(page: str, metrics: Sequence[Metric]) -> str:
-    """Give the page with the tables of these metrics."""
+    """Return the page with its tables replaced by those of these metrics."""
     before, _, rest = page.partition(BEGIN)
     _, _, after = rest.partition(END)
     return before + tables(metrics) + after
 
 
 async def registered() -> list[Metric]:
-    """Give the metrics of a member, which is started for that."""
+    """Start a member, and return its metrics."""
     with tempfile.TemporaryDirectory() as folder:
         domains = apis()
         config = Config(data_dir=folder, listen_peer_urls=("http://127.0.0.1:0",))
@@ -60,5 +60,5 @@ async def registered() -> list[Metric]:
 
 
 if __name__ == "__main__":
-    made = with_tables(PAGE.read_text(encoding="utf-8"), asyncio.run(registered()))
-    PAGE.write_text(made, encoding="utf-8")
+    updated = with_tables(PAGE.read_text(encoding="utf-8"), asyncio.run(registered()))
+    PAGE.write_text(updated, encoding="utf-8")

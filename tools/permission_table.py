@@ -1,6 +1,6 @@
 """Write the table of permissions into its page: what each command and query needs.
 
-Run as ``python -m tools.permission_table``; a test tells when the page is out of date.
+Run as ``python -m tools.permission_table``; a test fails when the page is out of date.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ BEGIN, END = "<!-- table: begin -->", "<!-- table: end -->"
 
 
 def table() -> str:
-    """Give the table, from the rules that are asked."""
+    """Return the table, generated from the rules that the server enforces."""
     rules = {kind: rule for kind, rule in CORE_RULES.items() if kind not in INTERNAL_COMMANDS}
     for domain in DOMAINS:
         rules |= domain.rules
@@ -28,7 +28,7 @@ def table() -> str:
 
 
 def with_table(page: str) -> str:
-    """Give the page with the table that the rules make."""
+    """Return the page with its table regenerated."""
     before, _, rest = page.partition(BEGIN)
     _, _, after = rest.partition(END)
     return before + table() + after

@@ -1,4 +1,4 @@
-"""Runs a PostgreSQL of the system's packages while a command runs.
+"""Runs a temporary server of the locally installed PostgreSQL while a command runs.
 
 ``python -m tools.postgres FOLDER COMMAND ...``: the server keeps its data in the folder, and the
 command finds its address in ``COORDINATOR_POSTGRES_URL``.
@@ -19,14 +19,14 @@ import sys
 import time
 from glob import glob
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final
 
 from coordinator_sdk.testing import free_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-PLACES: Final = (
+BIN_PATTERNS: Final = (
     "/usr/lib/postgresql/*/bin",
     "/usr/pgsql-*/bin",
     "/opt/homebrew/opt/postgresql@*/bin",
@@ -42,19 +42,19 @@ USER: Final = "coordinator"
 
 
 class PostgresFailed(Exception):
-    """A program of PostgreSQL has failed; the message is what it said."""
+    """A program of PostgreSQL has failed; the message is its output."""
 
 
 def installed() -> list[Path]:
-    """Give the folders with programs of PostgreSQL, that of the newest release last."""
+    """Return the folders with PostgreSQL's programs, the newest release last."""
     on_path = shutil.which("initdb")
     folders = {Path(on_path).resolve().parent} if on_path else set()
-    folders |= {Path(place) for pattern in PLACES for place in glob(pattern)}
+    folders |= {Path(place) for pattern in BIN_PATTERNS for place in glob(pattern)}
     return sorted((folder for folder in folders if (folder / "initdb").is_file()), key=release)
 
 
 def release(programs: Path) -> int:
-    """Tell which release the programs in a folder are."""
+    """Return the major version of the programs in a folder."""
     printed = subprocess.run(
         [programs / "postgres", "--version"], capture_output=True, text=True, check=True
     ).stdout
@@ -63,13 +63,13 @@ def release(programs: Path) -> int:
 
 
 class LocalPostgres:
-    """A PostgreSQL server that this machine alone reaches.
+    """A PostgreSQL server that listens only on loopback.
 
     Its database ``coordinator`` belongs to a user of that name, who may do nothing else.
 
     Args:
-        folder: Where it keeps everything. Must be one that everybody may pass if this process is
-            root's, as PostgreSQL refuses to run as root.
+        folder: Holds all its files. If this process is root's, every user must be able to
+            traverse the path, as PostgreSQL refuses to run as root.
         programs: The folder with its programs.
     """
 
@@ -83,12 +83,12 @@ class LocalPostgres:
 
     @property
     def url(self) -> str:
-        """Where its user connects."""
+        """The connection URL of the ordinary user."""
         return f"postgresql://{USER}:{self._password}@127.0.0.1:{self.port}/{USER}"
 
     @property
     def admin_url(self) -> str:
-        """Where its administrator connects, to the same database."""
+        """The connection URL of the superuser, for the same database."""
         return f"postgresql://postgres:{self._password}@127.0.0.1:{self.port}/{USER}"
 
     @property
@@ -109,12 +109,12 @@ class LocalPostgres:
         )
         self.run(
             *("postgres", "--single", "-D", self.data, "postgres"),
-            said=f"CREATE ROLE {USER} LOGIN PASSWORD '{self._password}'\n"
+            stdin=f"CREATE ROLE {USER} LOGIN PASSWORD '{self._password}'\n"
             f"CREATE DATABASE {USER} OWNER {USER}\n",
         )
 
     def make_standby(self, primary: LocalPostgres) -> None:
-        """Copy another server, and follow it once started."""
+        """Copy another server's data, to run as its standby."""
         self._own_folder()
         shutil.copy2(primary.folder / "password", self.folder / "password")
         self.run(
@@ -122,19 +122,19 @@ class LocalPostgres:
         )
 
     def start(self, *settings: str) -> None:
-        """Start it, and wait until it takes connections.
+        """Start it, and wait until it accepts connections.
 
         Args:
-            settings: Such as ``work_mem=1MB``, besides those of its configuration.
+            settings: Extra settings, such as ``work_mem=1MB``.
         """
         options = [
             f"port={self.port}",
             "listen_addresses=127.0.0.1",
             "unix_socket_directories=",
-            "dynamic_shared_memory_type=mmap",  # Elsewhere a crash would leave it behind.
+            "dynamic_shared_memory_type=mmap",  # Other types leak shared memory in a crash.
         ]
         command = [str(self.programs / "postgres"), "-D", str(self.data)]
-        with self._log("ab") as log:
+        with (self.folder / "log").open("ab") as log:
             self.process = subprocess.Popen(
                 [*command, *(part for each in (*options, *settings) for part in ("-c", each))],
                 user=self._user,
@@ -144,28 +144,28 @@ class LocalPostgres:
                 stderr=log,
                 start_new_session=True,  # Ctrl-C is meant for the command alone.
             )
-        until = time.monotonic() + START_SECONDS
+        deadline = time.monotonic() + START_SECONDS
         while not self._is_ready():
-            if self.process.poll() is not None or time.monotonic() > until:
+            if self.process.poll() is not None or time.monotonic() > deadline:
                 self.stop(signal.SIGQUIT)
                 raise PostgresFailed((self.folder / "log").read_text()[-2000:])
             time.sleep(0.02)
 
     def stop(self, how: signal.Signals = signal.SIGINT) -> None:
-        """End it: with SIGINT in good order, with SIGQUIT as a power cut would."""
+        """Stop it: cleanly with SIGINT, or as in a power cut with SIGQUIT."""
         if self.process is not None:
             self.process.send_signal(how)
             self.process.wait()
             self.process = None
 
-    def stop_former(self) -> None:
-        """End the server that a former process has left behind, if it was killed."""
+    def stop_orphan(self) -> None:
+        """Stop a server that an earlier, killed process has left running."""
         if (self.data / "postmaster.pid").exists():
-            with contextlib.suppress(PostgresFailed):  # It has ended, too.
+            with contextlib.suppress(PostgresFailed):  # It is no longer running.
                 self.run("pg_ctl", "stop", "--pgdata", self.data, "--mode=fast")
 
-    def run(self, program: str, *arguments: str | Path, said: str = "") -> str:
-        """Run one of its programs to the end; gives what it prints.
+    def run(self, program: str, *arguments: str | Path, stdin: str = "") -> str:
+        """Run one of its programs to completion; return its output.
 
         Raises:
             PostgresFailed: It has failed.
@@ -174,7 +174,7 @@ class LocalPostgres:
             [self.programs / program, *arguments],
             user=self._user,
             cwd=self.folder,
-            input=said,
+            input=stdin,
             capture_output=True,
             text=True,
             check=False,
@@ -184,7 +184,7 @@ class LocalPostgres:
         return done.stdout
 
     def _is_ready(self) -> bool:
-        """Look into the file in which the server says how it is."""
+        """Read the server's status from its pid file."""
         try:
             lines = (self.data / "postmaster.pid").read_text().splitlines()
         except FileNotFoundError:
@@ -205,13 +205,9 @@ class LocalPostgres:
                 f"{closed[0]}: put the data elsewhere, such as DATA=/var/tmp/coordinator"
             )
 
-    def _log(self, mode: str) -> IO[bytes]:
-        file: IO[bytes] = (self.folder / "log").open(mode)
-        return file
-
     @staticmethod
     def _other_user() -> str:
-        """Choose whom it runs as instead of root."""
+        """Choose the user that the server runs as instead of root."""
         import pwd
 
         names = {entry.pw_name for entry in pwd.getpwall()}
@@ -220,7 +216,7 @@ class LocalPostgres:
 
 @contextlib.contextmanager
 def serving(folder: Path) -> Iterator[LocalPostgres]:
-    """Run a server on the data of a folder, which is made if it is new."""
+    """Run a server on a folder's data, initializing the folder if it is new."""
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "lock").open("w") as lock:
         try:
@@ -240,7 +236,7 @@ def _serving(folder: Path) -> Iterator[LocalPostgres]:
     server = LocalPostgres(folder, programs[-1])
     if not version.is_file():
         server.make()
-    server.stop_former()
+    server.stop_orphan()
     server.start()
     try:
         yield server
@@ -261,10 +257,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
             )
             environment = os.environ | {"COORDINATOR_POSTGRES_URL": server.url}
             with subprocess.Popen(flags.command, env=environment) as process:
-                # A terminal gives Ctrl-C to the command, too; it is waited for.
+                # A terminal sends Ctrl-C to the command, too; wait for it to exit.
                 signal.signal(signal.SIGINT, lambda _number, _frame: None)
                 signal.signal(signal.SIGTERM, lambda _number, _frame: process.terminate())
-                if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # As nohup has it.
+                if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores it.
                     signal.signal(signal.SIGHUP, lambda _number, _frame: process.terminate())
                 return process.wait()
     except PostgresFailed as error:

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Gets a CPython of each version that is supported, from conda-forge, so that all are built alike: for the
-# tests and the measurement that compare them. What there is already stays.
+# tests and the measurement that compare them. Versions that are already there are kept.
 set -eu
 
 folder=${1:-.data/pythons}

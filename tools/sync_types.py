@@ -1,7 +1,7 @@
-"""Write what editors and type checkers know of the client without await: `sync.pyi` of the SDK.
+"""Generate `sync.pyi`, the stub of the synchronous client for editors and type checkers.
 
-Its methods are made from those of the asynchronous client while the program runs, which no editor
-can follow. This writes them out, with arguments and docstrings: ``python -m tools.sync_types``.
+That client's methods are derived from the asynchronous client at run time, which no editor can
+follow. This writes them out, with arguments and docstrings: ``python -m tools.sync_types``.
 """
 
 from __future__ import annotations
@@ -26,16 +26,18 @@ if TYPE_CHECKING:
 
 SOURCE = Path(sync.__file__)
 STUB = SOURCE.with_suffix(".pyi")
-HOMES = {kind.__module__ for kind in (sync.Client, sync.Consumer, sync.LiveConfig, sync.Question)}
-"""The modules that its classes are from."""
+CLASS_MODULES = {
+    kind.__module__ for kind in (sync.Client, sync.Consumer, sync.LiveConfig, sync.Question)
+}
+"""The modules that define the synchronous client's classes."""
 HEAD = '"""The client without ``await``, as editors see it; written by `make fix`."""\n'
 DUNDERS = {"__enter__", "__iter__", "__next__", "__getitem__", "__bool__", "__call__"}
-"""Those that users meet; most classes have no ``__init__`` among them, as methods make them."""
+"""The special methods that users need. Not ``__init__``: most objects come from methods."""
 NAME = re.compile(r"(?<![\w.'\"])[A-Za-z_]\w*")
 
 
 def render() -> str:
-    """Return the file as it should be."""
+    """Return the formatted stub."""
     text = Stub().text()
     for command in (["check", "--fix", "--quiet", "--select=I"], ["format", "--quiet"]):
         ruff = [sys.executable, "-m", "ruff", *command, "--stdin-filename", str(STUB), "-"]
@@ -46,11 +48,11 @@ def render() -> str:
 
 
 class Stub:
-    """The file in the making."""
+    """Builds the text of the stub."""
 
     def __init__(self) -> None:
         classes: list[type] = [kind for kind in vars(sync).values() if inspect.isclass(kind)]
-        own = [kind for kind in classes if kind.__module__ in HOMES]
+        own = [kind for kind in classes if kind.__module__ in CLASS_MODULES]
         self._classes = [Signal, *(kind for kind in own if not kind.__name__.startswith("_"))]
         self._names = {kind.__name__ for kind in self._classes}
         self._imports: set[str] = set()
@@ -66,7 +68,7 @@ class Stub:
         return text.replace("from coordinator_sdk.", "from .")
 
     def _class(self, kind: type, body: ast.ClassDef | None) -> str:
-        """Write out a class, with all that its private bases give it."""
+        """Write out a class, including the members of its private bases."""
         bases = {base.__name__: base for base in kind.__bases__ if base.__name__ in self._names}
         if issubclass(kind, dict):
             bases = {named(base): dict for base in vars(kind)["__orig_bases__"]}
@@ -126,7 +128,7 @@ class Stub:
             self._imports.add(f"from {kind.__module__} import {kind.__name__}")
 
     def _resolved(self, kind: type, module: ModuleType, types: str) -> str:
-        """Import what the types of a module's function name."""
+        """Import the names in a signature; return it, with shadowed builtins qualified."""
         imports = imports_of(module)
         for name in set(NAME.findall(types)) - self._names:
             variable = vars(module).get(name)
@@ -156,7 +158,7 @@ class Stub:
 
 @functools.cache
 def imports_of(module: ModuleType) -> dict[str, str]:
-    """Return the statements by which a module imports its names, those for types as well."""
+    """Return the statements by which a module imports each name, including type-only imports."""
     package = module.__name__.split(".")
     imports = {}
     for node in ast.walk(ast.parse(Path(str(module.__file__)).read_text(encoding="utf-8"))):
@@ -173,10 +175,10 @@ def imports_of(module: ModuleType) -> dict[str, str]:
 
 
 def twin_of(kind: type) -> type | None:
-    """Return the asynchronous class that a class is made after: that of the same name."""
+    """Return the asynchronous class of the same name."""
     modules = [
         module
-        for home in sorted(HOMES)
+        for home in sorted(CLASS_MODULES)
         for module in vars(sys.modules[home]).values()
         if inspect.ismodule(module) and module.__name__.startswith(f"{sync.__package__}.")
     ]
@@ -185,7 +187,7 @@ def twin_of(kind: type) -> type | None:
 
 
 def type_arguments(owner: type | None) -> dict[str, Any]:
-    """Return what stands for the type variables of the bases of a class."""
+    """Return the type arguments of a class's generic bases, by variable name."""
     arguments: dict[str, Any] = {}
     for base in getattr(owner, "__orig_bases__", ()):
         origin = get_origin(base)
@@ -218,7 +220,7 @@ class SourceText(str):
 
 
 def signature_of(function: Callable[..., Any]) -> str:
-    """Return the arguments and the result of a function, as they stand in its source."""
+    """Return the arguments and the result of a function, as written in its source."""
     signature = inspect.signature(function)
     parameters = [
         parameter.replace(annotation=SourceText(parameter.annotation))
@@ -238,7 +240,7 @@ def named(kind: Any) -> str:
 
 
 def docstring(text: str | None) -> str:
-    """Return a text as docstring, or what stands for none."""
+    """Return a text as a docstring, or ``...`` if it is empty."""
     if not text:
         return "..."
     text = inspect.cleandoc(text)
@@ -247,7 +249,7 @@ def docstring(text: str | None) -> str:
 
 
 def indented(text: str) -> str:
-    """Return the text of a body."""
+    """Indent a text by one level."""
     return textwrap.indent(text, "    ")
 
 

@@ -4,7 +4,7 @@
 #   chromium     the drill of the dashboard
 #   etcd-client  etcdctl, for the compatibility sample
 #   nghttp2-client h2load, a load of HTTP/2 for the gRPC port
-#   golang-cfssl cfssl and cfssljson, whose certificates must do as well
+#   golang-cfssl cfssl and cfssljson, whose certificates must work too
 #   postgresql   servers for tests; none is started
 set -eu
 

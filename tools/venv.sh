@@ -1,8 +1,8 @@
 #!/bin/sh
-# Makes or refreshes .venv from a lock file: `sh tools/venv.sh run|dev`. Before that takes its time,
+# Makes or refreshes .venv from a lock file: `sh tools/venv.sh run|dev`. Before that slow step,
 # `sh tools/venv.sh check PORT` says what would stop the coordinator from running.
 #
-# Every failure prints one line that mends it. PYTHON names the interpreter (default: python3 when it
+# Every failure prints one line that says how to fix it. PYTHON names the interpreter (default: python3 when it
 # is 3.11 or newer, else the newest of python3.14 ... python3.11).
 set -eu
 
@@ -43,7 +43,7 @@ has_venv() {
         fail "$1 has no venv module: install it (Debian, Ubuntu: \`apt-get install python3-venv\`)."
 }
 
-# What compiles C and Rust, by the package manager of this machine.
+# The command that installs C and Rust build tools with this machine's package manager.
 builders() {
     if command -v apk >/dev/null 2>&1; then
         echo "\`apk add gcc musl-dev python3-dev libffi-dev openssl-dev cargo pkgconfig\`"
@@ -58,7 +58,7 @@ builders() {
     fi
 }
 
-# A venv outlives neither its interpreter nor a move of the checkout: then it is made anew.
+# A venv outlives neither its interpreter nor a move of the checkout: then it is recreated.
 usable() {
     recent .venv/bin/python && [ "$(cat .venv/.home 2>/dev/null)" = "$PWD" ]
 }

@@ -1,7 +1,7 @@
-"""Write the program that makes every call of the client for threads.
+"""Generate the test program that makes every call of the synchronous client.
 
-`tests/sdk/every_call/asynchronous.py` makes every call of the other one. Both clients have the same
-names, so this is the same text without ``await``: ``python -m tools.without_await``.
+`tests/sdk/every_call/asynchronous.py` makes every call of the async client. Both clients have the
+same names, so this is the same text without ``await``: ``python -m tools.without_await``.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ REPLACED = {
 
 
 def render() -> str:
-    """Return the program as it should be."""
+    """Return the generated program."""
     text = SOURCE.read_text(encoding="utf-8")
     text = HEAD + text[text.index('"""\n', 3) + 4 :]
     for phrase, plain in REPLACED.items():

@@ -1,4 +1,4 @@
-"""Lets the agents of torchrun meet through Coordinator.
+"""A rendezvous backend for torchrun, on Coordinator.
 
 ``torchrun --rdzv-backend=coordinator --rdzv-endpoint=127.0.0.1:2379 …`` finds it by its entry
 point.
@@ -29,12 +29,12 @@ if TYPE_CHECKING:
 
     from coordinator_sdk.sync import Lease
 
-KEPT_SECONDS = 7200
+KEY_TTL_SECONDS = 7200
 """How long the keys of a job outlive the last process that has written them."""
 
 
 class CoordinatorBackend(RendezvousBackend):
-    """Keeps who takes part in a job under one key, which agents change by compare and set."""
+    """Stores a job's rendezvous state under one key, which agents update by compare-and-set."""
 
     def __init__(self, client: Client, key: str, lease: Lease) -> None:
         self._client, self._key, self._lease = client, key, lease
@@ -45,7 +45,7 @@ class CoordinatorBackend(RendezvousBackend):
         return "coordinator"
 
     def get_state(self) -> tuple[bytes, int] | None:
-        """Read the state, and the revision that proves it."""
+        """Return the state, and its mod revision as the token."""
         try:
             record = self._client.kv.get(self._key)
         except CoordinatorError as error:
@@ -53,7 +53,7 @@ class CoordinatorBackend(RendezvousBackend):
         return None if record is None else (record.value, record.mod_revision)
 
     def set_state(self, state: bytes, token: Any = None) -> tuple[bytes, int, bool] | None:
-        """Write the state if that of ``token`` still counts; gives the one that counts then."""
+        """Write the state if ``token`` is still current; return the resulting state either way."""
         revision = 0 if token is None else token
         if isinstance(revision, int):
             try:
@@ -70,22 +70,22 @@ class CoordinatorBackend(RendezvousBackend):
 
 
 class CoordinatorStore(Store):
-    """What the agents of a job tell each other, one key for each fact."""
+    """The key-value store that the agents of a job share."""
 
     def __init__(self, client: Client, prefix: str, lease: Lease) -> None:
         super().__init__()
         self._client, self._prefix, self._lease = client, prefix, lease
 
     def set(self, key: str, value: str | bytes) -> None:
-        """Write a fact."""
+        """Set a key."""
         self._client.kv.put(self._prefix + key, value, lease=self._lease.id)
 
     def get(self, key: str) -> bytes:
-        """Read a fact; waits until it is there."""
+        """Return a key's value, waiting until the key exists."""
         return self._value(key, time.monotonic() + self.timeout.total_seconds())
 
     def add(self, key: str, amount: int) -> int:
-        """Add to a number, which begins with 0; gives the sum."""
+        """Add to a counter that starts at 0; return the sum."""
         name = self._prefix + key
         while True:
             record = self._client.kv.get(name)
@@ -95,11 +95,11 @@ class CoordinatorStore(Store):
                 return value + amount
 
     def check(self, keys: Sequence[str]) -> bool:
-        """Tell whether all these facts are there."""
+        """Return whether all these keys exist."""
         return all(self._client.kv.get(self._prefix + key) is not None for key in keys)
 
     def wait(self, keys: Sequence[str], timeout: timedelta | None = None) -> None:
-        """Wait until all these facts are there."""
+        """Wait until all these keys exist."""
         deadline = time.monotonic() + (timeout or self.timeout).total_seconds()
         for key in keys:
             self._value(key, deadline)
@@ -120,15 +120,15 @@ class CoordinatorStore(Store):
         raise DistStoreError(f"nobody has set {key!r} in time")
 
 
-def meet(params: RendezvousParameters) -> RendezvousHandler:
-    """Make the handler through which an agent meets the others of its job."""
+def make_handler(params: RendezvousParameters) -> RendezvousHandler:
+    """Create the rendezvous handler of an agent."""
     try:
         client = Client(params.endpoint).connect()
-        lease = client.leases.grant(KEPT_SECONDS)
+        lease = client.leases.grant(KEY_TTL_SECONDS)
     except CoordinatorError as error:
         raise RendezvousConnectionError(str(error)) from error
-    # Else workers of all rounds share one store, where they find the addresses of those that ended,
-    # and an agent that joins later waits for an address that nobody tells again.
+    # Otherwise workers of all rounds share one store, with the addresses of dead workers in it,
+    # and an agent that joins later waits for an address that is never published again.
     os.environ.setdefault("TORCH_DISABLE_SHARE_RDZV_TCP_STORE", "1")
     prefix = f"torchrun/{params.run_id}/"
     store = CoordinatorStore(client, f"{prefix}store/", lease)
@@ -136,5 +136,5 @@ def meet(params: RendezvousParameters) -> RendezvousHandler:
 
 
 def handler() -> Callable[[RendezvousParameters], RendezvousHandler]:
-    """Give torchrun what makes its handler."""
-    return meet
+    """Return the handler factory; this is the entry point that torchrun loads."""
+    return make_handler

@@ -1,7 +1,7 @@
 # Certificates by cert-manager. Without it, make the secrets coordinator-tls and coordinator-peer-tls yourself,
 # each with tls.crt, tls.key and ca.crt. `default` is the namespace.
 #
-# Members trust whoever has a certificate of coordinator-peer-ca: let it sign nothing else.
+# Members trust every certificate signed by coordinator-peer-ca: let it sign nothing else.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -32,7 +32,7 @@ spec:
   ca:
     secretName: coordinator-ca
 ---
-# What members show to clients.
+# The certificate that members present to clients.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
@@ -77,7 +77,7 @@ spec:
   ca:
     secretName: coordinator-peer-ca
 ---
-# What members show to each other, whoever of them dials.
+# The certificate that members present to each other, both when dialling and when accepting.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

@@ -77,7 +77,7 @@ spec:
             - --allowed-hosts=coordinator.$(POD_NAMESPACE).svc
             - --cert-file=/etc/coordinator/tls/tls.crt
             - --key-file=/etc/coordinator/tls/tls.key
-            # Until `coordctl auth init` the members serve their own pods alone.
+            # Until `coordctl auth init` the members accept clients only from their own pods.
             - --require-auth
             - --listen-peer-urls=https://[::]:2380
             - --initial-advertise-peer-urls=https://$(POD_NAME).coordinator.$(POD_NAMESPACE).svc:2380

@@ -1,10 +1,10 @@
-# Two replicas on a PostgreSQL, which keeps all that lasts:
+# Two replicas on a PostgreSQL, which holds all durable data:
 #   POSTGRES_PASSWORD=... docker compose --file deploy/postgres/compose.yaml up --build --detach
 #
 # Clients on this machine: COORDINATOR_ENDPOINTS=http://localhost:12379,http://localhost:22379
 # Dashboard http://localhost:12379
 #
-# Whoever is in this network may do everything: let nothing else join it, and publish no port beyond this machine.
+# Every container in this network may do everything: let nothing else join it, and publish no port beyond this machine.
 name: coordinator-postgres
 
 x-replica: &replica

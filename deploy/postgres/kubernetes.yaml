@@ -1,4 +1,4 @@
-# Three replicas without volumes, on a PostgreSQL that you have. Clients reach them at
+# Three replicas without volumes, on an existing PostgreSQL. Clients reach them at
 #   https://coordinator.default.svc:2379, `default` being the namespace.
 # The secret coordinator-postgres has the keys `url` and `password`.
 apiVersion: v1
@@ -74,7 +74,7 @@ spec:
             - --advertise-client-urls=https://coordinator.$(POD_NAMESPACE).svc:2379
             - --cert-file=/etc/coordinator/tls/tls.crt
             - --key-file=/etc/coordinator/tls/tls.key
-            # Until `coordctl auth init` the replicas serve their own pods alone.
+            # Until `coordctl auth init` the replicas accept clients only from their own pods.
             - --require-auth
           env:
             - name: POD_NAME

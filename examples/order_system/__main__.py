@@ -1,4 +1,4 @@
-"""Starts the order system against a running coordinator, and ends it cleanly."""
+"""Starts the order system against a running coordinator, and stops it cleanly."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ PARTS = {
     "customer": "customer",
 }
 LAST = ("viewer",)
-"""Ended after the others, so that it can show their end."""
+"""Stopped after the others, so that it can show their shutdown."""
 END_SECONDS = 6.0
 
 Processes = dict[str, asyncio.subprocess.Process]
 
 
 async def find_coordinator() -> str:
-    """Make sure that a coordinator answers; gives its address."""
+    """Check that a coordinator is reachable; return its address."""
     async with Client(connect_timeout=3) as client:
         return client.endpoint
 
@@ -47,7 +47,7 @@ async def start(name: str, module: str) -> asyncio.subprocess.Process:
 
 
 async def end(processes: Processes) -> None:
-    """Ask parts to end, and make them if they do not."""
+    """Terminate the processes; kill those that do not exit in time."""
     for process in processes.values():
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
@@ -63,21 +63,21 @@ async def end(processes: Processes) -> None:
     await asyncio.gather(*waiting)
 
 
-async def tell_ends(processes: Processes, stop: asyncio.Event) -> None:
-    """Say so when a part ends by itself; when all have, so does the demo."""
+async def report_exits(processes: Processes, stop: asyncio.Event) -> None:
+    """Report each part that exits by itself; stop the demo when all have."""
 
-    async def tell(name: str, process: asyncio.subprocess.Process) -> None:
+    async def report(name: str, process: asyncio.subprocess.Process) -> None:
         code = await process.wait()
         if not stop.is_set():
             how = f"was killed by signal {-code}" if code < 0 else f"ended with status {code}"
             print(f"{name:<12} {how}", flush=True)
 
-    await asyncio.gather(*(tell(name, process) for name, process in processes.items()))
+    await asyncio.gather(*(report(name, process) for name, process in processes.items()))
     stop.set()
 
 
 async def demo(seconds: float | None) -> int:
-    """Run the system until it has run long enough, or a signal comes."""
+    """Run the system for ``seconds``, or until a signal arrives."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -95,17 +95,17 @@ async def demo(seconds: float | None) -> int:
         for name, module in PARTS.items():
             processes[name] = await start(name, module)
             print(f"{name:<12} started, pid {processes[name].pid}", flush=True)
-        telling = asyncio.create_task(tell_ends(processes, stop))
+        reporting = asyncio.create_task(report_exits(processes, stop))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await stop.wait()
         stop.set()
-        telling.cancel()
+        reporting.cancel()
     finally:
         print("ending", flush=True)
-        await end({name: one for name, one in processes.items() if name not in LAST})
-        await end({name: one for name, one in processes.items() if name in LAST})
-    codes = {name: one.returncode for name, one in processes.items()}
+        await end({name: process for name, process in processes.items() if name not in LAST})
+        await end({name: process for name, process in processes.items() if name in LAST})
+    codes = {name: process.returncode for name, process in processes.items()}
     failed = [f"{name}: {code}" for name, code in codes.items() if code and code > 0]
     print("all parts have ended" + (f"; failed: {', '.join(failed)}" if failed else ""), flush=True)
     return 1 if failed else 0

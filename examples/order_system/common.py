@@ -1,4 +1,4 @@
-"""Names that all parts agree on, and how each of them begins and ends."""
+"""Names that all parts share, and their startup and shutdown."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from coordinator_sdk import Client, CoordinatorError
 
 SERVICE = "orders"
 WORKERS = "settlement"
-"""The consumer group of those who settle orders."""
+"""The consumer group of the workers that settle orders."""
 ELECTION = "scheduler"
 CREATED = "orders.created"
 SETTLED = "orders.settled"
@@ -25,10 +25,10 @@ ORDER_ID = "order"
 REPORT_KEY = "demo/report"
 """The number of the last report."""
 SETTLED_PREFIX = "demo/settled/"
-"""Below it, one receipt for each order, by the order's id."""
+"""Prefix of the receipts: one key per order id."""
 
 TTL_SECONDS = 3.0
-"""So quickly a process that was killed is replaced; longer where pauses must be survived."""
+"""How soon a killed process is replaced; raise it if processes must survive longer pauses."""
 
 
 def say(text: str) -> None:
@@ -43,7 +43,7 @@ def name() -> str:
 
 @contextlib.asynccontextmanager
 async def stopping() -> AsyncIterator[asyncio.Event]:
-    """Give an event that is set on SIGINT or SIGTERM, or when the parent is gone."""
+    """Yield an event that is set on SIGINT or SIGTERM, or when the parent is gone."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -72,12 +72,12 @@ async def ending_with_parent(end: Callable[[], None]) -> AsyncIterator[None]:
 
 
 async def until_stopped(work: Callable[[Client], Awaitable[None]]) -> None:
-    """Connect, and do the work of a part until it is told to stop."""
+    """Connect, and do the work of a part until it is stopped."""
     async with stopping() as stop, Client() as client:
         working = asyncio.ensure_future(work(client))
-        told = asyncio.ensure_future(stop.wait())
-        await asyncio.wait({working, told}, return_when=asyncio.FIRST_COMPLETED)
-        told.cancel()
+        stopped = asyncio.ensure_future(stop.wait())
+        await asyncio.wait({working, stopped}, return_when=asyncio.FIRST_COMPLETED)
+        stopped.cancel()
         if not working.done():
             working.cancel()
         with contextlib.suppress(asyncio.CancelledError):
@@ -85,7 +85,7 @@ async def until_stopped(work: Callable[[Client], Awaitable[None]]) -> None:
 
 
 def run(work: Callable[[Client], Awaitable[None]]) -> None:
-    """Be a part: the main function of each module."""
+    """Run a part: the main function of each module."""
     reason: BaseException | None = None
     try:
         asyncio.run(until_stopped(work))

@@ -1,4 +1,4 @@
-"""Orders from the instances of ``orders``, a few times a second."""
+"""Places orders with the instances of ``orders``, a few times a second."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PAUSE_SECONDS = 0.4
 
 
 async def work(client: Client) -> None:
-    """Order for ever; an order that failed is sent again, with its id."""
+    """Order for ever; a failed order is retried with the same id."""
     async with httpx.AsyncClient(transport=client.services.transport()) as http:
         while True:
             order = {"id": uuid.uuid4().hex[:12], "item": random.choice(ITEMS)}

@@ -1,4 +1,4 @@
-"""Reports every second what is settled, if elected; otherwise waits for its turn to lead."""
+"""Reports the settled orders every second while it leads; otherwise waits to be elected."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def work(client: Client) -> None:
 
 
 async def lead(client: Client, term: Leadership) -> None:
-    """Report for as long as the leadership lasts; what a stale leader writes is refused."""
+    """Report for as long as the leadership lasts; a stale leader's writes are refused."""
     while True:
         last = await client.kv.get(common.REPORT_KEY)
         number = int(last.value) + 1 if last else 1

@@ -17,7 +17,7 @@ _COLOURS = {"dim": "\x1b[2m", "green": "\x1b[32m", "yellow": "\x1b[33m", "cyan":
 
 
 def show(symbol: str, text: str, colour: str = "") -> None:
-    """Print one line; control characters that others chose stay out of the terminal."""
+    """Print one line; control characters in untrusted text are replaced."""
     clean = "".join(char if char.isprintable() else "?" for char in text)
     line = f"{time.strftime('%H:%M:%S')} {symbol} {clean}"
     if colour and sys.stdout.isatty():
@@ -28,12 +28,12 @@ def show(symbol: str, text: str, colour: str = "") -> None:
 async def orders(client: Client) -> None:
     """Show orders as they are placed and settled."""
     async for message in client.topics.subscribe("orders.>", name="viewer", on_gap="continue"):
-        facts = content(message)
+        fields = content(message)
         if message.topic == common.CREATED:
             by = message.headers.get("taken-by", "?")
-            show("+", f"order {facts.get('id')}: {facts.get('item')}, taken by {by}", "dim")
+            show("+", f"order {fields.get('id')}: {fields.get('item')}, taken by {by}", "dim")
         elif message.topic == common.SETTLED:
-            show("✓", f"order {facts.get('id')}: settled by {facts.get('by')}", "green")
+            show("✓", f"order {fields.get('id')}: settled by {fields.get('by')}", "green")
 
 
 async def reports(client: Client) -> None:
@@ -41,34 +41,34 @@ async def reports(client: Client) -> None:
     async for message in client.topics.subscribe(
         common.REPORTS, start="last", name="viewer", on_gap="continue"
     ):
-        facts = content(message)
-        number, settled = facts.get("number"), facts.get("settled")
-        show("·", f"report {number} by {facts.get('by')}: {settled} orders are settled", "dim")
+        fields = content(message)
+        number, settled = fields.get("number"), fields.get("settled")
+        show("·", f"report {number} by {fields.get('by')}: {settled} orders are settled", "dim")
 
 
 def content(message: TopicMessage) -> dict[str, Any]:
-    """The facts of a message; none if it is not ours."""
+    """Return a message's JSON object; empty if the payload is something else."""
     try:
-        facts = json.loads(message.payload)
+        fields = json.loads(message.payload)
     except ValueError:
         return {}
-    return facts if isinstance(facts, dict) else {}
+    return fields if isinstance(fields, dict) else {}
 
 
 async def instances(client: Client) -> None:
-    """Show instances that come, change and go."""
-    known: dict[str, Instance] = {}
-    async for found in client.services.watch(common.SERVICE, statuses=["*"]):
-        now = {instance.instance: instance for instance in found}
+    """Show instances as they are added, changed and removed."""
+    previous: dict[str, Instance] = {}
+    async for listed in client.services.watch(common.SERVICE, statuses=["*"]):
+        now = {instance.instance: instance for instance in listed}
         for name, instance in now.items():
-            before = known.get(name)
+            before = previous.get(name)
             if before is None or before.status != instance.status:
                 symbol = SYMBOLS.get(instance.status, "?")
                 why = f" ({instance.status_reason})" if instance.status_reason else ""
                 show(symbol, f"instance {name} is {instance.status}{why}", "cyan")
-        for name in known.keys() - now.keys():
+        for name in previous.keys() - now.keys():
             show("✕", f"instance {name} is gone", "yellow")
-        known = now
+        previous = now
 
 
 async def leaders(client: Client) -> None:

@@ -1,6 +1,6 @@
 """An instance of the service ``orders``: takes orders over HTTP.
 
-It is registered under the port it got, tells its health once a second, and drains on SIGTERM.
+It registers on a free port, reports its health once a second, and drains on SIGTERM.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from . import common
 
 DRAIN_SECONDS = 0.7
 BACKLOG_MAX = 50
-"""More unsettled orders than this, and the instance warns."""
+"""With more unsettled orders than this, the instance's status is ``warning``."""
 
 
 class Order(BaseModel):
-    """What a customer sends. Sending the same id again is the same order."""
+    """What a customer sends. Sending an id again does not create a second order."""
 
     id: str = Field(min_length=1, max_length=64)
     item: str = Field(min_length=1, max_length=100)
@@ -52,7 +52,7 @@ def build(port: int) -> FastAPI:
     async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         stop = partial(signal.raise_signal, signal.SIGTERM)
         async with common.ending_with_parent(stop), service(app):
-            health = asyncio.create_task(tell_health(service))
+            health = asyncio.create_task(report_health(service))
             yield
             health.cancel()
 
@@ -60,7 +60,7 @@ def build(port: int) -> FastAPI:
 
     @app.post("/orders", status_code=201)
     async def place(order: Order) -> dict[str, Any]:
-        """Take an order: it is safe as soon as the topic has it, which has it once."""
+        """Take an order: it is durable once published, and deduplicated by its id."""
         message = json.dumps(order.model_dump())
         headers = {common.ORDER_ID: order.id, "taken-by": common.name()}
         try:
@@ -73,13 +73,13 @@ def build(port: int) -> FastAPI:
 
     @app.get("/orders/{order_id}")
     async def read(order_id: str) -> dict[str, Any]:
-        """Tell whether an order is settled, and by whom."""
+        """Return whether an order is settled, and by whom."""
         receipt = await service.client.kv.get(common.SETTLED_PREFIX + order_id)
         return {"id": order_id, "settled": json.loads(receipt.value) if receipt else None}
 
     @app.get("/health")
     async def health() -> dict[str, Any]:
-        """Tell how many orders wait to be settled."""
+        """Return the number of unsettled orders."""
         return {"backlog": await backlog(service.client)}
 
     return app
@@ -90,12 +90,12 @@ async def backlog(client: Client) -> int:
     try:
         group = await client.consumers.get(common.WORKERS)
         positions = await client.consumers.positions(common.WORKERS)
-    except NotFound:  # no worker has come yet
+    except NotFound:  # no worker has created the group yet
         return 0
     return group.under_way + group.waiting + sum(position.behind for position in positions)
 
 
-async def tell_health(service: coordinated) -> None:
+async def report_health(service: coordinated) -> None:
     """Set the instance's status by the backlog, once a second."""
     while True:
         await asyncio.sleep(1)
@@ -110,7 +110,7 @@ async def tell_health(service: coordinated) -> None:
 
 
 def main() -> None:
-    """Serve on a free port until told to stop."""
+    """Serve on a free port until stopped."""
     with socket.socket() as listener, contextlib.suppress(KeyboardInterrupt):
         listener.bind(("127.0.0.1", 0))
         port = listener.getsockname()[1]

@@ -1,7 +1,7 @@
-"""One of the pool: settles the orders that its consumer group gives it.
+"""A worker of the pool: settles the orders that its consumer group delivers to it.
 
-Every order is settled exactly once, whatever happens to the workers: the receipt counts together
-with the acknowledgement of the order, and only while the order is still this worker's.
+Every order is settled exactly once, whatever happens to the workers: the receipt commits together
+with the order's acknowledgement, and only while this worker still holds the order.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from coordinator_sdk import Client, ReceivedMessage
 from . import common
 
 SECONDS_PER_ORDER = 0.03
-"""What settling an order takes in this play."""
+"""Simulated time to settle an order."""
 
 
 async def work(client: Client) -> None:

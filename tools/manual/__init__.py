@@ -1,1 +1,1 @@
-"""The manual as a site: the pages of the repository, and a reference that is made of the code."""
+"""The manual as a site: the pages of the repository, and a reference generated from the code."""

@@ -1,4 +1,4 @@
-"""Build the manual (``make docs``), or show it (``make docs SERVE=1``)."""
+"""Build the manual (``make docs``), or serve it (``make docs SERVE=1``)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from tools.manual.http_pages import described, write_operations
+from tools.manual.http_pages import fetch_openapi, write_operations
 from tools.manual.navigation import navigation
 from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import SDK, write_sdk
@@ -20,21 +20,21 @@ WORK: Final = ROOT / ".data/manual"
 """Where the pages are gathered; the generator keeps its cache there."""
 SETTINGS: Final = Path(__file__).with_name("zensical.toml")
 STAMP: Final = ".built-from"
-"""A file of the site; with what it was built from, it need not be built again."""
+"""Holds the digest of the site's inputs; the site is rebuilt only when it changes."""
 
 
 def gather(work: Path) -> Path:
-    """Write everything that the generator reads into a folder; returns its settings."""
+    """Write everything that the generator reads into a folder; return its settings file."""
     folder = work / "pages"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     pages = write_pages(folder)
-    made = write_sdk(folder)
-    made["HTTP operations"] = write_operations(folder, described())
-    made["Settings"] = write_settings(folder)
+    generated = write_sdk(folder)
+    generated["HTTP operations"] = write_operations(folder, fetch_openapi())
+    generated["Settings"] = write_settings(folder)
     shutil.copy(SETTINGS.with_name("manual.css"), folder)
     shutil.copy(ROOT / "dashboards/web/public/icon.svg", folder)
-    entries = json.dumps(navigation(pages, made)).replace('": ', '" = ')
+    entries = json.dumps(navigation(pages, generated)).replace('": ', '" = ')
     text = SETTINGS.read_text(encoding="utf-8").replace('"NAVIGATION"', entries)
     path = work / SETTINGS.name
     path.write_text(text.replace("FOLDER-OF-THE-SDK", str(SDK)), encoding="utf-8")
@@ -42,7 +42,7 @@ def gather(work: Path) -> Path:
 
 
 def digest(settings: Path) -> str:
-    """Sum up all that the generator reads."""
+    """Hash everything that the generator reads."""
     digest = hashlib.sha256()
     pages = settings.parent / "pages"
     for folder, pattern in ((pages, "**/*"), (SDK, "**/*.py"), (SDK, "**/*.pyi")):
@@ -54,7 +54,7 @@ def digest(settings: Path) -> str:
 
 
 def generate(settings: Path, *command: str) -> int:
-    """Run the generator; gives its exit status."""
+    """Run the generator; return its exit status."""
     return subprocess.run(
         [sys.executable, "-m", "zensical", *command, "--config-file", settings],
         cwd=settings.parent,
@@ -63,13 +63,13 @@ def generate(settings: Path, *command: str) -> int:
 
 
 def build(settings: Path) -> int:
-    """Build the site, unless it was built from the same pages; gives the exit status."""
+    """Build the site, unless it was built from the same pages; return the exit status."""
     built_from = digest(settings)
     stamp = SITE / STAMP
     if not stamp.exists() or stamp.read_text(encoding="utf-8") != built_from:
         if status := generate(settings, "build", "--clean", "--strict"):
             return status
-        # Members that serve the old site have the new one at once, and whole.
+        # Swap the whole site in at once: members may be serving it.
         new_site = SITE.with_name("new")
         shutil.rmtree(new_site, ignore_errors=True)
         shutil.copytree(settings.parent / "site", new_site)
@@ -81,7 +81,7 @@ def build(settings: Path) -> int:
 
 
 def main(arguments: list[str]) -> int:
-    """Gather the pages and run the generator; a link that leads nowhere fails it."""
+    """Gather the pages and run the generator; a broken link fails the build."""
     settings = gather(WORK)
     return generate(settings, "serve") if arguments == ["serve"] else build(settings)
 

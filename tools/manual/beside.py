@@ -1,7 +1,7 @@
-"""Build the manual beside a member that serves already, for ``make run``.
+"""Build the manual in the background while ``make run`` already serves.
 
-Its generator is installed first, unless it is there. Nobody waits for this: what goes wrong stands
-in the log, and until the manual is there a page says how to get it.
+Installs the site generator first if it is missing. Errors go to the log file; until the manual is
+built, a placeholder page says how to get it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ INSTALL: Final = (
 
 
 def main() -> int:
-    """Install and build; another process that does so already is left to it."""
+    """Install and build, unless another process is already doing so."""
     with LOG.open("a") as log:
         try:
             fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -36,7 +36,7 @@ def main() -> int:
         run = partial(subprocess.call, cwd=ROOT, stdout=log, stderr=log)
         if importlib.util.find_spec("zensical") is None and (status := run(INSTALL)):
             return status
-        os.nice(19)  # only now: others may wait for the packages
+        os.nice(19)  # Not earlier: other processes may be waiting for the installation.
         return run([sys.executable, "-m", "tools.manual"])
 
 

@@ -21,7 +21,7 @@ Made of `/openapi.json`. The page `/docs` of a member tries these operations out
 Schema = Mapping[str, Any]
 
 
-def described() -> dict[str, Any]:
+def fetch_openapi() -> dict[str, Any]:
     """Ask a member for its OpenAPI document."""
     with embedded() as member, urllib.request.urlopen(f"{member.url}/openapi.json") as answer:
         document: dict[str, Any] = json.load(answer)
@@ -48,7 +48,7 @@ def write_operations(folder: Path, document: Schema) -> list[Path]:
 
 
 def _operation(place: str, operation: Schema, document: Schema, types: dict[str, None]) -> str:
-    """Write one operation; notes the types of answers that it names."""
+    """Render one operation; add the named types that it uses to ``types``."""
     lines = [f"## {operation['summary']}\n", f"`{place}`\n"]
     if text := operation.get("description"):
         lines.append(f"{_prose(text)}\n")
@@ -69,7 +69,7 @@ def _operation(place: str, operation: Schema, document: Schema, types: dict[str,
 
 
 def _answers(responses: Schema, types: dict[str, None]) -> Iterator[str]:
-    """Write what comes back: the types of a good answer, and the errors."""
+    """Render the response types and the error codes."""
     codes = []
     for status, response in responses.items():
         if int(status) < 300:
@@ -84,7 +84,7 @@ def _answers(responses: Schema, types: dict[str, None]) -> Iterator[str]:
 
 
 def _types(wanted: Mapping[str, None], document: Schema) -> Iterator[str]:
-    """Write the types that a page names, and those that they name."""
+    """Render the types that a page uses, transitively."""
     waiting, seen = list(wanted), dict(wanted)
     if waiting:
         yield "## Types\n"
@@ -110,7 +110,7 @@ def _row(name: str, schema: Schema, place: str, text: str | None, types: dict[st
 
 
 def _type(schema: Schema, types: dict[str, None]) -> str:
-    """Write a type in words; notes those that have a name."""
+    """Render a type in words; add named types to ``types``."""
     if reference := schema.get("$ref"):
         name = reference.rpartition("/")[2]
         types[name] = None
@@ -128,12 +128,12 @@ def _type(schema: Schema, types: dict[str, None]) -> str:
 
 def _resolved(schema: Schema, document: Schema) -> Schema:
     name = schema.get("$ref", "").rpartition("/")[2]
-    found: Schema = document["components"]["schemas"][name] if name else schema
-    return found
+    resolved: Schema = document["components"]["schemas"][name] if name else schema
+    return resolved
 
 
 def _prose(text: str) -> str:
-    """Write a docstring as Markdown, without what it tells of Python's arguments."""
+    """Return a docstring without its Args or Attributes section."""
     return re.split(r"\n\s*(?:Attributes|Args):\n", text.strip())[0].strip()
 
 

@@ -1,4 +1,4 @@
-"""The navigation of the site: the README's table of pages, and the reference made of the code."""
+"""The navigation of the site: the README's table of pages, and the generated reference."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ SECTIONS: Final = {
     "judge it": "Promises",
     "change it": "Inside",
 }
-"""Where the pages of each row of the README's table stand."""
+"""The section for each row of the README's table."""
 
 
-def navigation(pages: Iterable[Path], made: Mapping[str, list[Path]]) -> list[dict[str, Any]]:
-    """Give every page its place.
+def navigation(pages: Iterable[Path], generated: Mapping[str, list[Path]]) -> list[dict[str, Any]]:
+    """Assign every page to a section.
 
     Args:
-        pages: The pages of the repository. What the README does not name, such as the single
-            decisions, stands at the end.
-        made: The pages that were made of the code, by the title of their group.
+        pages: The pages of the repository. Those that the README does not list, such as the
+            individual decisions, come last.
+        generated: The pages generated from the code, by the title of their group.
     """
     sections: dict[str, list[Any]] = {title: [] for title in SECTIONS.values()}
     sections["Start"].append(str(HOME))
@@ -49,6 +49,6 @@ def navigation(pages: Iterable[Path], made: Mapping[str, list[Path]]) -> list[di
                 section.append(str(page))
     sections["Inside"] += sorted(str(page) for page in pages if page not in named)
     sections["Reference"] += [
-        {title: [str(page) for page in group]} for title, group in made.items()
+        {title: [str(page) for page in group]} for title, group in generated.items()
     ]
     return [{title: entries} for title, entries in sections.items() if entries]

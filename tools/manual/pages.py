@@ -13,9 +13,9 @@ SITE: Final = ROOT / "dashboards/manual/dist"
 """Where a member finds the manual."""
 README: Final = Path("README.md")
 HOME: Final = Path("index.md")
-"""Where the README lies in the site."""
+"""The README's path in the site."""
 HOME_HEAD: Final = "---\ntitle: Manual\n---\n"
-"""Titles the home page otherwise than the site, whose name follows in every title."""
+"""Gives the home page its own title; the site's name is appended to every title."""
 LANGUAGES: Final = {".py": "python", ".yaml": "yaml", ".json": "json", ".toml": "toml"}
 _FENCE: Final = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
 _LINK: Final = re.compile(r"(?<=\]\()[^()\s]+(?=\))")
@@ -24,7 +24,7 @@ _LINK: Final = re.compile(r"(?<=\]\()[^()\s]+(?=\))")
 def write_pages(folder: Path) -> list[Path]:
     """Write all pages into a folder, and what they link to.
 
-    They lie there as in the repository, so that their links hold. A program, or a folder of files,
+    They keep the repository's layout, so that their links work. A linked source file or folder
     becomes a page that shows it.
 
     Returns:
@@ -48,14 +48,14 @@ def write_pages(folder: Path) -> list[Path]:
 
 
 def page_of(source: Path) -> Path:
-    """Tell where a file or folder of the repository has its page."""
+    """Return the page for a file or folder of the repository."""
     if source == README:
         return HOME
     return source if source.suffix == ".md" else source.with_name(f"{source.name}.md")
 
 
 def target_of(link: str, source: Path) -> Path | None:
-    """Find what a link of a page leads to; None for a heading of its own and for other sites."""
+    """Resolve a link of a page; None for anchors within the page and for external links."""
     address = link.partition("#")[0]
     if not address or re.match(r"[a-z]+:", address):
         return None
@@ -63,14 +63,14 @@ def target_of(link: str, source: Path) -> Path | None:
 
 
 def linked(text: str, source: Path) -> list[Path]:
-    """Find what a page links to that needs a page as well."""
+    """Return the link targets of a page that need a page themselves."""
     links = _LINK.findall(_FENCE.sub("", text))
     targets = [target for link in links if (target := target_of(link, source))]
     return [target for target in targets if target.suffix != ".png"]
 
 
 def _rewritten(text: str, source: Path) -> str:
-    """Change a page's links to those of the site, and its blocks to what the generator reads."""
+    """Rewrite a page's links for the site, and its code blocks for the generator."""
 
     def change(match: re.Match[str]) -> str:
         target = target_of(match[0], source)

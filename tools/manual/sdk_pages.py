@@ -26,14 +26,14 @@ INTRODUCTIONS: Final = {
 
 @cache
 def _package() -> griffe.Module:
-    """Read the SDK without running it, so that nothing that an extra needs has to be there."""
+    """Parse the SDK without importing it, so that its extras need not be installed."""
     package = griffe.load(PACKAGE, search_paths=[SDK], allow_inspection=False)
     assert isinstance(package, griffe.Module)
     return package
 
 
 def public_names() -> dict[str, tuple[str, str]]:
-    """Give everything that is public in the SDK, by its name.
+    """Return every public name of the SDK.
 
     Returns:
         Where each is defined, such as ``coordinator_sdk.locks.Lock``, and its page: that of the

@@ -22,7 +22,7 @@ def write_settings(folder: Path) -> list[Path]:
     """Write the page; returns it, relative to the folder."""
     groups: dict[str, list[str]] = defaultdict(list)
     for flag, setting in setting_fields().items():
-        default = _written(setting.default)
+        default = _as_flag_value(setting.default)
         choices = ", ".join(f"`{choice}`" for choice in setting.metadata["choices"] if choice)
         meaning = setting.metadata["help"].replace("|", "\\|").replace("<", "&lt;")
         cells = (
@@ -42,7 +42,7 @@ def write_settings(folder: Path) -> list[Path]:
     return [PAGE]
 
 
-def _written(default: Any) -> str:
+def _as_flag_value(default: Any) -> str:
     if isinstance(default, tuple):
         return ",".join(default)
     return str(default).lower() if isinstance(default, bool) else str(default)
