@@ -79,7 +79,7 @@
         {#if shown}{#key shown}<shown.Page name={shown.name} />{/key}{/if}
       {:catch}
         <p role="alert">
-          This page could not be loaded. The dashboard may have been renewed since you opened it:
+          This page could not be loaded. The dashboard may have been upgraded since you opened it:
           <button type="button" onclick={() => location.reload()}>load it again</button>
         </p>
       {/await}

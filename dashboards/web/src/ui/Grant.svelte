@@ -149,7 +149,7 @@
     </p>
     {#if kind.hasReason}
       <Field maxlength={200} bind:value={reason}>
-        Why? It is told to the holder and kept in the audit trail.
+        Why? It is sent to the holder and kept in the audit trail.
       </Field>
     {/if}
   </Confirm>

@@ -46,7 +46,7 @@
       </p>
     {:else}
       <p>
-        This makes the user and the role root and denies everything that nobody was given: clients
+        This makes the user and the role root and denies everything that no role allows: clients
         without a login are refused from then on. You go on as root.
       </p>
       <Field type="password" autocomplete="new-password" bind:value={password}>Password for root</Field>

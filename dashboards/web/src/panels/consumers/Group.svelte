@@ -77,7 +77,7 @@
     {plural(group.tries, "try", "tries")} for each message{group.ordered_by ? `, in order for each ${group.ordered_by}` : ""}.
     After {span(group.ack_within_ms)} without a sign it comes again.
     {#if selected}Only messages with <span class="mono">{selected}</span>.{/if}
-    {#if group.hold}Retention leaves what it has still to handle.{/if}
+    {#if group.hold}Retention keeps the messages that it has not handled yet.{/if}
   </p>
   <Disclosure title="How far it has come"><Positions name={group.name} isSelecting={selected !== ""} /></Disclosure>
   {#if group.dead}

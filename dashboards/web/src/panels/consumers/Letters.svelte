@@ -104,7 +104,7 @@
     act={() => changeAll("consumers.drop")}
     close={() => (isForgetting = false)}
   >
-    <p>What their topics have lost is gone with them.</p>
+    <p>Messages that their topics no longer keep are lost with them.</p>
   </Confirm>
 {/if}
 

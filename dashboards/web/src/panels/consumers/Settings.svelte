@@ -27,7 +27,7 @@
 
 <Confirm title="Settings of {group.name}" verb="Change settings" isDanger={false} isReady={isWell} {act} {close}>
   <Field type="number" min="1" step="any" bind:value={seconds}>
-    Seconds without a sign after which a message comes again
+    Seconds of silence after which a message is redelivered
   </Field>
   <Field type="number" min="1" bind:value={tries}>Tries for each message</Field>
   <label><input type="checkbox" bind:checked={hold} /> retention leaves what it has still to handle</label>

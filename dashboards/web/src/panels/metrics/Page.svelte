@@ -21,7 +21,7 @@
 
 <Head title="Metrics">
   {#snippet summary()}
-    Of the member that gave you this page{cluster.own ? `, ${cluster.own.name}` : ""}, as
+    Of the member that serves this page{cluster.own ? `, ${cluster.own.name}` : ""}, as
     <a href="/metrics">/metrics</a> tells Prometheus; the charts show the last hour.
   {/snippet}
 </Head>

@@ -30,7 +30,7 @@
   <Field class="mono" bind:value={name}>Name (may be left to the member)</Field>
   <fieldset class="stack">
     <legend class="visually-hidden">What it becomes</legend>
-    <label><input type="radio" bind:group={kind} value="ready" /> A voter by itself, once it has caught up</label>
+    <label><input type="radio" bind:group={kind} value="ready" /> Promote it to a voter once it has caught up</label>
     <label><input type="radio" bind:group={kind} value="learner" /> A learner until somebody promotes it</label>
   </fieldset>
 </Confirm>

@@ -49,7 +49,7 @@
     }}
     close={() => (ended = null)}
   >
-    <p>The cluster takes what it refused before. It is raised again if its reason is still there.</p>
+    <p>The cluster accepts the requests that it refused. The alarm is raised again if its cause persists.</p>
   </Confirm>
 {/if}
 

@@ -17,7 +17,7 @@
     <p>
       One file with everything that is stored, as <code>coordctl snapshot restore</code> takes it. The
       member that serves this page goes on serving while it is made.
-      {#if !may}Only root may have it: it holds everything.{/if}
+      {#if !may}Only root may download it: it contains everything.{/if}
     </p>
     {#if scheduled}
       <p data-fact="scheduled-backup" class:bad={scheduled.error}>

@@ -39,7 +39,7 @@
 {/if}
 
 {#if place.isPast}
-  <p class="dim small">Members and charts are those of now; what is stored is that of the revision.</p>
+  <p class="dim small">Members and charts show the present; stored data is shown as of the revision.</p>
 {/if}
 
 <Card title={system ? `Log in ${system}` : "Raft log"}>

@@ -32,7 +32,7 @@
       title: "Pause",
       verb: "Pause",
       words:
-        "Planned times pass without a run until somebody resumes it. A run that goes on is left alone.",
+        "Planned times pass without a run until somebody resumes it. A run in progress continues.",
     },
     resume: {
       title: "Resume",
@@ -44,7 +44,7 @@
       title: "Remove",
       verb: "Remove schedule",
       words:
-        "It goes with its history, and a run that goes on is cancelled. The next program that starts with its function defines it anew.",
+        "It is deleted with its history, and a run in progress is cancelled. The next program that starts with its function defines it anew.",
     },
   };
   /** The action that the user has chosen. */

@@ -35,7 +35,7 @@
       instance. It stays registered and finishes what it has begun.
     {:else if status === "maintenance"}
       Whoever discovers <strong class="name">{instance.service}</strong> is no longer given this
-      instance until somebody puts it back. It stays registered, also if it reports to be well.
+      instance until somebody puts it back. It stays registered, even if it reports that it is healthy.
     {:else}
       Whoever discovers <strong class="name">{instance.service}</strong> is given this instance
       again.

@@ -89,7 +89,7 @@
   >
     <p>
       The topic goes with its {plural(topic.value.messages, "message")}, and with those that are still to
-      come. Who is subscribed is told; a message published later begins it anew.
+      come. Subscribers are notified; a later publish creates it again.
     </p>
   </Confirm>
 {/if}

@@ -25,7 +25,7 @@
         {#each messages as message (message.sequence)}<Message {message} />{/each}
       </ol>
     {:else}
-      <Empty>None of the messages of then is kept any more.</Empty>
+      <Empty>No message from that time is kept any more.</Empty>
     {/if}
   {/snippet}
 </Loaded>
