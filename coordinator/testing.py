@@ -133,9 +133,9 @@ class _TestEnvironment(SystemEnvironment):
     def __init__(self) -> None:
         super().__init__()
         self.ahead_ms = 0
-        monotonic_ns, sleepless_ns = self.monotonic_ns, self.sleepless_ns
+        monotonic_ns, boottime_ns = self.monotonic_ns, self.boottime_ns
         self.monotonic_ns = lambda: monotonic_ns() + self.ahead_ms * 1_000_000
-        self.sleepless_ns = lambda: sleepless_ns() + self.ahead_ms * 1_000_000
+        self.boottime_ns = lambda: boottime_ns() + self.ahead_ms * 1_000_000
 
     def wall_ms(self) -> int:
         """Return Unix time in milliseconds, plus the time that tests have skipped."""
@@ -193,14 +193,14 @@ class _TestedNode(Node):
         self._test_environment.ahead_ms += duration_ms
         clock = self.replica.clock
         heard_ms = self.group._peers.heard_ms if isinstance(self.group, RaftGroup) else {}
-        clock._told_ms += duration_ms
+        clock._reported_ms += duration_ms
         clock._now_ms += duration_ms
         for member in heard_ms:
             heard_ms[member] += duration_ms
         now_ms = self._test_environment.monotonic_ns() // 1_000_000
         for lease in renewed:
             clock.renew(lease, now_ms)
-        self._loop.look()
+        self._loop.run_due()
         await self._settled()
 
     def campaign(self) -> None:

@@ -11,11 +11,11 @@ from coordinator.config import (
     Config,
     ConfigError,
     auth_rules,
+    display_value,
     parse_url,
     resolve,
     rules,
     setting_fields,
-    shown,
 )
 from coordinator.config.values import DnsZone, dns_zone, duration_ms, size_bytes
 
@@ -85,7 +85,7 @@ def test_every_setting_has_all_its_sources() -> None:
     """Every setting is read from flag and environment, and has help."""
     for flag, one in setting_fields().items():
         assert one.metadata["help"], flag
-        text = shown(Config(), flag)
+        text = display_value(Config(), flag)
         if one.metadata["is_secret"]:
             assert text == "***"
             continue
@@ -324,7 +324,7 @@ def test_secrets_are_hidden() -> None:
     config = resolve({"initial-cluster-token": "planted"}, {})
     assert config.initial_cluster_token == "planted"
     assert "planted" not in repr(config)
-    assert shown(config, "initial-cluster-token") == "***"
+    assert display_value(config, "initial-cluster-token") == "***"
 
 
 def test_zones_of_dns() -> None:

@@ -22,7 +22,7 @@ TEMPLATES = ROOT / "tools" / "domain"
 WHAT = "what they are for"
 
 SYNC_CLASS = '''\
-@explained_by(_widgets.Widgets)
+@documented_like(_widgets.Widgets)
 class Widgets(SyncWrapper[_widgets.Widgets], covers=_widgets.Widgets):
     """See `coordinator_sdk.widgets.Widgets`."""
 
@@ -107,7 +107,7 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "sdk/coordinator_sdk/sync.py": (
         (r"^from \. import topics .*\n", "from . import widgets as _widgets\n"),
-        (r"^(?=@explained_by\(_cluster\.Cluster\))", SYNC_CLASS),
+        (r"^(?=@documented_like\(_cluster\.Cluster\))", SYNC_CLASS),
         (r"^        self\.discovery = .*\n", SYNC_ATTRIBUTE),
     ),
     "tests/sdk/every_call/asynchronous.py": (

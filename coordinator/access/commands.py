@@ -184,7 +184,7 @@ WITHOUT_NAME: Final = frozenset(
 """Actions whose objects have no name."""
 
 
-def why_useless(permission: auth.DomainPermission) -> str:
+def explain_useless(permission: auth.DomainPermission) -> str:
     """Explain why a permission allows nothing: its namespace or name can never match.
 
     The cluster accepts such a permission, because it grants nothing unintended.

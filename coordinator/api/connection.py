@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("coordinator.api")
 
-EXPIRY_LOOK_SECONDS = 86_400.0
+EXPIRY_TIMER_MAX_SECONDS = 86_400.0
 """The longest timer for the expiry of a token; later expiries are checked again and re-armed."""
 STALE_REQUESTS_MAX = 16
 """Slack in `Connection.requests`: the requests of ended streams are removed in batches."""
@@ -272,7 +272,7 @@ class Connection(Responder):
             self._expiry = None
         if caller.expires_ms:
             left_s = max(0.0, caller.expires_ms / 1000 - time.time())
-            self.set_expiry_timer(min(left_s, EXPIRY_LOOK_SECONDS), expire, self)
+            self.set_expiry_timer(min(left_s, EXPIRY_TIMER_MAX_SECONDS), expire, self)
 
     def set_expiry_timer(self, seconds: float, work: Callable[..., Any], *arguments: Any) -> None:
         """Set the timer that handles the expiry of the credential."""

@@ -100,7 +100,7 @@ class Dispatcher:
     ) -> None:
         self.node = node
         self.limits = limits
-        self.large_change_budget = LargeChangeBudget(limits.under_way_bytes)
+        self.large_change_budget = LargeChangeBudget(limits.large_change_bytes)
         self.accounts = accounts or ClientAccounts()
         self.operations: dict[type[Any], Operation] = {}
         for group in operations:

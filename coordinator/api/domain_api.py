@@ -31,7 +31,7 @@ class DomainApi:
             member.
         other_routes: HTTP routes that are written by hand.
         tallies: Factories of the tallies that count its records for metrics.
-        found_by: The record kinds whose names are searchable.
+        searchable_kinds: The record kinds whose names are searchable.
         events: Its contribution to the member's event log and findings.
         parts: Its sub-resources that have their own list and page, such as consumer groups. Maps
             each one's name to its record kinds; the first kind holds the objects' names.
@@ -42,7 +42,7 @@ class DomainApi:
     duty: Callable[[Node], Callable[[], None]] | None = None
     other_routes: Sequence[APIRouter] = ()
     tallies: Sequence[Callable[[], Tally]] = ()
-    found_by: Sequence[str] = ()
+    searchable_kinds: Sequence[str] = ()
     events: DomainEvents = _NO_EVENTS
     parts: Mapping[str, Sequence[str]] = field(default_factory=dict)
 

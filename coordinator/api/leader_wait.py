@@ -29,7 +29,7 @@ class LeaderWait:
     def __init__(self, leader_watch: LeaderState, election_timeout_ms: int) -> None:
         self.is_needed = False
         self._elected = asyncio.Event()
-        self.patience_s = EXTRA_WAIT_SECONDS + 2 * election_timeout_ms / 1000
+        self.timeout_s = EXTRA_WAIT_SECONDS + 2 * election_timeout_ms / 1000
         leader_watch.on_lost.append(self._on_lost)
         leader_watch.on_found.append(self._on_found)
 
@@ -50,7 +50,7 @@ class LeaderWait:
         if not self.is_needed:
             return
         try:
-            async with asyncio.timeout(self.patience_s):
+            async with asyncio.timeout(self.timeout_s):
                 await self._elected.wait()
         except TimeoutError:
             raise Unavailable("no leader was elected in time") from None

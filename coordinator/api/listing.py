@@ -77,7 +77,7 @@ class Lister:
         """Return the key ranges that the answer depends on; none if it can't be cached."""
         listing, rules = self._listing, connection.node.machine.rules
         if (
-            not listing.is_kept
+            not listing.is_cached
             or listing.ranges is None
             or not connection.encodes_answers
             or connection.codec is not MSGPACK

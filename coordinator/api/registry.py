@@ -187,7 +187,7 @@ class ListQuery(_Operation):
     named_by: str = "name"
     leased_by: str = ""
     size_of: Callable[[Any], int] | None = None
-    is_kept: bool = False
+    is_cached: bool = False
 
 
 Operation = Change | Query | Live | ListQuery

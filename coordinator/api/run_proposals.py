@@ -36,7 +36,7 @@ def propose_run(
     """
     node, caller = connection.node, connection.caller
     client, actor, first_id = caller.client, caller.actor, max(connection.first_id, 1)
-    if not client or not node.takes_all or (not actor and node.machine.auth.enabled):
+    if not client or not node.has_fast_path or (not actor and node.machine.auth.enabled):
         return None
     now_ms, sent_ms = node.replica.now_ms, connection.sent_ms
     until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS

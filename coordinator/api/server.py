@@ -21,7 +21,7 @@ from coordinator.api.websocket.connection import WebSocketConnection
 from coordinator.config import Config, parse_url
 from coordinator.tls.listener import TlsListener
 from coordinator.tls.setup import client_credentials
-from coordinator.transport.listening import take
+from coordinator.transport.listening import bind_address
 from coordinator.transport.log_throttle import LogThrottle
 from coordinator_sdk.errors import InvalidRequest, PermissionDenied
 
@@ -75,7 +75,7 @@ def _bind(config: Config, urls: Sequence[str], flag: str) -> Sockets:
         for url in urls:
             address = parse_url(url)
             tls = credentials if address.scheme == "https" else None
-            bound += [(listener, tls) for listener in take(address, addresses)]
+            bound += [(listener, tls) for listener in bind_address(address, addresses)]
     except OSError as error:
         for listener, _ in bound:
             listener.close()

@@ -166,7 +166,7 @@ _IGNORED_ACTION = argparse.Action([], "ignored")
 _SKIPPED = _SkippedParser()
 
 
-class Nouns:
+class CommandSet:
     """Adds commands and groups of commands to a parser.
 
     Args:
@@ -232,9 +232,9 @@ class Nouns:
         parser.set_defaults(run=run, text_args=text_args, formats=formats)
         return parser
 
-    def group(self, name: str, summary: str) -> Nouns:
+    def group(self, name: str, summary: str) -> CommandSet:
         """Add a group of commands, such as ``lock`` or ``member``."""
-        return Nouns(self._add_parser(name, "<command> ...", summary))
+        return CommandSet(self._add_parser(name, "<command> ...", summary))
 
 
 def _add_globals(parser: argparse.ArgumentParser) -> None:

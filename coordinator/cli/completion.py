@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from coordinator.cli.command import Context, Nouns, Parser
+    from coordinator.cli.command import CommandSet, Context, Parser
     from coordinator.cli.help import HelpfulParser
 
 SHELLS = ("bash", "zsh", "fish")
@@ -37,7 +37,7 @@ autoload -U +X bashcompinit && bashcompinit
 """
 
 
-def add(nouns: Nouns, build: Callable[[], Parser]) -> None:
+def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
     """Add the command; ``build`` returns the parser of all commands."""
     from coordinator.cli import output
     from coordinator.cli.errors import UsageError
@@ -49,7 +49,7 @@ def add(nouns: Nouns, build: Callable[[], Parser]) -> None:
         output.write(script(shell, build()).encode())
 
     usage = "|".join(SHELLS)
-    nouns.command("completion", run, usage, "print a shell completion script")
+    command_set.command("completion", run, usage, "print a shell completion script")
 
 
 def script(shell: str, parser: HelpfulParser) -> str:

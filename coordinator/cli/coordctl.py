@@ -32,7 +32,7 @@ from coordinator.cli.cluster import (
     top,
     upgrade,
 )
-from coordinator.cli.command import Context, Nouns, Parser
+from coordinator.cli.command import CommandSet, Context, Parser
 from coordinator.cli.domain_commands import DOMAIN_COMMANDS
 from coordinator.cli.domains import config, consumer, run, session
 from coordinator.cli.errors import BAD_CONNECTION, CommandError
@@ -76,17 +76,17 @@ def build_parser(words: Sequence[str] = ()) -> Parser:
         epilog=EPILOG,
     )
     parser.lacks_globals = True
-    nouns = Nouns(parser, parser.command_of(words))
+    command_set = CommandSet(parser, parser.command_of(words))
     for title, modules in SECTIONS.items():
-        nouns.section(title)
+        command_set.section(title)
         for module in modules:
-            module.add(nouns)
-    nouns.section("coordctl itself, and the past")
-    past.add(nouns, build_parser)
-    completion.add(nouns, build_parser)
-    version = nouns.command("version", show_version, "", "print the version of coordctl")
+            module.add(command_set)
+    command_set.section("coordctl itself, and the past")
+    past.add(command_set, build_parser)
+    completion.add(command_set, build_parser)
+    version = command_set.command("version", show_version, "", "print the version of coordctl")
     version.set_defaults(connects=False)
-    return build_parser() if nouns.is_empty else parser
+    return build_parser() if command_set.is_empty else parser
 
 
 async def show_version(context: Context) -> None:

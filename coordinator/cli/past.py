@@ -14,18 +14,20 @@ from coordinator.cli.values import seconds
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.cli.command import Context, Nouns, Parser
+    from coordinator.cli.command import CommandSet, Context, Parser
 
 USAGE = "<revision | 10m | 2030-01-31T12:00> <command …>"
 
 
-def add(nouns: Nouns, build: Callable[[], Parser]) -> None:
+def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
     """Add the command; ``build`` returns the parser of all commands."""
 
     async def run(context: Context) -> int | None:
         return await at(context, build())
 
-    parser = nouns.command("at", run, USAGE, "run a listing as of a revision or a time in the past")
+    parser = command_set.command(
+        "at", run, USAGE, "run a listing as of a revision or a time in the past"
+    )
     parser.is_raw = True
     parser.epilog = (
         "A bare number is a revision, a length of time such as 10m is that long ago, a date with "

@@ -20,7 +20,7 @@ from coordinator.cli.server import import_etcd, log_lines
 from coordinator.cli.server.open_files import fit_connections
 from coordinator.cli.server.settings import add_settings
 from coordinator.cli.server.systemd import Systemd, reporting_startup
-from coordinator.config import Config, ConfigError, resolve, rules, setting_fields, shown
+from coordinator.config import Config, ConfigError, display_value, resolve, rules, setting_fields
 
 if TYPE_CHECKING:
     import argparse
@@ -162,7 +162,7 @@ def _show(config: Config, with_origin: bool) -> int:
     flags = setting_fields()
     width = max(map(len, flags))
     for flag, setting in flags.items():
-        line = f"{flag:{width}}  {shown(config, flag)}"
+        line = f"{flag:{width}}  {display_value(config, flag)}"
         print(f"{line}  # {config.origins[setting.name]}" if with_origin else line)
     sys.stdout.flush()
     return 0

@@ -455,7 +455,7 @@ def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> 
     return texts
 
 
-def shown(config: Config, flag: str) -> str:
+def display_value(config: Config, flag: str) -> str:
     """Format the value of a flag for display; secrets are masked."""
     is_secret = setting_fields()[flag].metadata["is_secret"]
     return "***" if is_secret else flag_text(config.value_of(flag))

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.api.auth.authentication import now_ms
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.reauthorization import CONNECTION_STREAMS, EXPIRY_GRACE_SECONDS
-from coordinator.api.connection import EXPIRY_LOOK_SECONDS
+from coordinator.api.connection import EXPIRY_TIMER_MAX_SECONDS
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.etcd.calls import CallHandler
 from coordinator_sdk.errors import CoordinatorError
@@ -124,7 +124,7 @@ class AuthorizedCall(CallHandler):
         if caller.expires_ms and not caller.is_login:
             left_s = max(0.0, (caller.expires_ms - now_ms()) / 1000) + EXPIRY_GRACE_SECONDS
             loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(min(left_s, EXPIRY_LOOK_SECONDS), self.reauthorize)
+            self._timer = loop.call_later(min(left_s, EXPIRY_TIMER_MAX_SECONDS), self.reauthorize)
 
 
 def require_unexpired(call: Call) -> None:

@@ -23,7 +23,7 @@ from coordinator.sharedlog.ports import (
     LogRewound,
     LogTrimmed,
     LogUnreachable,
-    SnapshotPlace,
+    SnapshotManifest,
 )
 from coordinator_sdk.protocol.kv import prefix_end
 
@@ -226,12 +226,14 @@ class EtcdLog:
         answer = await self._client.call("KV/Range", request, PIECE_BYTES_MAX >> 20)
         return answer.kvs[0].value if answer.kvs else None
 
-    async def snapshot(self) -> SnapshotPlace | None:
+    async def snapshot(self) -> SnapshotManifest | None:
         """Return the current snapshot; None if there is none yet."""
         place, _ = await self._current_snapshot()
         return place
 
-    async def publish_snapshot(self, new: SnapshotPlace, former: SnapshotPlace | None) -> bool:
+    async def publish_snapshot(
+        self, new: SnapshotManifest, former: SnapshotManifest | None
+    ) -> bool:
         """Atomically make a snapshot the current one, and remove the former one.
 
         Returns:
@@ -424,12 +426,12 @@ class EtcdLog:
             batches.append(self._batch(position, kv.key, kv.value))
         return batches, True
 
-    async def _current_snapshot(self) -> tuple[SnapshotPlace | None, int]:
+    async def _current_snapshot(self) -> tuple[SnapshotManifest | None, int]:
         """Return the current snapshot, and the revision of etcd at which it was published."""
         answer = await self._client.call("KV/Range", {"key": self._keys.current_snapshot})
         if not answer.kvs:
             return None, 0
-        place = msgspec.json.decode(answer.kvs[0].value, type=SnapshotPlace)
+        place = msgspec.json.decode(answer.kvs[0].value, type=SnapshotManifest)
         return place, answer.kvs[0].mod_revision
 
     async def _list_keys(self, prefix: bytes) -> list[Message]:

@@ -23,7 +23,7 @@ EVENT_OVERHEAD_BYTES: Final = 256
 """Approximate memory of an event beside its keys and values. Only bounds memory; not replicated."""
 
 FREED_AT_ONCE_MAX: Final = 5000
-"""Evicted events freed at once; any beyond this are freed gradually by `RevisionLog.let_go`."""
+"""Evicted events freed at once; `RevisionLog.free_evicted` frees the rest gradually."""
 
 TIME_SAMPLES_MAX: Final = 100_000
 TIME_SAMPLE_MS: Final = 1000
@@ -104,7 +104,7 @@ class RevisionLog:
             if freed > FREED_AT_ONCE_MAX:
                 self._evicted += events
 
-    def let_go(self) -> None:
+    def free_evicted(self) -> None:
         """Free some evicted events; call this regularly, in the background."""
         if self._evicted:
             del self._evicted[-max(FREED_AT_ONCE_MAX, len(self._evicted) // 64) :]

@@ -114,7 +114,7 @@ class WatchHub:
         self._deliveries = 0
 
     @property
-    def has_told_many(self) -> bool:
+    def is_turn_used_up(self) -> bool:
         """Whether this turn's deliveries are used up, so that other work should run first."""
         return self._deliveries >= DELIVERIES_MAX
 

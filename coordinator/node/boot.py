@@ -30,7 +30,7 @@ from coordinator.replica.replica import Replica
 from coordinator.storage.errors import (
     REMEDY,
     DirectoryForeign,
-    FactsDamaged,
+    MetadataDamaged,
     StateDamaged,
 )
 from coordinator.storage.record import LogBatch
@@ -147,11 +147,11 @@ async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberId
 
     Raises:
         StateDamaged: It can't be loaded even unverified, or no other voter could rebuild it.
-        FactsDamaged: The metadata is damaged, so the member can't even vote.
+        MetadataDamaged: The metadata is damaged, so the member can't even vote.
     """
     try:
         return await load_machine(domains, store)
-    except FactsDamaged:
+    except MetadataDamaged:
         raise
     except StateDamaged as error:
         try:
@@ -161,7 +161,7 @@ async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberId
         if not any(voter != identity.member_id for voter in machine.conf_state.voters):
             raise
         _log.error("%s: this member is to be rebuilt from the others", error)
-    machine.distrust()
+    machine.mark_damaged()
     return machine
 
 

@@ -49,7 +49,7 @@ class Environment(Protocol):
     def monotonic_ns(self) -> int:
         """Return monotonic time in nanoseconds."""
 
-    def sleepless_ns(self) -> int:
+    def boottime_ns(self) -> int:
         """Return monotonic time in nanoseconds, including time that the machine was suspended."""
 
     def wall_ms(self) -> int:
@@ -124,7 +124,7 @@ class SystemEnvironment:
     def __init__(self) -> None:
         self.random: random.Random = random.SystemRandom()
         self.monotonic_ns = time.monotonic_ns
-        self.sleepless_ns = _clock_that_never_sleeps()
+        self.boottime_ns = _clock_that_never_sleeps()
         self.sync_times = Histogram(DISK_BOUNDS)
         self.commit_times = Histogram(DISK_BOUNDS)
 

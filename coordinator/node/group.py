@@ -185,7 +185,7 @@ class Group(ABC):
     def reaches_leader(self) -> bool:
         """Return whether writes sent to this member would get through."""
 
-    def reached(self) -> list[int]:
+    def reachable_members(self) -> list[int]:
         """Return the other members that this one can reach."""
         members = self._replica.machine.members
         return [each for each in members if each != self._member_id and self._is_linked(each)]
@@ -198,12 +198,12 @@ class Group(ABC):
 
     @property
     @abstractmethod
-    def takes_all(self) -> bool:
+    def has_fast_path(self) -> bool:
         """Whether commands other than membership changes can be proposed here without checks."""
 
     @abstractmethod
-    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
-        """Renew leases or, with ``only_look``, report their remaining time."""
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
+        """Renew leases or, with ``ttl_only``, report their remaining time."""
 
     # ------------------------------------------------------------ called by the loop
 

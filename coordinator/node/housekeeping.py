@@ -32,7 +32,7 @@ class HistoryRetention:
     history_bytes: int = 512 << 20
 
 
-BELIEVED_MS: Final = 600_000
+STEADY_MS: Final = 600_000
 """How long a forward jump of the cluster's clock must last before compaction by age trusts it."""
 SAMPLE_MS: Final = 1000
 
@@ -71,7 +71,7 @@ class SteadyClock:
         while offsets and offsets[-1][1] >= offset_ms:
             offsets.pop()
         offsets.append((now_ms, offset_ms))
-        while len(offsets) > 1 and offsets[0][0] < now_ms - BELIEVED_MS:
+        while len(offsets) > 1 and offsets[0][0] < now_ms - STEADY_MS:
             offsets.popleft()
 
     def time_ms(self, steady_ms: int) -> int:
@@ -136,7 +136,7 @@ class Housekeeping:
         keyspace = machine.keyspace
         targets = [0]
         if keep.age_ms:
-            now_ms = self._steady.time_ms(min(keep.age_ms, BELIEVED_MS))
+            now_ms = self._steady.time_ms(min(keep.age_ms, STEADY_MS))
             targets.append(keyspace.times.revision_at(min(machine.clock_ms, now_ms) - keep.age_ms))
         if keep.revisions:
             targets.append(keyspace.revision - keep.revisions)

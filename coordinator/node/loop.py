@@ -16,7 +16,7 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from coordinator.replica.deadlines import BUSY_LOOK_MS, LOOK_MS
+from coordinator.replica.deadlines import BUSY_CHECK_MS, CHECK_MS
 from coordinator.storage.record import LogBatch
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ APPLIED_TOGETHER = 64
 ANSWERED_TOGETHER = 32
 """The same for a single member, whose clients can then work while the rest is applied. Their next
 requests arrive in smaller batches, each of which would cost a cluster another round of messages."""
-ALONE_ENTRIES_MAX = 4
+INLINE_ENTRIES_MAX = 4
 """Largest batch written on the event loop if the disk is fast; waking the writer costs more."""
 
 
@@ -128,17 +128,17 @@ class TurnLoop:
     def _tick(self, *, is_beat: bool = True) -> None:
         if self._is_stopped:
             return
-        self.look(is_beat=is_beat)
+        self.run_due(is_beat=is_beat)
         now = self._loop.time()
         if is_beat:
             # Beats keep their rhythm; those missed by a stall are skipped, not made up for.
             self._next_tick = max(self._next_tick + self._tick_ms / 1000, now)
-        if self._next_tick <= now + LOOK_MS / 1000:
+        if self._next_tick <= now + CHECK_MS / 1000:
             self._ticker = self._loop.call_at(self._next_tick, self._tick)
         else:
             # However far apart heartbeats are: leases and requests end in time.
             look = partial(self._tick, is_beat=False)
-            self._ticker = self._loop.call_later(LOOK_MS / 1000, look)
+            self._ticker = self._loop.call_later(CHECK_MS / 1000, look)
         if self._expiry_timer is None:
             self._schedule_expiry_poll()
 
@@ -146,7 +146,7 @@ class TurnLoop:
         """While many leases or timers expire together, poll them between ticks as well."""
         is_busy = self._replica.clock.is_busy and not self._is_stopped
         self._expiry_timer = (
-            self._loop.call_later(BUSY_LOOK_MS / 1000, self._poll_expiries) if is_busy else None
+            self._loop.call_later(BUSY_CHECK_MS / 1000, self._poll_expiries) if is_busy else None
         )
 
     def _poll_expiries(self) -> None:
@@ -156,7 +156,7 @@ class TurnLoop:
             self.schedule()
         self._schedule_expiry_poll()
 
-    def look(self, *, is_beat: bool = False) -> None:
+    def run_due(self, *, is_beat: bool = False) -> None:
         """Run the timers, expiries and periodic work that are due."""
         self._update_time()
         self.guarded(partial(self._replica.tick, is_beat=is_beat))
@@ -250,7 +250,7 @@ class TurnLoop:
     def _write_now(self, append: Append) -> bool:
         """Make a few entries durable in this thread, if the disk is quick enough for that."""
         entries = append.entries
-        return 0 < len(entries) <= ALONE_ENTRIES_MAX and self._log.write_now(
+        return 0 < len(entries) <= INLINE_ENTRIES_MAX and self._log.write_now(
             LogBatch(None, entries, append.hard_state)
         )
 

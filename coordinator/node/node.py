@@ -130,7 +130,7 @@ class Node:
         self.replica: Replica = booted.replica
         self.machine = booted.machine
         self.machine.on_fault = _log_fault
-        self.replica.on_broken_answer = _log_broken_answer
+        self.replica.on_callback_error = _log_broken_answer
         self.keyspace = booted.machine.keyspace
         self.hub = WatchHub(self.keyspace.log, self.keyspace.compact_revision)
         self.replica.on_run = self.hub.publish_run
@@ -350,17 +350,17 @@ class Node:
         self.group.propose(proposal)
 
     @property
-    def takes_all(self) -> bool:
+    def has_fast_path(self) -> bool:
         """Whether this member leads and can propose commands without checking each one."""
         return (
             self.refusal is None
             and self.machine.format == FORMAT
             and not self.is_disk_full
-            and self.group.takes_all
+            and self.group.has_fast_path
         )
 
     def propose_all(self, proposals: list[Proposal]) -> bool:
-        """Propose several commands at once, only while `takes_all`; False if the queue is full."""
+        """Propose several commands, only while `has_fast_path`; False if the queue is full."""
         self._loop.schedule()
         return self.replica.propose_all(proposals)
 
@@ -413,7 +413,7 @@ class Node:
             done: Called with the TTL of each in milliseconds, 0 for one that does not exist,
                 or with the error that prevents it.
         """
-        self._ask_leader(leases, done, only_look=False)
+        self._ask_leader(leases, done, ttl_only=False)
 
     def read_lease_times(self, leases: list[int], done: OnLeaseTimes) -> None:
         """Ask the leader for the remaining time of leases.
@@ -423,13 +423,13 @@ class Node:
             done: Called with the remaining milliseconds of each, -1 for one that does not exist, or
                 with the error that prevents it.
         """
-        self._ask_leader(leases, done, only_look=True)
+        self._ask_leader(leases, done, ttl_only=True)
 
-    def _ask_leader(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
+    def _ask_leader(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
         if self.refusal is not None:
             done(self.refusal)
             return
-        self.group.ask_leases(leases, done, only_look=only_look)
+        self.group.ask_leases(leases, done, ttl_only=ttl_only)
 
     def soon(self, work: Callable[[], None]) -> None:
         """Call ``work`` at the end of the current turn, or in the event loop's next iteration."""
@@ -448,11 +448,11 @@ class Node:
         """Fetch records of the audit log, by the first revision of each."""
         return await self._persistence.audit_records(begins)
 
-    async def give_space_back(self) -> int:
+    async def reclaim_space(self) -> int:
         """Return the state database's unused space to the file system; returns the bytes freed."""
-        return await self._persistence.give_space_back()
+        return await self._persistence.reclaim_space()
 
-    async def compacted_in_full(self) -> None:
+    async def wait_until_swept(self) -> None:
         """Wait until all compacted versions are removed from memory and from the database.
 
         Raises:
@@ -489,7 +489,7 @@ class Node:
         raised = {alarm for _, alarm in self.machine.alarms}
         if self.machine.is_full or self.is_disk_full or self.group.lacks_space:
             raised.add("NOSPACE")
-        if self.group.comparison.first_of(self.member_id):
+        if self.group.comparison.diverged_at(self.member_id):
             raised.add("CORRUPT")
         return sorted(raised)
 

@@ -23,7 +23,7 @@ from coordinator.storage.state import (
     VersionRow,
 )
 from coordinator.storage.stream import read_snapshot
-from coordinator.storage.upkeep import Upkeep, give_back
+from coordinator.storage.upkeep import SpaceReclaimer, release_space
 from coordinator.storage.write_behind import WriteBehind
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 Result = TypeVar("Result")
 
-LOOK_EVERY: Final = 5_000
+CUT_CHECK_ENTRIES: Final = 5_000
 """Entries between two checks of whether the log can be cut."""
 CUT_CHECK_BYTES: Final = 16 << 20
 """Bytes between two such checks, because entries may be large."""
@@ -112,7 +112,7 @@ class Persistence:
             flush_interval_seconds=SAVE_SECONDS,
         )
         write_behind.start()
-        self._upkeep = Upkeep(self._store)
+        self._upkeep = SpaceReclaimer(self._store)
         self._upkeep.start()
         return write_behind
 
@@ -155,7 +155,7 @@ class Persistence:
         if self._write_behind.durable_index != self._seen_durable:
             self._seen_durable = self._write_behind.durable_index
             self._on_durable(self._seen_durable)
-        self._machine.keyspace.log.let_go()
+        self._machine.keyspace.log.free_evicted()
 
     def save_facts(self) -> None:
         """Queue metadata for writing that has changed without an entry."""
@@ -187,7 +187,7 @@ class Persistence:
         """Cut the log if it has grown enough since the last check, or there are no followers."""
         self._count_entries(recent)
         new_entries = durable_index - self._cut_checked_index
-        is_long = new_entries >= LOOK_EVERY or self._grown_bytes >= CUT_CHECK_BYTES
+        is_long = new_entries >= CUT_CHECK_ENTRIES or self._grown_bytes >= CUT_CHECK_BYTES
         if is_long or not self._has_followers:
             self._cut_checked_index = durable_index
             self._grown_bytes = 0
@@ -273,7 +273,7 @@ class Persistence:
         }
         return await save_backup(self._store, target, self._write_behind, facts)
 
-    async def give_space_back(self) -> int:
+    async def reclaim_space(self) -> int:
         """Return the database's unused space to the file system; returns the bytes freed.
 
         Raises:
@@ -283,7 +283,7 @@ class Persistence:
             raise StorageClosed("there is no state database at the moment")
         self._queue_batch()
         await self._write_behind.flush(waits_for_space=False)
-        return await give_back(self._store)
+        return await release_space(self._store)
 
     async def old_values(self, wanted: list[tuple[int, int]]) -> list[bytes | None]:
         """Fetch values by (mod_revision, sub); None for those that were compacted."""

@@ -70,7 +70,7 @@ class RaftGroup(Group):
             self._raw,
             self._peers.heard_ms,
             timeout_ms=self._election_timeout_ms,
-            sleepless_ns=host.environment.sleepless_ns,
+            boottime_ns=host.environment.boottime_ns,
         )
 
     def _build_forwarding(self, draw: random.Random) -> None:
@@ -246,7 +246,7 @@ class RaftGroup(Group):
         self._schedule()
 
     @property
-    def takes_all(self) -> bool:
+    def has_fast_path(self) -> bool:
         """Whether this member leads, in contact with a quorum and with no tie between states."""
         return (
             self._replica.standing.is_leader
@@ -271,12 +271,12 @@ class RaftGroup(Group):
             self._forwarding.submit(proposal)
         self._schedule()
 
-    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
         """Ask the leader to renew leases or report their remaining time; see `Keepalive.ask`."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)
             return
-        self._keepalive.ask(leases, done, only_look=only_look)
+        self._keepalive.ask(leases, done, ttl_only=ttl_only)
         self._schedule()
 
     # ------------------------------------------------------------ called by the loop

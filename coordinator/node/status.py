@@ -39,7 +39,7 @@ def status_of(node: Node) -> ClusterStatusResult:
         commit_index=standing.committed,
         format=node.machine.format,
         reads_format=FORMAT,
-        differs_from=node.group.comparison.first_of(node.member_id),
+        differs_from=node.group.comparison.diverged_at(node.member_id),
         engine=node.group.engine,
         behind=node.group.behind,
     )

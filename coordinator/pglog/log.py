@@ -25,7 +25,7 @@ from coordinator.sharedlog.ports import (
     LogRewound,
     LogTrimmed,
     LogUnreachable,
-    SnapshotPlace,
+    SnapshotManifest,
 )
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ OWN_MAX: Final = 8
 
 _log = logging.getLogger("coordinator.postgres")
 _encode_place = msgspec.msgpack.Encoder().encode
-_decode_place = msgspec.msgpack.Decoder(SnapshotPlace).decode
+_decode_place = msgspec.msgpack.Decoder(SnapshotManifest).decode
 
 
 class PostgresLog:
@@ -220,13 +220,15 @@ class PostgresLog:
         rows = await self._snapshots.fetch(query, snapshot, number, seconds=LONG_SECONDS)
         return rows[0]["data"] if rows else None
 
-    async def snapshot(self) -> SnapshotPlace | None:
+    async def snapshot(self) -> SnapshotManifest | None:
         """Return the current snapshot; None if there is none yet."""
         (row,) = await self._snapshots.fetch(self._statements.snapshot)
         place = row["snapshot_place"]
         return _decode_place(place) if place is not None else None
 
-    async def publish_snapshot(self, new: SnapshotPlace, former: SnapshotPlace | None) -> bool:
+    async def publish_snapshot(
+        self, new: SnapshotManifest, former: SnapshotManifest | None
+    ) -> bool:
         """Atomically make a snapshot the current one, and remove the former one."""
         row = await self._snapshots.write(
             self._statements.publish_snapshot,

@@ -51,7 +51,7 @@ class Verdict(NamedTuple):
     entry: int
     sound: tuple[int, ...]
     wrong: tuple[int, ...]
-    parted: bool
+    is_split: bool
 
 
 class ChainTable:
@@ -85,7 +85,7 @@ class ChainTable:
             if index <= applied and self._own not in chains
         ]
 
-    def tell(self, member: int, index: int, chain: bytes) -> None:
+    def record(self, member: int, index: int, chain: bytes) -> None:
         """Record a member's chain after an entry."""
         chains = self._chains.get(index)
         if chains is None:
@@ -136,6 +136,6 @@ class ChainTable:
         same = max((self._same.get(other, 0) for other in others), default=0)
         return Difference(first, same if same < first else 0)
 
-    def same_at(self, other: int) -> int:
+    def last_agreed(self, other: int) -> int:
         """Return the last index at which a member is known to agree with this one; 0 if none."""
         return 0 if other in self._first else self._same.get(other, 0)

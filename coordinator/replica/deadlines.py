@@ -5,11 +5,11 @@ timer its full duration again, so nothing ends early because leadership moved.
 
 Nor does anything end because the leader was stalled. A process that was stopped, or busy for long,
 has unread renewals in its sockets, and clients may have given up their connections. So stalled time
-does not count, and pending input is read before anything ends. The first `LOOK_MS` of every pause
+does not count, and pending input is read before anything ends. The first `CHECK_MS` of every pause
 do count: otherwise a member that pauses again and again would never end anything.
 
 Mass expiry does not block other writes: one batch of about `WORK_MAX` records is proposed, and the
-next one after that is applied, `BUSY_LOOK_MS` later at the earliest.
+next one after that is applied, `BUSY_CHECK_MS` later at the earliest.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 WORK_MAX: Final = 100
 """Records per batch, counted separately for leases and for timers. A single lease or timer may
 exceed it."""
-BUSY_LOOK_MS: Final = 10
+BUSY_CHECK_MS: Final = 10
 """Interval at which the leader checks deadlines while something is due."""
 BUSY_MS: Final = 50
 """How long it keeps that interval after a batch: a timer may be due again in a few milliseconds."""
@@ -37,16 +37,16 @@ RETRY_MS: Final = 5000
 """Delay before a command is proposed again, in case it was dropped on its way into the log."""
 SWEEPS_MAX: Final = 4
 """Number of `Sweep` entries per batch while there is compacted history to drop."""
-LOOK_MS: Final = 200
+CHECK_MS: Final = 200
 """Longest interval at which a leader that is not stalled checks deadlines."""
 LATE_MS: Final = 50
 """A check may be this much later without counting as a stall."""
-READS_MAX: Final = 5
+DEFERRED_TICKS_MAX: Final = 5
 """Most consecutive ticks in which expiry is put off after a stall, to read pending renewals
 first."""
 
 
-class ProposeOwn(Protocol):
+class ProposeInternal(Protocol):
     """Proposes a command that originates in this member."""
 
     def __call__(self, body: Any, cause: str, done: Callable[[Any], None] | None = None) -> None:
@@ -62,19 +62,19 @@ class LeaderClock:
         self._leases = DeadlineClock()
         self._timers = DeadlineClock()
         self._expiring: dict[int, None] = {}
-        self._told_ms = 0
+        self._reported_ms = 0
         self._now_ms = 0
-        self._missed_ms = 0
-        """Total stalled time, which does not count: `_told_ms` minus `_now_ms`."""
+        self._stalled_ms = 0
+        """Total stalled time, which does not count: `_reported_ms` minus `_now_ms`."""
         self._must_read_input = False
         self._reads = 0
         self._batch = 0
         """The number of the last batch that was proposed."""
-        self._is_under_way = False
+        self._is_batch_in_flight = False
         """Whether that batch is still to be applied."""
         self._proposed_ms = -BUSY_MS
 
-    def anew(self, machine: Machine) -> LeaderClock:
+    def for_machine(self, machine: Machine) -> LeaderClock:
         """Return a new clock of the same kind for another machine."""
         return LeaderClock(machine)
 
@@ -82,24 +82,24 @@ class LeaderClock:
     def is_busy(self) -> bool:
         """Whether something has just ended, so that more is likely to follow."""
         return self.is_running and (
-            self._is_under_way or self._now_ms < self._proposed_ms + BUSY_MS
+            self._is_batch_in_flight or self._now_ms < self._proposed_ms + BUSY_MS
         )
 
     def set_time(self, now_ms: int) -> None:
         """Set the current time, from which new leases and timers are measured; call it often."""
-        missed_ms = now_ms - self._told_ms - LOOK_MS
+        missed_ms = now_ms - self._reported_ms - CHECK_MS
         if missed_ms > LATE_MS:
-            self._missed_ms += missed_ms
+            self._stalled_ms += missed_ms
             self._must_read_input = True
-        self._told_ms = now_ms
-        self._now_ms = now_ms - self._missed_ms
+        self._reported_ms = now_ms
+        self._now_ms = now_ms - self._stalled_ms
 
-    def take_office(self, now_ms: int) -> None:
+    def start_leading(self, now_ms: int) -> None:
         """Start the clock: give every lease and timer its full time from now on."""
-        self.leave_office()
+        self.stop_leading()
         self.is_running = True
-        self._told_ms = self._now_ms = now_ms
-        self._missed_ms = 0
+        self._reported_ms = self._now_ms = now_ms
+        self._stalled_ms = 0
         for lease in self.machine.keyspace.leases.by_id.values():
             self._leases.set(lease.id, now_ms + lease.ttl_ms)
         for key, record in self.machine.timers.records.items():
@@ -107,13 +107,13 @@ class LeaderClock:
         self.machine.timers.listener = self
         self.machine.lease_listener = self
 
-    def leave_office(self) -> None:
+    def stop_leading(self) -> None:
         """Stop the clock, and forget all deadlines."""
         self.is_running = False
         self._leases.clear()
         self._timers.clear()
         self._expiring.clear()
-        self._is_under_way = False
+        self._is_batch_in_flight = False
         self.machine.timers.listener = None
         self.machine.lease_listener = None
 
@@ -143,7 +143,7 @@ class LeaderClock:
         record = self.machine.keyspace.leases.get(lease)
         if record is None or lease in self._expiring or not self.is_running:
             return 0
-        self._leases.set(lease, now_ms - self._missed_ms + record.ttl_ms)
+        self._leases.set(lease, now_ms - self._stalled_ms + record.ttl_ms)
         return record.ttl_ms
 
     def remaining_ms(self, lease: int, now_ms: int) -> int:
@@ -151,24 +151,24 @@ class LeaderClock:
         if lease in self._expiring:
             return 0
         deadline = self._leases.get(lease)
-        return -1 if deadline is None else max(0, deadline + self._missed_ms - now_ms)
+        return -1 if deadline is None else max(0, deadline + self._stalled_ms - now_ms)
 
-    def collect(self, now_ms: int, term: int, propose: ProposeOwn) -> None:
+    def collect(self, now_ms: int, term: int, propose: ProposeInternal) -> None:
         """Propose one batch of what is due, unless a batch is still in flight."""
-        if self._must_read_input and self._reads < READS_MAX:
+        if self._must_read_input and self._reads < DEFERRED_TICKS_MAX:
             self._must_read_input = False
             self._reads += 1
             return
         self._must_read_input = False
         self._reads = 0
-        now_ms -= self._missed_ms
-        if self._is_under_way and now_ms < self._proposed_ms + RETRY_MS:
+        now_ms -= self._stalled_ms
+        if self._is_batch_in_flight and now_ms < self._proposed_ms + RETRY_MS:
             return
         due = [*self._due_leases(now_ms, term), *self._due_timers(now_ms), *self._upkeep()]
         if not due:
             return
         self._batch += 1
-        self._is_under_way = True
+        self._is_batch_in_flight = True
         self._proposed_ms = now_ms
         last, last_cause = due.pop()
         for body, cause in due:
@@ -187,7 +187,7 @@ class LeaderClock:
     def _decided(self, batch: int, _: object) -> None:
         """Note that a batch's last command, and so the whole batch, has been applied or refused."""
         if batch == self._batch:
-            self._is_under_way = False
+            self._is_batch_in_flight = False
 
     def _due_leases(self, now_ms: int, term: int) -> Iterator[tuple[LeaseExpire, str]]:
         leases, work = self.machine.keyspace.leases, 0

@@ -116,7 +116,7 @@ def note_holds(txn: DomainTxn, wait: Wait, request: Any) -> bytes:
     if not keys:
         return b""
     if request.timeout_ms is None and is_awaited:  # Otherwise no cycle leads back to it.
-        circle = Search(txn).circle(wait)
+        circle = Search(txn).find_cycle(wait)
         if circle:
             wanted = circle[0].place.queue.title
             raise WouldDeadlock(
@@ -160,7 +160,7 @@ def blocked(domain: str, namespace: str, name: str) -> tuple[bytes, bytes]:
     return systemkey.children(namespace, domain, "blocked", name)
 
 
-def tell_waits(
+def fill_waits(
     records: Records, domain: str, namespace: str, name: str, holders: Iterable[Any]
 ) -> None:
     """Set ``waits_for`` in the client structs of a grant's holders."""
@@ -311,7 +311,7 @@ class Search:
         self._stuck: dict[Wait, _BlockedWaiter] = {}
         self._left_to_read = READ_MAX
 
-    def circle(self, start: Wait) -> list[Step]:
+    def find_cycle(self, start: Wait) -> list[Step]:
         """Return the cycle of waiters that begins with ``start``; empty if there is none.
 
         Each waits for the next in the list, and the last one for the first.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from coordinator.replica.deadlocks import blocked, tell_waits
+from coordinator.replica.deadlocks import blocked, fill_waits
 from coordinator.replica.grant_records import decode_sole_holder, decode_waiter
 from coordinator.wire import systemkey
 
@@ -61,12 +61,12 @@ class GrantView(Generic[InfoT, HolderT]):
         held = records.get(self.queue.holder_key(namespace, name))
         waiters = self.queue.waiters(namespace, name)
         first = [
-            shown(self._waiter, record, decode_waiter(record.value))
+            client_struct(self._waiter, record, decode_waiter(record.value))
             for record in records.scan(*waiters, limit=WAITERS_SHOWN_MAX)
         ]
         holder = None if held is None else self.holder(held)
         if holder is not None:
-            tell_waits(records, self.queue.domain, namespace, name, [holder])
+            fill_waits(records, self.queue.domain, namespace, name, [holder])
         return self._info(namespace, name, holder, first, records.count(*waiters))
 
     def held(
@@ -91,11 +91,11 @@ class GrantView(Generic[InfoT, HolderT]):
 
     def holder(self, record: KeyValue) -> HolderT:
         """Return the view of a holder record."""
-        holder: HolderT = shown(self._holder, record, decode_sole_holder(record.value))
+        holder: HolderT = client_struct(self._holder, record, decode_sole_holder(record.value))
         return holder
 
 
-def shown(kind: Any, record: KeyValue, details: Holder | Waiter) -> Any:
+def client_struct(kind: Any, record: KeyValue, details: Holder | Waiter) -> Any:
     """Build a client struct of type ``kind`` from a record's details, token and session."""
     from_record = {"token": record.create_revision, "session": record.lease, "waits_for": None}
     names = kind.__struct_fields__

@@ -238,7 +238,7 @@ class GrantQueue:
         if earlier is None and holder.ticket == ticket:
             earlier = held
         if earlier is not None:
-            return self._asked_again(txn, request, earlier.lease)
+            return self._existing_ticket(txn, request, earlier.lease)
         owner_key = systemkey.pack(namespace, self.domain, "owner", name, session, owner)
         is_holder = held is not None and (
             holder.owner == owner
@@ -295,7 +295,7 @@ class GrantQueue:
         position = min(txn.count(start, waiter_key) + 1, POSITION_MAX)
         return TicketState(waiter.ticket, QUEUED, position=position)
 
-    def _asked_again(self, txn: DomainTxn, request: Any, session: int) -> TicketState:
+    def _existing_ticket(self, txn: DomainTxn, request: Any, session: int) -> TicketState:
         """Return the state of an existing ticket, which belongs to ``session``.
 
         Raises:
@@ -314,7 +314,7 @@ class GrantQueue:
         Raises:
             NotHeld: The caller does not hold it with this token.
         """
-        held = self._held_by(txn, request)
+        held = self._require_holder(txn, request)
         return self._end_grant(txn, request.namespace, request.name, held)
 
     def proclaim(self, txn: DomainTxn, request: Any) -> Struct:
@@ -323,7 +323,7 @@ class GrantQueue:
         Raises:
             NotHeld: The caller does not hold it with this token.
         """
-        held = self._held_by(txn, request)
+        held = self._require_holder(txn, request)
         holder = decode_sole_holder(held.value)
         holder.value = request.value
         txn.put(held.key, encode_sole_holder(holder), held.lease)
@@ -400,7 +400,7 @@ class GrantQueue:
         """Return whether a waiter can be granted as soon as a holder's grant ends."""
         return True
 
-    def _held_by(self, txn: DomainTxn, request: Any) -> KeyValue:
+    def _require_holder(self, txn: DomainTxn, request: Any) -> KeyValue:
         """Return the holder record if it matches the request's session, owner and token."""
         held = txn.get(self.holder_key(request.namespace, request.name))
         if is_held_by(held, request):

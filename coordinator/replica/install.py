@@ -103,8 +103,8 @@ def _switch_to(replica: Replica, machine: Machine) -> None:
     machine.on_fault = replica.machine.on_fault
     replica.machine = machine
     replica.order.continue_from(machine)
-    replica.clock.leave_office()
-    replica.clock = replica.clock.anew(machine)
+    replica.clock.stop_leading()
+    replica.clock = replica.clock.for_machine(machine)
     replica.clock.set_time(replica.now_ms)
     for proposal in replica.order.claim_until(machine.index):
         if proposal.done is not None:

@@ -79,7 +79,7 @@ class LockQueue(GrantQueue):
             NotHeld: The caller does not hold it with this token.
         """
         namespace = request.namespace
-        held = self._held_by(txn, request)
+        held = self._require_holder(txn, request)
         holder, token = decode_holder(held.value), held.create_revision
         if held.key == self.holder_key(namespace, request.name):
             names = _held_locks(request.name, held)
@@ -141,7 +141,7 @@ class LockQueue(GrantQueue):
             return None
         return self._co_holder(txn, request.namespace, request.name, record)
 
-    def _held_by(self, txn: DomainTxn, request: Any) -> KeyValue:
+    def _require_holder(self, txn: DomainTxn, request: Any) -> KeyValue:
         """Return the holder record of the request's owner, exclusive or shared."""
         held = txn.get(self.holder_key(request.namespace, request.name))
         if is_held_by(held, request):
@@ -221,7 +221,7 @@ class LockQueue(GrantQueue):
         for name in names:
             earlier = self._find_ticket(txn, namespace, name, ticket)
             if earlier is not None and name == request.name:
-                ticket_state = self._asked_again(txn, request, earlier.lease)
+                ticket_state = self._existing_ticket(txn, request, earlier.lease)
                 if self._is_same_set(txn, request, earlier):
                     return ticket_state
             if earlier is not None:

@@ -143,14 +143,14 @@ class Machine:
         """Whether another system keeps the log, so that replicas come and go without a vote."""
         self.life = 0
         """The revision at which a restored cluster began; 0 if it was never restored."""
-        self.is_reborn = False
+        self.is_just_restored = False
         """Whether the state was restored, and no command has been applied since."""
         self.on_life: Callable[[], None] | None = None
         """Called when a restored cluster has jumped to its new revision, before any write there."""
         self.index = 0
         self.term = 0
         self.clock_ms = 0
-        self.leap = ClockJump()
+        self.clock_jump = ClockJump()
         self.quota_bytes = DEFAULT_QUOTA_BYTES
         self.format = formats.OLDEST
         """The cluster's format: the newest that every member understands."""
@@ -205,7 +205,7 @@ class Machine:
             "applied_index": self.index,
             "applied_term": self.term,
             "clock_ms": self.clock_ms,
-            "leap": self.leap.facts(),
+            "leap": self.clock_jump.facts(),
             "chain": self.chain,
             "differs_from": self.differs_from,
             "quota_bytes": self.quota_bytes,
@@ -216,7 +216,7 @@ class Machine:
             "hooks": _encode(list(self.hooks)),
             "alarms": [list(alarm) for alarm in self.alarms],
             "removed": list(self.removed),
-            "life": [self.life, self.is_reborn],
+            "life": [self.life, self.is_just_restored],
             "auth": self.auth.meta(),
             "trail": self.audit_log.meta(),
         }
@@ -226,7 +226,7 @@ class Machine:
         self.index = meta["applied_index"]
         self.term = meta["applied_term"]
         self.clock_ms = meta["clock_ms"]
-        self.leap = ClockJump(*meta.get("leap", ()))
+        self.clock_jump = ClockJump(*meta.get("leap", ()))
         self.chain = meta["chain"]
         self._chains += self.chain
         self.differs_from = meta.get("differs_from", 0)
@@ -237,7 +237,7 @@ class Machine:
         self.hooks = deque(msgspec.msgpack.decode(meta["hooks"], type=list[KeyValue]))
         self.alarms = dict.fromkeys((member, alarm) for member, alarm in meta["alarms"])
         self.removed = dict.fromkeys(meta.get("removed", ()))
-        self.life, self.is_reborn = meta.get("life", (0, False))
+        self.life, self.is_just_restored = meta.get("life", (0, False))
 
     def apply(self, entry: Entry) -> Applied | Generator[None, None, Applied]:
         """Apply the next entry.
@@ -258,14 +258,14 @@ class Machine:
         envelope = self.codec.decode(entry.data)
         if envelope.clock_ms != self.clock_ms:
             self.advance_clock(envelope.clock_ms)
-        if self.is_reborn:
+        if self.is_just_restored:
             restore.begin_life(self, envelope.clock_ms, entry.data)
         if envelope.client:
             if envelope.actor:
                 self.requests.claim(envelope.client, envelope.actor)
             if (earlier := self.earlier_outcome(envelope)) is not None:
                 return self._finish(entry, None, earlier)
-        if self.auth.enabled and (refused := self.refused(envelope)) is not None:
+        if self.auth.enabled and (refused := self.authorize(envelope)) is not None:
             return self._finish(entry, envelope, refused)
         meta = Meta(
             entry.index,
@@ -300,7 +300,7 @@ class Machine:
         if self.format < 2:
             self.clock_ms = max(clock_ms, stamp_ms)
             return
-        self.clock_ms = self.leap.follow(clock_ms, stamp_ms)
+        self.clock_ms = self.clock_jump.follow(clock_ms, stamp_ms)
         if self.clock_ms < clock_ms:
             self.keyspace.times.set_back(self.clock_ms)
             if self.auth.correct_key_times(self.clock_ms):
@@ -341,7 +341,7 @@ class Machine:
         if self.auth.enabled and not envelope.actor:
             if self.format >= 2 and self.requests.has(envelope.client, envelope.sequence):
                 return self.refusal(OutcomeUnknown("only its user is told what became of a change"))
-            return self.refused(envelope)
+            return self.authorize(envelope)
         try:
             stored = self.requests.find(
                 envelope.client,
@@ -354,7 +354,7 @@ class Machine:
             return self.refusal(error)
         return None if stored is None else _outcome_of(stored)
 
-    def refused(self, envelope: Envelope[Any]) -> Outcome | None:
+    def authorize(self, envelope: Envelope[Any]) -> Outcome | None:
         """Authorize a command: return the refusal if its sender lacks permission, else None."""
         try:
             authorize_command(self, envelope)
@@ -461,7 +461,7 @@ class Machine:
         if self.format >= 2:
             self.effects.append(_encode(facts))
 
-    def distrust(self) -> None:
+    def mark_damaged(self) -> None:
         """Mark this state as damaged, by a hash chain that matches no other member's."""
         self.differs_from = self.index
         self.chain = blake2b(self.chain + b"damaged", digest_size=CHAIN_BYTES).digest()

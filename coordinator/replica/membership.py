@@ -90,7 +90,7 @@ def decide(machine: Machine, change: AnyConfChange) -> Decision:
     machine.clock_ms = max(machine.clock_ms, envelope.clock_ms)
     if envelope.client and (outcome := machine.earlier_outcome(envelope)) is not None:
         return Decision(_NO_CHANGE, None, outcome)
-    if machine.auth.enabled and (refused := machine.refused(envelope)) is not None:
+    if machine.auth.enabled and (refused := machine.authorize(envelope)) is not None:
         return Decision(_NO_CHANGE, envelope, refused)
     try:
         check(machine, envelope.body)

@@ -2,7 +2,7 @@
 
 A `coordinator.replica.replica.Replica` submits proposals and requests read indexes. It is called
 back with committed entries (``ordered``), read indexes (``readable``), refusals (``refuse``) and
-changes of leadership (``take_role``). How the members agree is hidden behind this interface.
+changes of leadership (``set_leading``). How the members agree is hidden behind this interface.
 """
 
 from __future__ import annotations

@@ -94,24 +94,24 @@ class PermitQueue(GrantQueue):
         ticket_key = self.ticket_key(namespace, name, request.ticket)
         earlier = txn.get(ticket_key)
         if earlier is not None:
-            return self._asked_again(txn, request, earlier.lease)
+            return self._existing_ticket(txn, request, earlier.lease)
         owner_key = self._key("owner", namespace, name, session, request.owner)
         if txn.get(self.grant_key(request)) or txn.get(owner_key):
             raise WouldDeadlock(
                 f"owner {request.owner!r} already holds or awaits permits of {name!r}", name=name
             )
-        limit = self._limit_of(txn, request)
+        limit = self._require_limit(txn, request)
         waiter = PermitWaiter(*waiter_fields(request, client, txn.meta.clock_ms), request.permits)
-        is_first = self._is_nobody_waiting(txn, namespace, name)
+        is_first = self._is_queue_empty(txn, namespace, name)
         if is_first and limit.taken + waiter.permits <= limit.limit:
             token = self._grant(txn, namespace, name, waiter, session, limit)
-            self._keep(txn, namespace, name, limit)
+            self._store_limit(txn, namespace, name, limit)
             return TicketState(request.ticket, GRANTED, token=token)
         if waiter.timeout_ms is not None and waiter.timeout_ms <= 0:
             reason = self._explain_wait(txn, namespace, name) or "not enough permits are free"
             return TicketState(request.ticket, EXPIRED, reason=reason)
         state = self._enqueue(txn, request, waiter, ticket_key, owner_key)
-        self._keep(txn, namespace, name, limit)
+        self._store_limit(txn, namespace, name, limit)
         return state
 
     def release(self, txn: DomainTxn, request: Any) -> Struct:
@@ -120,9 +120,11 @@ class PermitQueue(GrantQueue):
         Raises:
             NotHeld: The caller does not have them with this token.
         """
-        return self._take_back(txn, request.namespace, request.name, self._held_by(txn, request))
+        return self._take_back(
+            txn, request.namespace, request.name, self._require_holder(txn, request)
+        )
 
-    def _held_by(self, txn: DomainTxn, request: Any) -> KeyValue:
+    def _require_holder(self, txn: DomainTxn, request: Any) -> KeyValue:
         """Return the holder record if it matches the request's session, owner and token."""
         name, token = request.name, request.token
         held = txn.get(self.grant_key(request))
@@ -156,14 +158,14 @@ class PermitQueue(GrantQueue):
         if (limit.named, limit.limit) == (0, request.limit):
             return self._result(txn.revision - 1, False)
         limit.named, limit.limit = 0, request.limit
-        self._serve_within(txn, namespace, name, limit)
+        self._grant_waiters(txn, namespace, name, limit)
         return self._result(txn.revision, True)
 
     def _limit(self, txn: DomainTxn, namespace: str, name: str) -> Limit | None:
         record = txn.get(self.limit_key(namespace, name))
         return None if record is None else decode_limit(record.value)
 
-    def _limit_of(self, txn: DomainTxn, request: Any) -> Limit:
+    def _require_limit(self, txn: DomainTxn, request: Any) -> Limit:
         """Return the semaphore's limit record, or a new one, if the request agrees with it."""
         name = request.name
         limit = self._limit(txn, request.namespace, name)
@@ -226,9 +228,9 @@ class PermitQueue(GrantQueue):
         limit = self._limit(txn, namespace, name)
         if limit is not None:
             limit.taken -= returned
-            self._serve_within(txn, namespace, name, limit)
+            self._grant_waiters(txn, namespace, name, limit)
 
-    def _serve_within(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
+    def _grant_waiters(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
         """Grant waiters in order, until one does not fit into the limit."""
         for _ in range(SERVED_PER_ENTRY):
             first = self.first_waiter(txn, namespace, name)
@@ -245,7 +247,7 @@ class PermitQueue(GrantQueue):
             self._grant(txn, namespace, name, waiter, first.lease, limit)
         else:
             txn.set_timer(self.limit_key(namespace, name), 1)
-        self._keep(txn, namespace, name, limit)
+        self._store_limit(txn, namespace, name, limit)
 
     def _grant(
         self,
@@ -261,13 +263,13 @@ class PermitQueue(GrantQueue):
         limit.taken += waiter.permits
         return self._add_co_holder(txn, namespace, name, PermitHolder(*fields), session)
 
-    def _is_nobody_waiting(self, txn: DomainTxn, namespace: str, name: str) -> bool:
+    def _is_queue_empty(self, txn: DomainTxn, namespace: str, name: str) -> bool:
         return self.first_waiter(txn, namespace, name) is None
 
-    def _keep(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
+    def _store_limit(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
         """Store the limit record, or delete it if it is unused and no operator has set it."""
         key = self.limit_key(namespace, name)
-        if limit.taken or not limit.named or not self._is_nobody_waiting(txn, namespace, name):
+        if limit.taken or not limit.named or not self._is_queue_empty(txn, namespace, name):
             before, value = txn.get(key), encode(limit)
             if before is None or before.value != value:
                 txn.put(key, value)

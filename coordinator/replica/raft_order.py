@@ -288,7 +288,7 @@ class RaftOrder:
     def _note_role(self) -> None:
         # A pending request for a read index may have been lost with the old leader.
         self._read_sent_ms = self._replica.now_ms - READ_RETRY_MS
-        self._replica.take_role(leads=self.raw.is_leader)
+        self._replica.set_leading(leads=self.raw.is_leader)
 
     def _append_of(self, message: Message, *, must_sync: bool) -> Append:
         hard_state = hard_state_of(message)

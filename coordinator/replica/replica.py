@@ -76,7 +76,7 @@ class Replica:
         is_frozen: Whether applying is suspended, because the state is about to be replaced.
         ask_again: Retries a refused proposal that is in doubt; only its request id can show whether
             an earlier try was applied.
-        on_broken_answer: Receives exceptions raised by callbacks, so that they do not stop the
+        on_callback_error: Receives exceptions raised by callbacks, so that they do not stop the
             member.
         on_run: Called instead of ``on_events`` for a run of revisions, with the first revision and
             the events of each. If None, ``on_events`` is called per revision.
@@ -103,7 +103,7 @@ class Replica:
         self.is_leader = False
         self.is_frozen = False
         self.ask_again: Callable[[Proposal], None] | None = None
-        self.on_broken_answer: Callable[[Exception], None] | None = None
+        self.on_callback_error: Callable[[Exception], None] | None = None
         self.on_run: Callable[[int, list[Events]], None] | None = None
         self.refused = 0
         self._on_events = on_events
@@ -148,7 +148,7 @@ class Replica:
             self.clock.collect(self.now_ms, self.standing.term, self.propose_internal)
         self._fail_timed_out()
 
-    def waiting_since(self, patience_ms: int) -> int:
+    def timeout_cutoff(self, patience_ms: int) -> int:
         """Return the cutoff for a timeout: whatever began to wait before it has timed out.
 
         Time in which the process was stalled, or busy with one large entry, does not count, because
@@ -160,7 +160,7 @@ class Replica:
 
     def _fail_timed_out(self) -> None:
         """Fail the reads and proposals that have timed out."""
-        oldest_ms = self.waiting_since(self._patience_ms)
+        oldest_ms = self.timeout_cutoff(self._patience_ms)
         for reads in (self._asked_reads, self._reads):
             while reads and reads[0].since_ms < oldest_ms:
                 self.answer(reads.pop(0).done, no_leader())
@@ -229,9 +229,9 @@ class Replica:
         try:
             done(answer)
         except Exception as error:
-            if self.on_broken_answer is None:
+            if self.on_callback_error is None:
                 raise
-            self.on_broken_answer(error)
+            self.on_callback_error(error)
 
     def read(self, done: ReadDone, *, applied: bool = True) -> None:
         """Wait until a read of the local state is linearizable.
@@ -306,12 +306,12 @@ class Replica:
         if self._reads:
             self._ask_read_index()
 
-    def take_role(self, *, leads: bool) -> None:
+    def set_leading(self, *, leads: bool) -> None:
         """Start or stop the leader's clock when this member gains or loses leadership."""
         if leads and not self.is_leader:
-            self.clock.take_office(self.now_ms)
+            self.clock.start_leading(self.now_ms)
         elif self.is_leader and not leads:
-            self.clock.leave_office()
+            self.clock.stop_leading()
         self.is_leader = leads
 
     # Applying.

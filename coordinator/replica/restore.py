@@ -1,8 +1,8 @@
 """Turns the state of one cluster into the first state of a restored one. Pure.
 
-`begin_anew` runs offline, before the new cluster's first start. It is deterministic: all members
-that start from the same backup must get the same state. In the log it counts as one entry, the last
-before the new cluster's first.
+`reset_for_restore` runs offline, before the new cluster's first start. It is deterministic: all
+members that start from the same backup must get the same state. In the log it counts as one entry,
+the last before the new cluster's first.
 
 So it cannot know the time, or how often this backup was restored before. That is left to
 `begin_life`, which runs with the first command of the new log and uses its timestamp. Revisions,
@@ -42,7 +42,7 @@ LIVES_END: Final = 1 << 52
 this value."""
 
 
-def begin_anew(
+def reset_for_restore(
     machine: Machine,
     voters: Sequence[int],
     members: Sequence[Member],
@@ -78,7 +78,7 @@ def begin_anew(
         machine.note_member(founder.member)
     machine.conf_state = ConfState(voters=tuple(sorted(voters)))
     keyspace.skip_revisions(REVISIONS_SKIPPED if keyspace.revision < LIVES_BEGIN else 0)
-    machine.is_reborn = True
+    machine.is_just_restored = True
     machine.format = FORMAT  # All members of the new cluster run this release.
     entry = Entry(max(term, machine.term), machine.index + 1)
     txn = EntryTxn(machine, Meta(entry.index, entry.term, 0, 0, "", "", machine.clock_ms))
@@ -135,7 +135,7 @@ def begin_life(machine: Machine, stamp_ms: int, entry: bytes) -> None:
         begin = _random_start(machine, begin, entry)
     keyspace.skip_revisions(begin - keyspace.revision)
     machine.life = begin
-    machine.is_reborn = False
+    machine.is_just_restored = False
     machine.auth.invalidate_logins(begin)
     machine.extend_chain_with_auth()
     if machine.on_life is not None:

@@ -148,7 +148,7 @@ def _accept(
     keyspace, requests, decode = machine.keyspace, machine.requests, machine.codec.decode
     client, clock_ms, origin, actor = first.client, first.clock_ms, first.origin, first.actor
     kind, has_plain_results = type(first.body), type(first.body) is Put
-    refused = machine.refused if machine.auth.enabled else None
+    refused = machine.authorize if machine.auth.enabled else None
     revision, format = keyspace.revision, machine.format
     room = min(machine.quota_bytes - keyspace.bytes_used, RUN_BYTES)
     records = {} if outcomes is None else outcomes.records
@@ -210,7 +210,7 @@ def _can_begin(machine: Machine, envelope: Envelope[Any], outcomes: ClientOutcom
     keyspace, client = machine.keyspace, envelope.client
     compacted = keyspace.compact_revision
     if (
-        machine.is_reborn
+        machine.is_just_restored
         or machine.alarms
         or machine.effects
         or envelope.trace

@@ -27,7 +27,7 @@ class AppendBatch(Struct, frozen=True):
     data: bytes
 
 
-class Appending:
+class BatchAppender:
     """Tracks this replica's batches until they are read from the log; sends one at a time.
 
     Args:
@@ -124,7 +124,7 @@ class Appending:
     def give_up(self, oldest_ms: int) -> None:
         """Time out callers from before ``oldest_ms``, and stop retrying a batch past its time."""
         for own in self._own.values():
-            self._outgoing.doubt_since(own, oldest_ms)
+            self._outgoing.time_out_in_flight(own, oldest_ms)
         sending = self._sending
         if sending is not None and self._replica.now_ms - sending.since_ms > VALID_MS:
             self._forget(sending)

@@ -10,7 +10,7 @@ from coordinator.wire.command import LeaseExpire
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.replica.deadlines import ProposeOwn
+    from coordinator.replica.deadlines import ProposeInternal
     from coordinator.replica.machine import Machine
 
 LOST_MS: Final = 3000
@@ -54,7 +54,7 @@ class SharedClock(LeaderClock):
         self.lag_ms = 0
         self.is_on_duty = False
 
-    def anew(self, machine: Machine) -> SharedClock:
+    def for_machine(self, machine: Machine) -> SharedClock:
         """Return a new clock with the same callbacks for another machine."""
         return SharedClock(machine, self._on_time, self._on_expired)
 
@@ -63,9 +63,9 @@ class SharedClock(LeaderClock):
         super().set_time(now_ms)
         self._on_time()
 
-    def take_office(self, now_ms: int) -> None:
+    def start_leading(self, now_ms: int) -> None:
         """Restart every lease and timer with its full duration."""
-        super().take_office(now_ms)
+        super().start_leading(now_ms)
         self._heard_ms = now_ms
 
     def observe(self, now_ms: int) -> None:
@@ -75,30 +75,30 @@ class SharedClock(LeaderClock):
         if not self.is_running:
             return
         if silent_ms > LOST_MS:
-            self.take_office(now_ms)
+            self.start_leading(now_ms)
         elif silent_ms > QUIET_MS:
-            self._missed_ms += silent_ms - QUIET_MS
-            self._now_ms = now_ms - self._missed_ms
+            self._stalled_ms += silent_ms - QUIET_MS
+            self._now_ms = now_ms - self._stalled_ms
 
     @property
     def is_busy(self) -> bool:
         """Whether deadlines have just passed or are about to, so that they need polling."""
         is_awaited = (
-            self._heard_ms < self._awaited_ms and self._told_ms < self._awaited_ms + BUSY_MS
+            self._heard_ms < self._awaited_ms and self._reported_ms < self._awaited_ms + BUSY_MS
         )
         return super().is_busy or is_awaited
 
     def needs_confirmation(self, now_ms: int) -> bool:
         """Return whether a deadline has passed, and a new batch is needed to confirm it."""
-        if not self.is_running or self._is_under_way or now_ms <= self._heard_ms:
+        if not self.is_running or self._is_batch_in_flight or now_ms <= self._heard_ms:
             return False
-        at_ms = now_ms - self.lag_ms - self._missed_ms
+        at_ms = now_ms - self.lag_ms - self._stalled_ms
         if not (self._leases.has_due(at_ms) or self._timers.has_due(at_ms)):
             return False
         self._awaited_ms = now_ms
         return True
 
-    def collect(self, now_ms: int, term: int, propose: ProposeOwn) -> None:
+    def collect(self, now_ms: int, term: int, propose: ProposeInternal) -> None:
         """Propose the expiries and timers that are due; see `LeaderClock.collect`."""
 
         def propose_or_end(

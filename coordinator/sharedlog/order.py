@@ -1,9 +1,9 @@
 """Orders commands by a log that another system keeps; every replica appends to it and reads it.
 
-There is no leader. All replicas validate the batches alike (`coordinator.sharedlog.judging`), and
-all time the leases (`coordinator.sharedlog.clocks`). One of them is *on duty*: it proposes what
+There is no leader. All replicas validate the batches alike (`coordinator.sharedlog.validation`),
+and all time the leases (`coordinator.sharedlog.clocks`). One of them is *on duty*: it proposes what
 only one replica should, such as compactions and scheduled runs, called its *duties*
-(`coordinator.sharedlog.attendance`).
+(`coordinator.sharedlog.liveness`).
 
 This module is pure. The caller does the I/O and reports the results:
 
@@ -24,12 +24,11 @@ from msgspec import Struct
 from coordinator.grpc.texts import TIMED_OUT
 from coordinator.replica import membership
 from coordinator.replica.effects import Effects, Proposal, superseded
-from coordinator.sharedlog.appending import AppendBatch, Appending, no_space
-from coordinator.sharedlog.attendance import BEAT_MS, DUTY_BEAT_MS, Attendance
+from coordinator.sharedlog.appending import AppendBatch, BatchAppender, no_space
 from coordinator.sharedlog.batch import BatchContents, LogPlace, decode_batch
 from coordinator.sharedlog.clocks import LOST_MS, SharedClock, WallClocks
 from coordinator.sharedlog.duplicate_id import DuplicateIdDetector
-from coordinator.sharedlog.judging import Judge
+from coordinator.sharedlog.liveness import BEAT_MS, DUTY_BEAT_MS, ReplicaLiveness
 from coordinator.sharedlog.outgoing import (
     BatchMaker,
     OnRenewed,
@@ -38,7 +37,8 @@ from coordinator.sharedlog.outgoing import (
     prefix_of,
 )
 from coordinator.sharedlog.ports import WINDOW, Appended, LoggedBatch, LogUnreachable
-from coordinator.sharedlog.standing import EndQuestion, GetEnd, SharedStanding
+from coordinator.sharedlog.progress import EndQuery, GetEnd, SharedStanding
+from coordinator.sharedlog.validation import BatchValidator
 from coordinator.wire.command import TimerFire
 from coordinator.wire.raft import ConfState, Entry, EntryType
 from coordinator_sdk.errors import InvalidRequest, OutcomeUnknown
@@ -50,8 +50,8 @@ if TYPE_CHECKING:
     from coordinator.replica.effects import Append, Applied
     from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
-    from coordinator.sharedlog.judging import BatchVerdict
     from coordinator.sharedlog.ports import LogError
+    from coordinator.sharedlog.validation import BatchVerdict
     from coordinator.wire.command import LeaseExpire
 
 PING_MS: Final = 1500
@@ -106,11 +106,11 @@ class SharedOrder:
         self._member = member
         self._writer = writer
         self._lag_ms = lag_ms
-        self._validator = Judge(place)
+        self._validator = BatchValidator(place)
         self._replica: Replica
         self._outgoing: BatchMaker
-        self._appending: Appending
-        self._liveness = Attendance(member)
+        self._appending: BatchAppender
+        self._liveness = ReplicaLiveness(member)
         self._duplicates = DuplicateIdDetector(prefix_of(writer))
         self._wall_clocks = WallClocks()
         # The local wall clock, and the agreed time as of this turn and the previous one.
@@ -120,7 +120,7 @@ class SharedOrder:
         self._contact_ms = 0
         self._unapplied: deque[_UnappliedBatch] = deque()
         self._in_flight: dict[int, Proposal] = {}
-        self._end_query = EndQuestion()
+        self._end_query = EndQuery()
         self._is_caught_up = False
         self._duty_term = 0
         """The last term that began with this very process on duty. A term of an earlier process
@@ -137,7 +137,7 @@ class SharedOrder:
         self._replica = replica
         replica.machine.has_shared_log = True
         self._outgoing = BatchMaker(replica, self._writer)
-        self._appending = Appending(replica, self._outgoing)
+        self._appending = BatchAppender(replica, self._outgoing)
         replica.clock = SharedClock(replica.machine, self._on_time, self._on_lease_expired)
 
     @property
@@ -217,7 +217,7 @@ class SharedOrder:
         if self._validator.is_ready and self._end_query.is_reached(self._validator.place.position):
             if not self._is_caught_up:
                 self._is_caught_up = True
-                self._clock.take_office(self._replica.now_ms)
+                self._clock.start_leading(self._replica.now_ms)
                 self._update_duty()
             self._replica.readable(self._validator.place.index)
 
@@ -439,7 +439,7 @@ class SharedOrder:
         self._end_query.reset()
         self._is_caught_up = self._replica.is_leader = False
         self.place = place
-        self._validator = Judge(place)
+        self._validator = BatchValidator(place)
 
     # ------------------------------------------------------------ called by the replica
 
@@ -467,7 +467,7 @@ class SharedOrder:
         """Refuse a membership change; a permission error takes precedence."""
         machine = self._replica.machine
         if machine.auth.enabled and proposal.done is not None:
-            refused = machine.refused(machine.codec.decode(self._replica.encode(proposal)))
+            refused = machine.authorize(machine.codec.decode(self._replica.encode(proposal)))
             if refused is not None:
                 self._replica.answer(proposal.done, refused)
                 return

@@ -340,7 +340,7 @@ class BatchMaker:
         for renewal in late_renewals:
             self._replica.answer(renewal.done, _unreachable())
 
-    def doubt_since(self, own: OwnBatch, oldest_ms: int) -> None:
+    def time_out_in_flight(self, own: OwnBatch, oldest_ms: int) -> None:
         """Time out the callers of a batch in flight that have waited since before ``oldest_ms``.
 
         A command with a request id gets its outcome however late.

@@ -80,7 +80,7 @@ class Appended(Struct, frozen=True):
     is_new: bool
 
 
-class SnapshotPlace(Struct, frozen=True):
+class SnapshotManifest(Struct, frozen=True):
     """Describes a snapshot that is stored in the log's system.
 
     Attributes:
@@ -156,10 +156,12 @@ class SharedLog(Protocol):
     async def load_piece(self, snapshot: str, number: int) -> bytes | None:
         """Read a piece of a snapshot; None if a newer snapshot has replaced it."""
 
-    async def snapshot(self) -> SnapshotPlace | None:
+    async def snapshot(self) -> SnapshotManifest | None:
         """Return the current snapshot; None if there is none yet."""
 
-    async def publish_snapshot(self, new: SnapshotPlace, former: SnapshotPlace | None) -> bool:
+    async def publish_snapshot(
+        self, new: SnapshotManifest, former: SnapshotManifest | None
+    ) -> bool:
         """Atomically make a snapshot the current one, and remove the former one.
 
         Returns:

@@ -83,7 +83,7 @@ def list_backups(folder: Path, cluster_id: int) -> list[ScheduledBackup]:
     return sorted(backups, key=lambda backup: (backup.revision, backup.saved_ms))
 
 
-def surplus(
+def expired_backups(
     backups: list[ScheduledBackup], retention: BackupRetention, now_ms: int
 ) -> list[ScheduledBackup]:
     """Return the backups that the retention policy removes; never the newest one.

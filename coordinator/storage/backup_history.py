@@ -97,9 +97,9 @@ class Differences:
         records: System keys that differ, except those that end with a session.
     """
 
-    back: list[bytes] = field(default_factory=list)
-    former: list[bytes] = field(default_factory=list)
-    gone: list[bytes] = field(default_factory=list)
+    revived: list[bytes] = field(default_factory=list)
+    reverted: list[bytes] = field(default_factory=list)
+    removed: list[bytes] = field(default_factory=list)
     records: list[bytes] = field(default_factory=list)
 
 
@@ -126,9 +126,9 @@ def differences(path: Path, revision: int) -> Differences:
             if key not in leased:
                 changes.records.append(key)
         elif not is_live:
-            changes.back.append(key)
+            changes.revived.append(key)
         elif was_live:
-            changes.former.append(key)
+            changes.reverted.append(key)
         else:
-            changes.gone.append(key)
+            changes.removed.append(key)
     return changes

@@ -9,7 +9,7 @@ Imports nothing. The tree is ordered by what the caller has to do about it:
     ├─ StorageDamaged     rebuild: data that was once durable cannot be read back
     │  ├─ LogDamaged      … the log, with file and offset
     │  ├─ StateDamaged    … the state database
-    │  │  └─ FactsDamaged … its metadata, without which a member cannot take part at all
+    │  │  └─ MetadataDamaged … its metadata, without which a member cannot take part at all
     │  └─ ArchiveDamaged  … a snapshot stream or a backup file
     ├─ HistoryGone        ask for a revision that exists
     └─ DirectoryRefused   do not start on this data directory
@@ -71,7 +71,7 @@ class StateDamaged(StorageDamaged):
     """The state database cannot be read, or contradicts itself."""
 
 
-class FactsDamaged(StateDamaged):
+class MetadataDamaged(StateDamaged):
     """Metadata of the state database was altered, such as the applied index or the voters.
 
     With wrong metadata a member could harm the others, so it does not start.

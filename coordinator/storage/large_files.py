@@ -37,7 +37,7 @@ def free(file: BinaryIO) -> None:
         os.fsync(fd)
 
 
-def close_nameless(file: BinaryIO) -> None:
+def close_unlinked(file: BinaryIO) -> None:
     """Free and close an unlinked file in a background thread, without waiting for it."""
     try:
         asyncio.get_running_loop().run_in_executor(None, _free_and_close, file)

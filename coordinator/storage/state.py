@@ -33,7 +33,7 @@ from coordinator.storage.engine import (
 )
 from coordinator.storage.errors import (
     REMEDY,
-    FactsDamaged,
+    MetadataDamaged,
     StateDamaged,
     StorageClosed,
     StorageError,
@@ -523,7 +523,7 @@ def _decode_facts(rows: Iterable[tuple[str, bytes]]) -> dict[str, Any]:
     try:
         return {name: decode_meta(value) for name, value in rows if name != tables.DIGESTS_FACT}
     except (msgspec.DecodeError, UnicodeDecodeError, TypeError) as error:
-        raise FactsDamaged(
+        raise MetadataDamaged(
             f"the state database is damaged: its single facts: {error}; {REMEDY}"
         ) from None
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from coordinator.storage import schema
-from coordinator.storage.errors import REMEDY, FactsDamaged, StateDamaged
+from coordinator.storage.errors import REMEDY, MetadataDamaged, StateDamaged
 from coordinator.storage.queries import stream_rows
 
 if TYPE_CHECKING:
@@ -114,7 +114,7 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
         path: The database, for the error message.
 
     Raises:
-        FactsDamaged: Metadata was altered.
+        MetadataDamaged: Metadata was altered.
         StateDamaged: Records were altered.
     """
     driver = await connection.driver()
@@ -126,7 +126,7 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
     if _META in stored.tables:
         is_intact = await _table_digest(connection, _META) == stored.tables[_META]
         if is_intact != is_current or (_INDEX not in facts and stored.index):
-            raise FactsDamaged(f"{path} is damaged: its single facts were altered; {REMEDY}")
+            raise MetadataDamaged(f"{path} is damaged: its single facts were altered; {REMEDY}")
     if not is_current:
         return
     damaged = []

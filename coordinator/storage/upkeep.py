@@ -37,7 +37,7 @@ _COPY_SUFFIX: Final = ".copy"
 _log = logging.getLogger("coordinator.storage")
 
 
-class Upkeep:
+class SpaceReclaimer:
     """Checks periodically whether a database has space to release."""
 
     def __init__(self, store: "StateStore") -> None:
@@ -70,12 +70,12 @@ class Upkeep:
         size, unused = await self._store.measure()
         allowed = max(UNUSED_BYTES, size // UNUSED_PART)
         if unused > allowed:
-            await give_back(self._store, allowed // 2)
+            await release_space(self._store, allowed // 2)
         elif self._store.wal_bytes() > WAL_BYTES:
             await self._store.empty_wal()
 
 
-async def give_back(store: "StateStore", allowed: int = 0) -> int:
+async def release_space(store: "StateStore", allowed: int = 0) -> int:
     """Release unused space in small steps; return the number of bytes released.
 
     Args:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from coordinator.tls.ports import TlsPort
 
 
-def refusal(port: TlsPort, material: Material, presented: bytes | None) -> str:
+def rejection_reason(port: TlsPort, material: Material, presented: bytes | None) -> str:
     """Return why a connection is rejected; empty if it is admitted.
 
     Args:

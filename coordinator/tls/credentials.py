@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from coordinator.config import ConfigError
-from coordinator.tls.admission import refusal
+from coordinator.tls.admission import rejection_reason
 from coordinator.tls.contexts import client_context, server_context
 from coordinator.tls.material import Material, read_material, subject_of
 
@@ -71,14 +71,14 @@ class TlsCredentials:
             self._reload(stamps)
         self._warn()
 
-    def problem_of(self, connection: ssl.SSLObject | ssl.SSLSocket | None) -> str:
+    def rejection_reason(self, connection: ssl.SSLObject | ssl.SSLSocket | None) -> str:
         """Return why a connection is rejected; empty if it is admitted.
 
         Args:
             connection: ``ssl_object`` of its transport.
         """
         presented = connection.getpeercert(binary_form=True) if connection else None
-        return refusal(self.port, self._material, presented)
+        return rejection_reason(self.port, self._material, presented)
 
     def expiries_s(self) -> dict[str, float]:
         """Return the Unix time at which each kind of file expires."""

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from cryptography import x509
 
 from coordinator.tls.files import FOLDER_MODE, write_private
-from coordinator.tls.making import (
+from coordinator.tls.issuing import (
     CLIENT,
     OWN_HOSTS,
     SERVER,

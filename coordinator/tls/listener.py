@@ -220,7 +220,7 @@ class _Admission(asyncio.Protocol):
         connected = cast("asyncio.Transport", transport)
         listener = self._listener
         connection = connected.get_extra_info("ssl_object")
-        problem = listener.credentials.problem_of(connection)
+        problem = listener.credentials.rejection_reason(connection)
         if not problem:
             protocol: Any = listener.make()
             connected.set_protocol(protocol)

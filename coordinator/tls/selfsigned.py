@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.config import ConfigError
 from coordinator.tls.files import FOLDER_MODE, write_private
-from coordinator.tls.making import CLIENT, OWN_HOSTS, SERVER, new_certificate, read_pair
+from coordinator.tls.issuing import CLIENT, OWN_HOSTS, SERVER, new_certificate, read_pair
 from coordinator.tls.material import hosts_of
 
 if TYPE_CHECKING:

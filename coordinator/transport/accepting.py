@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.transport.connection import Ending, PeerConnection, PeerConnections
 from coordinator.transport.frames import Kind, ProtocolViolation
-from coordinator.transport.greeting import answer, decode_hello, encode_hello, problem_of_caller
+from coordinator.transport.hello import answer, decode_hello, encode_hello, problem_of_caller
 from coordinator.transport.interfaces import PeerHandler, PeerHello, Purpose
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from coordinator.config import parse_url
 from coordinator.transport.connection import Ending, PeerConnection, PeerConnections
 from coordinator.transport.errors import PeerUnreachable
 from coordinator.transport.frames import Kind, ProtocolViolation
-from coordinator.transport.greeting import decode_hello, encode_hello
+from coordinator.transport.hello import decode_hello, encode_hello
 from coordinator_sdk.reaching import addresses_of, first_of
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ class Dialler:
         except OSError as error:
             kind = HandshakeCut if isinstance(error, ConnectionResetError) else PeerUnreachable
             raise kind(f"{url}: {error}") from None
-        if credentials and (problem := credentials.problem_of(tls)):
+        if credentials and (problem := credentials.rejection_reason(tls)):
             connection.abort()
             raise PeerUnreachable(f"{url}: {problem}")
         return connection

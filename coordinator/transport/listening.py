@@ -28,7 +28,7 @@ def bind(addresses: Sequence[Address]) -> list[tuple[Address, socket.socket]]:
     bound: list[tuple[Address, socket.socket]] = []
     for address in addresses:
         try:
-            bound += [(address, listener) for listener in take(address, addresses)]
+            bound += [(address, listener) for listener in bind_address(address, addresses)]
         except OSError as error:
             for _, listener in bound:
                 listener.close()
@@ -36,7 +36,7 @@ def bind(addresses: Sequence[Address]) -> list[tuple[Address, socket.socket]]:
     return bound
 
 
-def take(address: Address, configured: Sequence[Address] = ()) -> list[socket.socket]:
+def bind_address(address: Address, configured: Sequence[Address] = ()) -> list[socket.socket]:
     """Bind an address; as in Go, ``[::]`` means all addresses, including those of IPv4.
 
     IPv4 gets its own socket, so that its clients don't appear with IPv4-mapped IPv6 addresses.

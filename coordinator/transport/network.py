@@ -21,7 +21,7 @@ from coordinator.transport.connection import PeerConnection, PeerConnections
 from coordinator.transport.dialling import Dialler
 from coordinator.transport.errors import PeerRefused, PeerUnreachable
 from coordinator.transport.frames import Kind
-from coordinator.transport.greeting import anonymous, problem_of_answer
+from coordinator.transport.hello import anonymous, problem_of_answer
 from coordinator.transport.incoming import IncomingLinks
 from coordinator.transport.interfaces import PeerHandler, Purpose
 from coordinator.transport.limits import TransportLimits

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from coordinator.transport.errors import PeerRefused, PeerUnreachable
-from coordinator.transport.greeting import problem_of_answer
+from coordinator.transport.hello import problem_of_answer
 from coordinator.transport.interfaces import PeerHandler, PeerHello, Purpose
 from coordinator.transport.log_throttle import log_failure, logger
 

@@ -46,11 +46,11 @@ class Placed(Struct, array_like=True, gc=False):
 
 
 class Renew(Struct, array_like=True, gc=False):
-    """Asks the leader to renew leases or, with ``only_look``, to report their remaining TTL."""
+    """Asks the leader to renew leases or, with ``ttl_only``, to report their remaining TTL."""
 
     call: Uint63
     leases: list[Uint63]
-    only_look: bool = False
+    ttl_only: bool = False
 
 
 class Renewed(Struct, array_like=True, gc=False):

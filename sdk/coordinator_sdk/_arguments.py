@@ -135,7 +135,7 @@ def since_ms(since: datetime | timedelta) -> int:
     return max(1, past_ms)
 
 
-def texts(values: Any, name: str) -> list[str]:
+def to_str_list(values: Any, name: str) -> list[str]:
     """Convert an iterable of strings to a list.
 
     Raises:
@@ -150,7 +150,7 @@ def texts(values: Any, name: str) -> list[str]:
     return list(values)
 
 
-def facts(values: Any, name: str) -> dict[str, str]:
+def to_str_dict(values: Any, name: str) -> dict[str, str]:
     """Convert headers or metadata, given as a mapping or as pairs, to a dict.
 
     Raises:
@@ -167,7 +167,7 @@ def facts(values: Any, name: str) -> dict[str, str]:
         raise InvalidRequest(f"{name}: expected a mapping, got {values!r}", field=name) from None
 
 
-def check_whole(value: Any, name: str) -> None:
+def check_non_negative_int(value: Any, name: str) -> None:
     """Check that a value is a non-negative integer, such as a revision.
 
     Raises:

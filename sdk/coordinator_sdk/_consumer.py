@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Self
 from ._connection.calls import LEAVE_SECONDS, note_failure
 from ._connection.client_stream import ClientStream
 from ._connection.connection import now
-from ._connection.failures import PASSING
+from ._connection.failures import TRANSIENT_ERRORS
 from ._received import ReceivedBatch, ReceivedMessage
 from ._timeouts import NO_TIMEOUT
-from ._unused import Unused
-from ._work import check_function, check_workers, text_of
+from ._unused import WarnsIfUnused
+from ._work import check_function, check_workers, error_text
 from .errors import (
     ClientClosed,
     CoordinatorError,
@@ -81,7 +81,7 @@ class _ReadyStream(ClientStream[MessagesReady]):
             self._consumer._end(exception)
 
 
-class Consumer(Unused):
+class Consumer(WarnsIfUnused):
     """An iterator over the messages of one member of a consumer group; created by `Topics.consume`.
 
     Any number of tasks may read it concurrently with ``async for``. It recovers automatically from
@@ -134,7 +134,7 @@ class Consumer(Unused):
         self._handled = 0
         self._handled_since = 0.0
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         return f"the consumer of {self.group!r} was never opened: use it in `async with`"
 
     async def open(self) -> Self:
@@ -151,7 +151,7 @@ class Consumer(Unused):
 
     async def _open(self) -> None:
         """Join the group, unless another task has already opened or closed this consumer."""
-        self._made_at = None
+        self._creation_site = None
         async with self._opening:
             if self._stream is None and not self._is_closed:
                 joined = await self._link.call(self._settings)
@@ -169,7 +169,7 @@ class Consumer(Unused):
         Bodies that are still running are cancelled with `MessageLost`, except the one that calls
         this, which keeps its message until it ends.
         """
-        self._made_at = None
+        self._creation_site = None
         if self._is_closed:
             return
         self._is_closed = True
@@ -238,7 +238,7 @@ class Consumer(Unused):
             self.group,
             message._title,
             "is a dead letter" if message._is_dead_letter else "comes again",
-            text_of(error),
+            error_text(error),
             exc_info=error,
         )
 
@@ -311,7 +311,7 @@ class Consumer(Unused):
             try:
                 await self._join()
             except CoordinatorError as error:
-                if not (error.retryable or isinstance(error, PASSING)):
+                if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
                     self._fail_readers(error)
                     break
                 attempt += 1
@@ -363,7 +363,7 @@ class Consumer(Unused):
         self._is_busy, self._may_have_more = True, False
         batch = ReceivedBatch(self, session)
         batch.start_timer()
-        call = self._track_request(self._link.firm_call(body, NO_TIMEOUT))
+        call = self._track_request(self._link.call_uncancellable(body, NO_TIMEOUT))
         call.add_done_callback(partial(self._on_taken, batch, body.begin))
 
     def _on_taken(

@@ -7,7 +7,7 @@ import logging
 import random
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from ._connection.failures import PASSING
+from ._connection.failures import TRANSIENT_ERRORS
 from ._part import ServingPart
 from ._work import check_function, check_workers
 from .consumers import Consumer, group_settings
@@ -110,7 +110,7 @@ class HandlerCalls(ServingPart):
                     attempt = 0
                     await consumer.handle(function, workers=workers)
             except CoordinatorError as error:
-                if not (error.retryable or isinstance(error, PASSING)):
+                if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
                     name = settings.name
                     _log.error(
                         "consumer group %r: nothing is handled here any more: %s", name, error

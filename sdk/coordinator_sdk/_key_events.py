@@ -107,9 +107,9 @@ class EventStream(ClientStream[Event]):
         super().answered(revision, value)
 
     def deliver(self, raw: Raw) -> None:
-        self.take_in(_WATCH_ITEM(raw))
+        self.deliver_decoded(_WATCH_ITEM(raw))
 
-    def take_in(self, item: Any) -> None:
+    def deliver_decoded(self, item: Any) -> None:
         if type(item) is _Events:
             events, wanted = item.events, self.next_revision
             if events and events[0].kv.mod_revision < wanted:

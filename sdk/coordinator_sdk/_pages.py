@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 PAGE_ITEMS = 1000
 
 
-async def whole_list(
+async def fetch_all_pages(
     link: ClusterConnection, request: RepeatableRequest[Any], field: str
 ) -> list[Any]:
     """Request a list page by page, and return all its items.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from ._arguments import Bytes, check_whole, facts, to_bytes, to_milliseconds
+from ._arguments import Bytes, check_non_negative_int, to_bytes, to_milliseconds, to_str_dict
 from .errors import InvalidRequest
 from .protocol.publishing import PUBLISHED_MAX, MessageDraft
 
@@ -57,7 +57,7 @@ def to_draft(
     if not isinstance(id, str):
         raise InvalidRequest(f"id: expected text, got {id!r}", field="id")
     if expected_sequence is not None:
-        check_whole(expected_sequence, "expected_sequence")
+        check_non_negative_int(expected_sequence, "expected_sequence")
     delay_ms, at_ms = to_milliseconds(delay, "delay"), 0 if at is None else _unix_ms(at)
     if delay_ms and at_ms:
         raise InvalidRequest("delay: not together with at", field="delay")
@@ -70,7 +70,7 @@ def to_draft(
     return MessageDraft(
         topic,
         to_bytes(payload, "payload"),
-        facts(headers, "headers"),
+        to_str_dict(headers, "headers"),
         id,
         expected_sequence,
         delay_ms,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
-from ._unused import Unused
+from ._unused import WarnsIfUnused
 from .errors import ClientClosed
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ T = TypeVar("T")
 ItemT = TypeVar("ItemT")
 
 
-class Reader(Unused, Generic[T]):
+class Reader(WarnsIfUnused, Generic[T]):
     """Iterates over the items of a stream, with ``async for``.
 
     The first iteration opens the stream. So does ``async with``, which also waits for the server's
@@ -67,16 +67,16 @@ class Reader(Unused, Generic[T]):
 
     async def close(self) -> None:
         """End the stream."""
-        self._made_at = None
+        self._creation_site = None
         self._link.close_stream(self._stream)
         if self._stream.wake is not None:
             self._stream.wake()
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         return f"{type(self).__name__} was never opened: use it in `async for` or `async with`"
 
     def _begin(self) -> None:
-        self._made_at = None
+        self._creation_site = None
         if not self._opened:
             self._opened = True
             self._link.open(self._stream)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from ._arguments import Bytes, Guarding, to_bytes, to_guard, to_milliseconds
 from ._publishing import to_draft
-from ._work import text_of
+from ._work import error_text
 from .errors import (
     ClientClosed,
     CoordinatorError,
@@ -311,7 +311,7 @@ class ReceivedMessage:
             # A transient error that is not the message's fault must not use up its tries.
             back = GivenBack(self._number, delay_ms=NO_ROOM_DELAY_MS, is_unused=True)
         elif has_failed and error is not None:
-            reason = text_of(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
+            reason = error_text(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
             back = GivenBack(self._number, reason)
             self._is_dead_letter = 0 < self._consumer._tries <= self.tries + 1
         self._batch.report(back=[back])
@@ -433,7 +433,7 @@ class ReceivedBatch:
     def complete(self, message: ReceivedMessage, body: MessageComplete) -> asyncio.Future[Any]:
         """Acknowledge a message together with writes."""
         consumer = self.consumer
-        answer = consumer._link.firm_call(body, consumer._ack_within)
+        answer = consumer._link.call_uncancellable(body, consumer._ack_within)
         self.forget(message)
         if self.messages:
             self.start_timer()
@@ -472,7 +472,7 @@ class ReceivedBatch:
         if self.messages:
             self.start_timer()
         try:
-            call = self.consumer._link.firm_call(body, self.consumer._ack_within)
+            call = self.consumer._link.call_uncancellable(body, self.consumer._ack_within)
         except ClientClosed as error:  # closed in this turn of the loop
             answer.set_exception(error)
             return

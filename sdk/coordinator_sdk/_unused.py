@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 if TYPE_CHECKING:
     from types import CodeType, FrameType
 
-UnusedT = TypeVar("UnusedT", bound="Unused")
+UnusedT = TypeVar("UnusedT", bound="WarnsIfUnused")
 
 
-class Unused:
+class WarnsIfUnused:
     """Base of objects that do nothing until they are awaited, entered or iterated over."""
 
     _may_be_kept: ClassVar[bool] = True
     """Whether it is legitimate to create one for later and never use it. If so, it warns only when
     it is dropped in the line that created it."""
 
-    _made_at: tuple[CodeType, int, dict[str, Any], bool] | None = None
+    _creation_site: tuple[CodeType, int, dict[str, Any], bool] | None = None
     """Where it was created: code, line, globals, and whether through the synchronous client. None
     once it has been used."""
 
@@ -31,17 +31,17 @@ class Unused:
     _warn = staticmethod(warnings.warn_explicit)
     _is_finalizing = staticmethod(sys.is_finalizing)
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         """Return the text of the warning: what was not done, and how to do it."""
         raise NotImplementedError
 
     def __del__(self) -> None:
-        if self._made_at is None or self._is_finalizing():
+        if self._creation_site is None or self._is_finalizing():
             return
-        (code, line, variables, is_sync), self._made_at = self._made_at, None
+        (code, line, variables, is_sync), self._creation_site = self._creation_site, None
         if self._may_be_kept and not _is_executing(code, line):
             return
-        text = self._left_undone()
+        text = self._unused_warning()
         if is_sync:
             text = text.replace("async ", "")
         registry = variables.setdefault("__warningregistry__", {})
@@ -59,16 +59,16 @@ def _is_executing(code: CodeType, line: int) -> bool:
     return False
 
 
-def made_here(thing: UnusedT) -> UnusedT:
+def warn_if_unused(thing: UnusedT) -> UnusedT:
     """Record the user's line that created an object, for its warning, and return the object."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and frame.f_globals.get("__package__") == __package__:
         frame = frame.f_back
-    return made_at(thing, frame, is_sync=False)
+    return set_creation_site(thing, frame, is_sync=False)
 
 
-def made_at(thing: UnusedT, frame: FrameType | None, *, is_sync: bool) -> UnusedT:
+def set_creation_site(thing: UnusedT, frame: FrameType | None, *, is_sync: bool) -> UnusedT:
     """Record the frame that created an object, and whether it uses the synchronous client."""
     if frame is not None:
-        thing._made_at = frame.f_code, frame.f_lineno, frame.f_globals, is_sync
+        thing._creation_site = frame.f_code, frame.f_lineno, frame.f_globals, is_sync
     return thing

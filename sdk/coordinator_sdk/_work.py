@@ -11,7 +11,7 @@ from contextvars import ContextVar, copy_context
 from functools import partial
 from typing import Any
 
-from ._arguments import check_whole
+from ._arguments import check_non_negative_int
 from .errors import InvalidRequest, WouldDeadlock
 
 ERROR_CHARACTERS_MAX = 1000
@@ -174,12 +174,12 @@ def check_workers(workers: int) -> None:
     Raises:
         InvalidRequest: It is not.
     """
-    check_whole(workers, "workers")
+    check_non_negative_int(workers, "workers")
     if workers < 1:
         raise InvalidRequest("workers: at least 1", field="workers")
 
 
-def text_of(error: BaseException) -> str:
+def error_text(error: BaseException) -> str:
     """Format an exception as short, printable text for the cluster to store."""
     text = f"{type(error).__name__}: {error}"[:ERROR_CHARACTERS_MAX]
     return "".join(c if c.isprintable() or c in "\t\n" else "?" for c in text)

@@ -6,7 +6,7 @@ import secrets
 import time
 from typing import TYPE_CHECKING
 
-from ._arguments import key_range, texts
+from ._arguments import key_range, to_str_list
 from ._part import ClientPart
 from .errors import Conflict, InvalidRequest
 from .protocol.auth import (
@@ -139,7 +139,9 @@ class Auth(ClientPart):
             InvalidRequest: A name or the password is invalid.
         """
         return await self._change(
-            UserAdd(user, password, no_password, texts(certificate_names, "certificate_names"))
+            UserAdd(
+                user, password, no_password, to_str_list(certificate_names, "certificate_names")
+            )
         )
 
     async def delete_user(self, user: str) -> int:
@@ -166,7 +168,7 @@ class Auth(ClientPart):
         Raises:
             NotFound: There is no such user.
         """
-        return await self._change(UserSetCertificates(user, texts(names, "names")))
+        return await self._change(UserSetCertificates(user, to_str_list(names, "names")))
 
     async def grant_role(self, user: str, role: str) -> int:
         """Give a user a role; does nothing if it already has it.

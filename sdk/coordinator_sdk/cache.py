@@ -10,11 +10,11 @@ import random
 import time
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self
 
-from ._arguments import key_range, texts, to_bytes, to_milliseconds
+from ._arguments import key_range, to_bytes, to_milliseconds, to_str_list
 from ._connection.clock import now
 from ._copy import CopyScope, LocalCopy
 from ._copy_file import CopyFile, StoredCopy, boot_id
-from ._unused import Unused
+from ._unused import WarnsIfUnused
 from .errors import (
     ClientClosed,
     ClusterMismatch,
@@ -75,7 +75,7 @@ class _RevisionWaiter(NamedTuple):
 _log = logging.getLogger("coordinator_sdk")
 
 
-class Cache(Unused):
+class Cache(WarnsIfUnused):
     """A local copy of keys and instances, always consistent at one revision.
 
     Create it with `Client.cache`, and use it in ``async with``. Reads are served from memory, and
@@ -96,7 +96,7 @@ class Cache(Unused):
         """See `Client.cache`; ``ranges`` are further key ranges, for the SDK's own use."""
         self._client = client
         self._prefixes = tuple(dict.fromkeys(to_bytes(prefix, "prefixes") for prefix in prefixes))
-        names = tuple(dict.fromkeys(texts(services, "services")))
+        names = tuple(dict.fromkeys(to_str_list(services, "services")))
         if not self._prefixes and not names and not ranges:
             raise InvalidRequest("prefixes: name some keys or services", field="prefixes")
         if "" in names:
@@ -200,7 +200,7 @@ class Cache(Unused):
             InvalidRequest: The copy does not cover the service.
         """
         self._check_service(service)
-        wanted = texts(statuses, "statuses")
+        wanted = to_str_list(statuses, "statuses")
         self._check_age(max_age)
         with self._copy.lock:
             by_id = sorted(self._copy.services.get(service, {}).items())
@@ -304,7 +304,7 @@ class Cache(Unused):
             CoordinatorError: The cluster refuses the read, or does not answer and there is no copy
                 on disk.
         """
-        self._made_at = None
+        self._creation_site = None
         if self._task is not None:
             raise ClientClosed("a copy is opened once: make another one")
         self._link.loop  # noqa: B018 - raises if the client is not connected
@@ -341,7 +341,7 @@ class Cache(Unused):
     async def __aexit__(self, *exc: object) -> None:
         await self.close()
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         return "a local copy was never opened: use it in `async with`"
 
     def __repr__(self) -> str:

@@ -17,7 +17,7 @@ from ._connection.events import Journal
 from ._connection.identity import Prover
 from ._connection.tls import Trust
 from ._part import ClientPart, lazy_part
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .credentials import TLS, Credential, credential_of, tls_of
 from .errors import ClientClosed, InvalidRequest
 from .kv import KV
@@ -258,7 +258,7 @@ class Client:
                 if "topics" in vars(self):
                     await self.topics._end_serving(CLOSE_SECONDS)
                 if "limits" in vars(self):
-                    self.limits._give_back()  # before the session ends
+                    self.limits._settle_batches()  # before the session ends
                 await self.sessions.close(CLOSE_SECONDS)
             finally:
                 await self._link.stop()
@@ -292,7 +292,7 @@ class Client:
         """
         from .cache import Cache
 
-        return made_here(Cache(self, prefixes, services, disk))
+        return warn_if_unused(Cache(self, prefixes, services, disk))
 
     @property
     def connected(self) -> bool:

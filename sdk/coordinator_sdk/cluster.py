@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ._arguments import texts
+from ._arguments import to_str_list
 from ._connection.connection import now
 from ._download import Download, Progress, SnapshotInfo
 from ._part import ClientPart
@@ -231,7 +231,7 @@ class Cluster(ClientPart):
         Raises:
             InvalidRequest: One of the metrics is not kept; the error lists those that are.
         """
-        body = ClusterMetrics(texts(names, "names"), round(after * 1000))
+        body = ClusterMetrics(to_str_list(names, "names"), round(after * 1000))
         answer = await self._link.call(body)
         metrics = {
             name: [None if value is None else value / 1000 for value in values]
@@ -265,7 +265,7 @@ class Cluster(ClientPart):
             Conflict: There are too many learners, or too few members have started.
             Unavailable: Not all voters can be reached.
         """
-        body = MemberAdd(texts(peer_urls, "peer_urls"), name, learner, promote_when_ready)
+        body = MemberAdd(to_str_list(peer_urls, "peer_urls"), name, learner, promote_when_ready)
         return await self._link.call(body)
 
     async def remove_member(self, member: int) -> MemberChangeResult:
@@ -314,7 +314,7 @@ class Cluster(ClientPart):
             NotFound: There is no such member.
             AlreadyExists: Another member has one of the URLs.
         """
-        return await self._link.call(MemberUpdate(member, texts(peer_urls, "peer_urls")))
+        return await self._link.call(MemberUpdate(member, to_str_list(peer_urls, "peer_urls")))
 
     async def move_leader(self, to: int = 0) -> LeaderMoveResult:
         """Transfer the leadership of the cluster to another member.

@@ -6,12 +6,12 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from . import ops
-from ._arguments import check_whole, texts
+from ._arguments import check_non_negative_int, to_str_list
 from ._connection.process import process_facts
 from ._document import ConfigVersion, body_of, change_of, documents_of, folder_of, keys_of, one_line
 from ._document_type import DocumentType
 from ._part import ClientPart
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .errors import Compacted, Conflict, InvalidRequest, NotFound, PermissionDenied
 from .live_config import LiveConfig, unreadable
 from .sessions import Opening
@@ -92,7 +92,7 @@ class Configuration(ClientPart):
             live = LiveConfig(self._client(), keys, kind, own_name, disk, self._versions)
             return live._open(on_change, defaults=defaults)
 
-        return made_here(Opening("configuration", start))
+        return warn_if_unused(Opening("configuration", start))
 
     async def put(
         self,
@@ -128,7 +128,11 @@ class Configuration(ClientPart):
             NotFound: This is a trial, and there is no document for the other instances.
         """
         kind = DocumentType(dict if isinstance(value, dict) else type(value), "value")
-        document, percent, named = kind.write(value), _percent(share), texts(instances, "instances")
+        document, percent, named = (
+            kind.write(value),
+            _percent(share),
+            to_str_list(instances, "instances"),
+        )
         for instance in named:
             one_line(instance, "instances")
 
@@ -234,7 +238,7 @@ class Configuration(ClientPart):
             The versions since the document was created, as far as the history reaches back. Author
             and time are left out if the client lacks the permission to see them.
         """
-        check_whole(limit, "limit")
+        check_non_negative_int(limit, "limit")
         versions = [version async for version in self._versions(name, limit=limit)]
         changes = {line.revision: line for line in await self._blame(name, limit)}
         for version in versions:
@@ -271,7 +275,7 @@ class Configuration(ClientPart):
         """Replace a document by the result of ``decide``, retrying after concurrent writes."""
         keys, why = keys_of(self._namespace, name), one_line(reason, "reason")
         if if_revision is not None:
-            check_whole(if_revision, "if_revision")
+            check_non_negative_int(if_revision, "if_revision")
         start, end = keys.range
         while True:
             result = await self._client().kv.range(start, range_end=end)

@@ -4,10 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from ._arguments import check_ttl, check_whole, facts, since_ms, texts, to_milliseconds
+from ._arguments import (
+    check_non_negative_int,
+    check_ttl,
+    since_ms,
+    to_milliseconds,
+    to_str_dict,
+    to_str_list,
+)
 from ._consumer import Consumer
 from ._grants.grants import Grants
-from ._pages import whole_list
+from ._pages import fetch_all_pages
 from ._received import ReceivedMessage
 from .errors import (
     InvalidRequest,
@@ -85,7 +92,7 @@ def group_settings(
     if ack_within_ms is not None and not ACK_WITHIN_MS[0] <= ack_within_ms <= ACK_WITHIN_MS[1]:
         raise InvalidRequest("ack_within: from 1 second to a day", field="ack_within")
     if tries is not None:
-        check_whole(tries, "tries")
+        check_non_negative_int(tries, "tries")
         if not TRIES[0] <= tries <= TRIES[1]:
             raise InvalidRequest(f"tries: from {TRIES[0]} to {TRIES[1]}", field="tries")
     if pattern == "":
@@ -94,7 +101,7 @@ def group_settings(
         namespace, group, pattern or "", start, ack_within_ms, tries, ordered_by
     )
     settings.start, settings.since_ms = start_position(start, since)
-    settings.headers = None if headers is None else facts(headers, "headers")
+    settings.headers = None if headers is None else to_str_dict(headers, "headers")
     settings.hold = None if hold is None else bool(hold)
     return settings
 
@@ -170,7 +177,7 @@ class Consumers(Grants[ConsumerGroupInfo]):
             NotFound: There is no such group.
         """
         request = ConsumerPositionList(self._namespace, name)
-        return await whole_list(self._link, request, "positions")
+        return await fetch_all_pages(self._link, request, "positions")
 
     async def dead_letters(self, name: str) -> list[DeadLetter]:
         """List a group's dead letters: the messages that could not be handled, with the reasons.
@@ -182,7 +189,7 @@ class Consumers(Grants[ConsumerGroupInfo]):
             NotFound: There is no such group.
         """
         request = DeadLetterList(self._namespace, name)
-        return await whole_list(self._link, request, "letters")
+        return await fetch_all_pages(self._link, request, "letters")
 
     async def replay(self, name: str, letters: Iterable[str] | None = None) -> int:
         """Deliver dead letters again.
@@ -222,7 +229,7 @@ class Consumers(Grants[ConsumerGroupInfo]):
     ) -> int:
         if letters is None:
             letters = [letter.id for letter in await self.dead_letters(name)]
-        ids, count = texts(letters, "letters"), 0
+        ids, count = to_str_list(letters, "letters"), 0
         for start in range(0, len(ids), LETTERS_PER_REQUEST):
             body = request(self._namespace, name, ids[start : start + LETTERS_PER_REQUEST])
             count += (await self._link.call(body)).count

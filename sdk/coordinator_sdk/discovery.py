@@ -6,7 +6,7 @@ import secrets
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, quote, urlsplit
 
-from ._arguments import texts
+from ._arguments import to_str_list
 from ._part import ClientPart
 from .errors import InvalidRequest
 from .protocol.discovery import PATH, DiscoveryGet, DiscoveryInfo, DiscoveryNew, DiscoveryRegister
@@ -99,6 +99,6 @@ class Discovery(ClientPart):
         """
         _, namespace, token = split_url(token)
         body = DiscoveryRegister(
-            namespace or self._namespace, token, member, name, texts(peer_urls, "peer_urls")
+            namespace or self._namespace, token, member, name, to_str_list(peer_urls, "peer_urls")
         )
         return await self._link.call(body)

@@ -9,7 +9,7 @@ from ._grants.handover import HandsOver, Replaceable
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._reader import Reader
 from ._streams import LeaderStream
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .errors import LeadershipLost, NotHeld
 from .protocol.elections import (
     ElectionCampaign,
@@ -178,7 +178,7 @@ class Elections(HandsOver[ElectionInfo]):
         term = Leadership(self, name, timeout, ttl, owner, session)
         term._value = to_bytes(value, "value")
         term._health = health_check(check, every, failures)
-        return made_here(term)
+        return warn_if_unused(term)
 
     def observe(self, name: str, *, start_revision: int = 0) -> ElectionWatch:
         """Follow every change of leadership, starting with the current state.
@@ -192,4 +192,4 @@ class Elections(HandsOver[ElectionInfo]):
             continues from the current state.
         """
         stream = LeaderStream(self._namespace, name, start_revision)
-        return made_here(ElectionWatch(self._link, stream))
+        return warn_if_unused(ElectionWatch(self._link, stream))

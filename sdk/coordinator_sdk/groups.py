@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from ._grants.grants import Grants
 from ._grants.member import GroupMember
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .errors import NotFound
 from .latches import Latch
 from .protocol.groups import (
@@ -76,7 +76,7 @@ class Groups(Grants[GroupInfo]):
         check_size(size)
         member = GroupMember(self, name, timeout, ttl, owner, session)
         member._wanted_size, member._reason = size, reason
-        return made_here(member)
+        return warn_if_unused(member)
 
     def share(self, name: str, parts: int, *, ttl: float = DEFAULT_TTL, reason: str = "") -> Share:
         """Divide numbered parts, such as shards, among all processes that call this.
@@ -108,7 +108,7 @@ class Groups(Grants[GroupInfo]):
             InvalidRequest: ``parts`` is out of range.
         """
         check_parts(parts or -1)
-        return made_here(Share(self, name, parts, ttl, reason))
+        return warn_if_unused(Share(self, name, parts, ttl, reason))
 
     def latch(self, name: str, parties: int | Iterable[str]) -> Latch:
         """Create a latch, a gate that opens for good once all parties arrive; nothing is sent yet.

@@ -13,7 +13,7 @@ from ._callback_stream import wait_for_item
 from ._connection.calls import note_failure
 from ._grants.grants import Grants, Held
 from ._timeouts import NO_TIMEOUT, deadline_after, seconds_until
-from ._work import Work, enclosing_jobs, text_of
+from ._work import Work, enclosing_jobs, error_text
 from .errors import (
     AcquireTimeout,
     CoordinatorError,
@@ -213,7 +213,7 @@ class Run(Held):
 
     def _fail(self, error: Exception) -> None:
         """Record the exception as the run's failure, for `_leave` to send."""
-        self._finish_request = self._make_finish(b"null", text_of(error))
+        self._finish_request = self._make_finish(b"null", error_text(error))
 
     def _make_finish(self, outcome: bytes, error: str | None) -> JobFinish:
         assert self._session is not None
@@ -244,7 +244,7 @@ class Run(Held):
         lost: asyncio.Future[Any] = asyncio.ensure_future(self.lost.wait())
         try:
             while not self.lost.is_set():
-                answer: asyncio.Future[Any] = self._link.firm_call(request, NO_TIMEOUT)
+                answer: asyncio.Future[Any] = self._link.call_uncancellable(request, NO_TIMEOUT)
                 await asyncio.wait({answer, lost}, return_when=asyncio.FIRST_COMPLETED)
                 if not answer.done():
                     answer.add_done_callback(note_failure)

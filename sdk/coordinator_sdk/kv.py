@@ -10,7 +10,7 @@ from ._arguments import (
     Bytes,
     Guarding,
     Identified,
-    check_whole,
+    check_non_negative_int,
     key_range,
     lease_id,
     to_bytes,
@@ -21,7 +21,7 @@ from ._connection.client_stream import CREDIT_ITEMS
 from ._key_events import Event, EventStream, SyntheticEvent
 from ._part import ClientPart
 from ._reader import Reader
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .errors import ClientClosed, Compacted, FutureRevision, InvalidRequest
 from .protocol.kv import (
     Compact,
@@ -327,7 +327,7 @@ class KV(ClientPart):
         Returns:
             An asynchronous iterator of events.
         """
-        check_whole(credit, "credit")
+        check_non_negative_int(credit, "credit")
         start, end = key_range(key, prefix, range_end)
         body = Watch(
             start,
@@ -338,7 +338,7 @@ class KV(ClientPart):
             no_delete=not (deletes or resync),
             space=1 if system else 0,
         )
-        return made_here(KeyWatch(self._link, body, credit, resync, puts, deletes))
+        return warn_if_unused(KeyWatch(self._link, body, credit, resync, puts, deletes))
 
 
 class KeyWatch(Reader[Event]):
@@ -448,7 +448,7 @@ class KeyWatch(Reader[Event]):
 
     async def _load_initial_keys(self) -> None:
         """Record which keys exist before the watch begins, as the base of a later resync."""
-        self._made_at = None
+        self._creation_site = None
         start = self._stream.next_revision
         try:
             result = await self._load(keys_only=True, revision=max(start - 1, 0))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from ._arguments import check_timeout, texts
+from ._arguments import check_timeout, to_str_list
 from ._callback_stream import wait_for_item
 from ._connection.process import process_facts
 from ._grants.grants import Grants
@@ -51,7 +51,7 @@ class Latch:
         if isinstance(parties, int) and not isinstance(parties, bool):
             self.count, self.parties = parties, list[str]()
         else:
-            self.parties = texts(parties, "parties")
+            self.parties = to_str_list(parties, "parties")
             self.count = len(self.parties)
         check_latch(self.count, self.parties)
         self.name = name

@@ -8,9 +8,9 @@ import contextlib
 from ._arguments import check_ttl, to_milliseconds
 from ._connection.calls import LEAVE_SECONDS
 from ._connection.renewal import LOST, Renewal
-from ._pages import whole_list
+from ._pages import fetch_all_pages
 from ._part import ClientPart
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .errors import CoordinatorError, LeaseNotFound
 from .protocol.kv import (
     LeaseGrant,
@@ -73,7 +73,7 @@ class Lease:
     def _start_renewing(self, sent_at: float) -> None:
         link = self._leases._link
         self._renewal = link.renewals.add(self.id, self.ttl, sent_at, self._on_renewal_change)
-        link.look_by(self._renewal.next_at)
+        link.schedule_check_by(self._renewal.next_at)
 
     def _on_renewal_change(self, renewal: Renewal) -> None:
         if renewal.state == LOST:
@@ -90,7 +90,7 @@ class Lease:
         if not self.lost.is_set():
             self._stop_renewing()  # without an answer it expires with its TTL
             with contextlib.suppress(CoordinatorError):
-                await self._leases._link.firm_call(LeaseRevoke(self.id), LEAVE_SECONDS)
+                await self._leases._link.call_uncancellable(LeaseRevoke(self.id), LEAVE_SECONDS)
 
     def __repr__(self) -> str:
         return f"<Lease {self.id:016x} ttl={self.ttl:g} {self.state}>"
@@ -118,7 +118,7 @@ class Leases(ClientPart):
             InvalidRequest: The cluster rejected the TTL.
         """
         opening = Opening("lease", lambda: self._grant(ttl, lease, keepalive))
-        return made_here(opening)
+        return warn_if_unused(opening)
 
     async def revoke(self, lease: int) -> LeaseRevokeResult:
         """End a lease and delete its keys, in one revision.
@@ -146,7 +146,7 @@ class Leases(ClientPart):
 
     async def list(self) -> list[LeaseInfo]:
         """List all leases of the cluster, except sessions."""
-        return await whole_list(self._link, LeaseList(), "leases")
+        return await fetch_all_pages(self._link, LeaseList(), "leases")
 
     async def _grant(self, ttl: float, lease: int, keepalive: bool) -> Lease:
         check_ttl(ttl)

@@ -9,7 +9,7 @@ from ._arguments import check_seconds, check_timeout, to_milliseconds
 from ._decorators import wrap_in_async_with
 from ._grants.grants import Grants
 from ._grants.limit_batches import BatchPool, LimitRate
-from ._unused import Unused, made_here
+from ._unused import WarnsIfUnused, warn_if_unused
 from .errors import InvalidRequest
 from .protocol.limits import (
     UNITS_MAX,
@@ -36,7 +36,7 @@ T = TypeVar("T")
 STOP, SHARE = "stop", "share"
 
 
-class Used(Unused):
+class Used(WarnsIfUnused):
     """Units taken for the duration of an ``async with``; created by `Budget.take`.
 
     Attributes:
@@ -51,7 +51,7 @@ class Used(Unused):
         self._batch: Batch | None = None
         self._used = units
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         return f"limit {self._budget.name!r} was never waited for: use take() in `async with`"
 
     def actual(self, units: int) -> None:
@@ -67,7 +67,7 @@ class Used(Unused):
         self._used = units
 
     async def __aenter__(self) -> Self:
-        self._made_at = None
+        self._creation_site = None
         if self._pool is not None:
             raise InvalidRequest(f"limit {self._budget.name!r}: call `take` once for each body")
         self._pool = self._budget._pool()
@@ -95,7 +95,7 @@ class Budget:
         self._limits = limits
         self._pace = pace
         self._away = away
-        self._kept: BatchPool | None = None
+        self._cached_pool: BatchPool | None = None
 
     def take(self, units: int = 1, *, timeout: float | None = None) -> Used:
         """Take units for a call, waiting until enough are available.
@@ -114,7 +114,7 @@ class Budget:
         """
         check_rate(self._pace.rate, self._pace.per_ms, self._pace.burst, units)
         check_timeout(timeout)
-        return made_here(Used(self, units, timeout))
+        return warn_if_unused(Used(self, units, timeout))
 
     async def __aenter__(self) -> Self:
         """Take one unit."""
@@ -136,9 +136,9 @@ class Budget:
     def _pool(self) -> BatchPool:
         """Return the pool that this process's budgets with the same name and settings share."""
         self._limits._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
-        pool = self._kept
+        pool = self._cached_pool
         if pool is None or not pool.uses(self._limits._link):
-            pool = self._kept = self._limits._pool(self.name, self._pace, self._away)
+            pool = self._cached_pool = self._limits._pool(self.name, self._pace, self._away)
         return pool
 
     def __repr__(self) -> str:
@@ -217,7 +217,7 @@ class RateLimits(Grants[LimitInfo]):
             LimitResize(self._namespace, name, rate, to_milliseconds(per, "per"), burst)
         )
 
-    def _give_back(self) -> None:
+    def _settle_batches(self) -> None:
         """Settle the open batches; called when the client closes."""
         for pool in list(self._pools.values()):
             if pool.uses(self._link):

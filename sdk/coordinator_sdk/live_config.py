@@ -177,7 +177,7 @@ class LiveConfig(Generic[T]):
                 f"{why}, and {self._model.name} has no defaults for all of its fields"
             )
         self.value, self._document = value, {}
-        self._journal.tell(
+        self._journal.report(
             "config_defaults", f"{why}: the defaults of {self._model.name} count", config=name
         )
 
@@ -283,7 +283,7 @@ class LiveConfig(Generic[T]):
     def _report_change(self, fields: list[str]) -> None:
         trial = ", on trial" if self.on_trial else ""
         what = f"{', '.join(fields)} changed" if fields else "the newest fits again"
-        self._journal.tell(
+        self._journal.report(
             "config_changed",
             f"config {self._keys.name!r} is that of revision {self.revision}{trial}: {what}",
             config=self._keys.name,
@@ -293,7 +293,7 @@ class LiveConfig(Generic[T]):
 
     def _report_refusal(self, error: CoordinatorError) -> None:
         kept = f"that of revision {self.revision}" if self.revision else "the defaults"
-        self._journal.tell(
+        self._journal.report(
             "config_refused",
             f"{error}; {kept} stay{'s' if self.revision else ''}",
             config=self._keys.name,

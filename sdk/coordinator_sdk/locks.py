@@ -12,7 +12,7 @@ from ._decorators import remembers_factory, wrap_in_async_with
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .errors import (
     AcquireTimeout,
     Conflict,
@@ -122,7 +122,7 @@ class _Acquirable(Grant):
         Raises:
             InvalidRequest: The function is not asynchronous.
         """
-        self._made_at = None
+        self._creation_site = None
         return wrap_in_async_with(
             lambda: self._factory()._with_own_owner(), function, self._full_name
         )
@@ -249,7 +249,7 @@ class Lock(_Acquirable, Replaceable):
 
     async def _run_txn(self, txn: Txn, caller: object = None) -> TxnResult:
         """Run `txn` on behalf of a task or thread; the current task by default."""
-        self._made_at = None
+        self._creation_site = None
         is_one_step = self._state == FREE and not self.shared and self._health is None
         if is_one_step and is_of_single_keys(txn):
             request = LockTxn(self._namespace, self.name, txn, list(self._names[1:]))
@@ -375,7 +375,7 @@ class ReentrantLock(Lock):
         Raises:
             WouldDeadlock: The caller holds it shared, and now wants it exclusively.
         """
-        self._made_at = None
+        self._creation_site = None
         taken = self._sessions.bodies.get(caller, ())
         held = [grant for grant in taken if grant.held and self._overlaps(grant)]
         if not held or not isinstance(outer := held[-1], ReentrantLock):
@@ -569,7 +569,7 @@ class Locks(HandsOver[LockInfo]):
         lock.shared, lock._reason = shared, reason
         if check is not None:
             lock._health = health_check(check, every, failures)
-        return made_here(lock)
+        return warn_if_unused(lock)
 
     @remembers_factory
     def all(
@@ -620,7 +620,7 @@ class Locks(HandsOver[LockInfo]):
         locks.names, locks.shared, locks._reason = names, shared, reason
         if check is not None:
             locks._health = health_check(check, every, failures)
-        return made_here(locks)
+        return warn_if_unused(locks)
 
     @remembers_factory
     def semaphore(
@@ -662,7 +662,7 @@ class Locks(HandsOver[LockInfo]):
         check_permits(limit, permits)
         semaphore = Semaphore(self, name, timeout, ttl, owner, session)
         semaphore.limit, semaphore.permits, semaphore._reason = limit, permits, reason
-        return made_here(semaphore)
+        return warn_if_unused(semaphore)
 
     async def force_release(
         self, name: str, reason: str, *, token: int = 0, ticket: str = ""

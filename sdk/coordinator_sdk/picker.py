@@ -12,7 +12,7 @@ from threading import RLock
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from ._arguments import texts
+from ._arguments import to_str_list
 from ._connection.clock import now as _now
 from .errors import InvalidRequest, NoInstance
 from .protocol.services import PASSING, WARNING, Instance
@@ -109,7 +109,7 @@ class Picker:
         Raises:
             InvalidRequest: One of the hosts is invalid.
         """
-        instances = {host: _instance_at(host, name) for host in texts(hosts, "hosts")}
+        instances = {host: _instance_at(host, name) for host in to_str_list(hosts, "hosts")}
         return cls(name, lambda: instances)
 
     def pick(self, avoid: Collection[str] = ()) -> Pick:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from ._arguments import check_ttl, to_milliseconds
 from ._grants.grants import Grant, Grants
 from ._part import ServingPart
-from ._work import Work, text_of
+from ._work import Work, error_text
 from .errors import (
     ClientClosed,
     CoordinatorError,
@@ -123,7 +123,7 @@ class ScheduledRun(Grant):
         except (Exception, asyncio.CancelledError) as error:
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
                 raise  # Otherwise the cancellation came from within the function, and is a failure.
-            self._result = (FAILED, text_of(error))
+            self._result = (FAILED, error_text(error))
             if not self.lost.is_set():
                 _log.error("schedule %r: the run failed", self.name, exc_info=error)
         else:

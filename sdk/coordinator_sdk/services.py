@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ._arguments import check_ttl, facts, texts, to_milliseconds
+from ._arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
 from ._grants.grants import Listing
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._instances.registration import Registration
-from ._pages import whole_list
+from ._pages import fetch_all_pages
 from ._reader import Reader
 from ._streams import InstancesStream
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .protocol.services import (
     PASSING,
     STATUSES,
@@ -130,8 +130,8 @@ class Services(Listing[ServiceSummary]):
             instance,
             address,
             port,
-            texts(tags, "tags"),
-            facts(metadata, "metadata"),
+            to_str_list(tags, "tags"),
+            to_str_dict(metadata, "metadata"),
             zone,
             version,
             weight,
@@ -142,7 +142,7 @@ class Services(Listing[ServiceSummary]):
 
             body.probe = request_of(probe)
         health = health_check(check, every, failures)
-        return made_here(Registration(self._link, self._sessions, body, ttl, health))
+        return warn_if_unused(Registration(self._link, self._sessions, body, ttl, health))
 
     async def discover(
         self,
@@ -181,16 +181,16 @@ class Services(Listing[ServiceSummary]):
         body = ServiceDiscover(
             self._namespace,
             service,
-            texts(tags, "tags"),
-            facts(metadata, "metadata"),
+            to_str_list(tags, "tags"),
+            to_str_dict(metadata, "metadata"),
             zone,
             version,
-            texts(statuses, "statuses"),
+            to_str_list(statuses, "statuses"),
             revision,
             serializable,
             to_milliseconds(max_staleness, "max_staleness"),
         )
-        instances: list[Instance] = await whole_list(self._link, body, "instances")
+        instances: list[Instance] = await fetch_all_pages(self._link, body, "instances")
         return instances
 
     def watch(self, service: str = "", *, statuses: Sequence[str] = _SERVING) -> ServiceWatch:
@@ -209,9 +209,9 @@ class Services(Listing[ServiceSummary]):
             An asynchronous iterator that yields the complete list, at once and then after every
             change.
         """
-        wanted = texts(statuses, "statuses")
+        wanted = to_str_list(statuses, "statuses")
         stream = InstancesStream(self._namespace, service, wanted)
-        return made_here(ServiceWatch(self._link, stream))
+        return warn_if_unused(ServiceWatch(self._link, stream))
 
     def transport(
         self,

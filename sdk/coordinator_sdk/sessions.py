@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
-from ._arguments import check_ttl, facts, to_milliseconds
+from ._arguments import check_ttl, to_milliseconds, to_str_dict
 from ._connection.calls import LEAVE_SECONDS, call_for, note_failure
 from ._connection.connection import ClusterConnection, now
-from ._connection.events import and_with_it
+from ._connection.events import describe_also_lost
 from ._connection.process import process_facts
 from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal
-from ._pages import whole_list
-from ._unused import Unused, made_here
+from ._pages import fetch_all_pages
+from ._unused import WarnsIfUnused, warn_if_unused
 from .errors import CoordinatorError, InvalidRequest, SessionNotFound
 from .protocol.sessions import SessionClose, SessionGet, SessionInfo, SessionList, SessionOpen
 
@@ -67,7 +67,7 @@ class Session:
         id: int,
         ttl: float,
         sent_at: float,
-        live_sessions: dict[int, Session],
+        living: dict[int, Session],
     ) -> None:
         self.id = id
         self.lost: asyncio.Event = asyncio.Event()
@@ -76,11 +76,11 @@ class Session:
         self._is_closed = False
         self._moving: list[asyncio.Future[Any]] = []
         self._dependents: dict[Dependent, None] = {}
-        self._live_sessions = live_sessions
+        self._live_sessions = living
         """The client's sessions that are not lost, by id."""
-        live_sessions[id] = self
+        living[id] = self
         self._renewal = link.renewals.add(id, ttl, sent_at, self._on_renewal_change)
-        link.look_by(self._renewal.next_at)
+        link.schedule_check_by(self._renewal.next_at)
 
     @property
     def ttl(self) -> float:
@@ -114,7 +114,7 @@ class Session:
             return
         self.is_ended = self._is_closed = True
         self._link.renewals.remove(self.id)
-        answer = self._link.firm_call(SessionClose(self.id), LEAVE_SECONDS)
+        answer = self._link.call_uncancellable(SessionClose(self.id), LEAVE_SECONDS)
         self._renewal.lose("the session was closed")
         with contextlib.suppress(SessionNotFound):
             await answer
@@ -152,9 +152,9 @@ class Session:
 
     def _report_loss(self, lost: list[str]) -> None:
         """Report the loss of the session, and of what it held, to the client's journal."""
-        self._link.journal.tell(
+        self._link.journal.report(
             "session_lost",
-            f"a session was lost{and_with_it(lost)}: {self.reason}",
+            f"a session was lost{describe_also_lost(lost)}: {self.reason}",
             session=f"{self.id:016x}",
             reason=self.reason,
             lost=lost,
@@ -184,7 +184,7 @@ T = TypeVar("T")
 OpenedT = TypeVar("OpenedT", bound="contextlib.AbstractAsyncContextManager[Any]")
 
 
-class Opening(Unused, Generic[OpenedT]):
+class Opening(WarnsIfUnused, Generic[OpenedT]):
     """Something to open, with ``await`` or with ``async with``."""
 
     _may_be_kept = False
@@ -194,15 +194,15 @@ class Opening(Unused, Generic[OpenedT]):
         self._start = start
         self._opened: OpenedT | None = None
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         return f"a {self._what} was never opened: use it in `async with`, or await it"
 
     def __await__(self) -> Generator[Any, None, OpenedT]:
-        self._made_at = None
+        self._creation_site = None
         return self._start().__await__()
 
     async def __aenter__(self) -> OpenedT:
-        self._made_at = None
+        self._creation_site = None
         self._opened = await self._start()
         await self._opened.__aenter__()
         return self._opened
@@ -268,7 +268,7 @@ class Sessions:
         self._link = link
         self._shared: dict[float, Session] = {}
         self._openings: dict[float, asyncio.Task[Session]] = {}
-        self._mine: dict[int, Session] = {}
+        self._live_sessions: dict[int, Session] = {}
         self.bodies: dict[object, list[Grant]] = {}
         self.followed = 0
 
@@ -293,7 +293,7 @@ class Sessions:
         Raises:
             InvalidRequest: The cluster rejected the TTL.
         """
-        return made_here(Opening("session", lambda: self._open(ttl, metadata)))
+        return warn_if_unused(Opening("session", lambda: self._open(ttl, metadata)))
 
     async def get(self, session: int) -> SessionInfo:
         """Read a session of any client.
@@ -315,7 +315,7 @@ class Sessions:
 
     async def list(self) -> list[SessionInfo]:
         """List all sessions of the cluster."""
-        return await whole_list(self._link, SessionList(), "sessions")
+        return await fetch_all_pages(self._link, SessionList(), "sessions")
 
     async def shared(self, ttl: float) -> Session:
         """Return the session that all users of this TTL share, opening it if necessary."""
@@ -337,7 +337,7 @@ class Sessions:
             task.cancel()
         closing = [
             asyncio.ensure_future(session.close())
-            for session in list(self._mine.values())
+            for session in list(self._live_sessions.values())
             if session.alive and self._link.connected
         ]
         if openings or closing:
@@ -358,9 +358,16 @@ class Sessions:
         check_ttl(ttl)
         application, host, pid = process_facts()
         body = SessionOpen(
-            to_milliseconds(ttl, "ttl"), 0, application, host, pid, facts(metadata, "metadata")
+            to_milliseconds(ttl, "ttl"),
+            0,
+            application,
+            host,
+            pid,
+            to_str_dict(metadata, "metadata"),
         )
         result, sent_at = await open_or_undo(
             self._link, body, lambda result: SessionClose(result.session)
         )
-        return Session(self._link, result.session, result.ttl_ms / 1000, sent_at, self._mine)
+        return Session(
+            self._link, result.session, result.ttl_ms / 1000, sent_at, self._live_sessions
+        )

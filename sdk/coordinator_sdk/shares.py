@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from ._grants.grants import may_ask_again
 from ._grants.member import GroupMember
-from ._unused import Unused
+from ._unused import WarnsIfUnused
 from .errors import CoordinatorError
 from .locks import Lock
 from .protocol.groups import part_owner
@@ -226,7 +226,7 @@ class _Holdings:
                 await self._member._release()
 
 
-class Share(Unused):
+class Share(WarnsIfUnused):
     """Yields all parts of this process after every change; created by `Groups.share`.
 
     Use it in ``async for``. The parts are released when it is closed: at the end of ``async with``,
@@ -239,11 +239,11 @@ class Share(Unused):
         self._name = name
         self._is_begun = False
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         return f"share of {self._name!r} was never asked for: use it in `async for`"
 
     async def __anext__(self) -> OwnParts:
-        self._made_at, self._is_begun = None, True
+        self._creation_site, self._is_begun = None, True
         return await self._holdings.next()
 
     def __aiter__(self) -> Self:
@@ -258,7 +258,7 @@ class Share(Unused):
         await self._holdings.close()
 
     async def __aenter__(self) -> Self:
-        self._made_at = None
+        self._creation_site = None
         return self
 
     async def __aexit__(self, *exc: object) -> None:

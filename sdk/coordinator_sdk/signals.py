@@ -6,13 +6,20 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Any, Self
 
-from ._arguments import Bytes, check_seconds, check_whole, facts, to_bytes, to_milliseconds
+from ._arguments import (
+    Bytes,
+    check_non_negative_int,
+    check_seconds,
+    to_bytes,
+    to_milliseconds,
+    to_str_dict,
+)
 from ._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ._connection.clock import now
 from ._part import ClientPart
 from ._reader import Reader
-from ._unused import made_here
-from ._work import check_function, check_workers, text_of
+from ._unused import warn_if_unused
+from ._work import check_function, check_workers, error_text
 from .errors import AnswerTimeout, ConnectFailed, ConnectionLost, NotHeld, OutcomeUnknown
 from .protocol.signals import (
     SignalSend,
@@ -114,7 +121,7 @@ class Question:
     """
 
     def __init__(
-        self, link: ClusterConnection, namespace: str, question: TopicQuestion, deadline: float
+        self, link: ClusterConnection, namespace: str, question: TopicQuestion, until: float
     ) -> None:
         self.topic: str = question.topic
         self.payload: bytes = question.payload
@@ -122,7 +129,7 @@ class Question:
         self._link = link
         self._namespace = namespace
         self._name = question.question
-        self._deadline = deadline
+        self._deadline = until
         self._is_answered = False
 
     @property
@@ -148,7 +155,7 @@ class Question:
             NotHeld: It has already been answered.
         """
         answer = self._make_reply(
-            payload=to_bytes(payload, "payload"), headers=facts(headers, "headers")
+            payload=to_bytes(payload, "payload"), headers=to_str_dict(headers, "headers")
         )
         await self._send(answer)
 
@@ -194,7 +201,7 @@ class Question:
         """Report an error to the caller, without waiting for a confirmation."""
         if not self._is_answered:
             self._is_answered = True
-            text = text_of(error) if isinstance(error, Exception) else "the work was stopped"
+            text = error_text(error) if isinstance(error, Exception) else "the work was stopped"
             self._link.send_and_forget(self._make_reply(error=text), GRACE_SECONDS)
 
     def _pass_on(self) -> None:
@@ -273,7 +280,9 @@ class Questions(Reader[Question]):
             self._log(question, error)
 
     def _log(self, question: Question, error: BaseException) -> None:
-        _log.warning("a request in %r failed: %s", question.topic, text_of(error), exc_info=error)
+        _log.warning(
+            "a request in %r failed: %s", question.topic, error_text(error), exc_info=error
+        )
 
     async def close(self) -> None:
         """Stop serving; unread requests go to the topic's other servers."""
@@ -315,7 +324,7 @@ class SignalCalls(ClientPart):
         Raises:
             ConnectionLost: No answer came; it may have been sent.
         """
-        payload, headers = to_bytes(payload, "payload"), facts(headers, "headers")
+        payload, headers = to_bytes(payload, "payload"), to_str_dict(headers, "headers")
         await self._link.call_once(SignalSend(self._namespace, topic, payload, headers))
 
     def listen(self, pattern: str, *, name: str = "", credit: int = CREDIT_ITEMS) -> Listener:
@@ -337,9 +346,9 @@ class SignalCalls(ClientPart):
             An asynchronous iterator of signals, in order for each sender. It resumes automatically
             after a broken connection, and misses what was sent meanwhile.
         """
-        check_whole(credit, "credit")
+        check_non_negative_int(credit, "credit")
         body = TopicListen(self._namespace, pattern, credit, name)
-        return made_here(Listener(self._link, body))
+        return warn_if_unused(Listener(self._link, body))
 
     async def request(
         self,
@@ -371,7 +380,7 @@ class SignalCalls(ClientPart):
             self._namespace,
             topic,
             to_bytes(payload, "payload"),
-            facts(headers, "headers"),
+            to_str_dict(headers, "headers"),
             to_milliseconds(timeout, "timeout"),
         )
         deadline = now() + timeout
@@ -398,6 +407,6 @@ class SignalCalls(ClientPart):
         Returns:
             An asynchronous iterator of requests; `Questions.handle` calls a function for each.
         """
-        check_whole(credit, "credit")
+        check_non_negative_int(credit, "credit")
         body = TopicServe(self._namespace, pattern, credit, name)
-        return made_here(Questions(self._link, body))
+        return warn_if_unused(Questions(self._link, body))

@@ -66,7 +66,7 @@ from ._blocking.wrappers import (
     closing,
     creating,
     direct,
-    explained_by,
+    documented_like,
     in_loop,
     opening,
 )
@@ -119,7 +119,7 @@ T = TypeVar("T")
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 
 
-@explained_by(_sessions.Session)
+@documented_like(_sessions.Session)
 class Session(OpenedWrapper[_sessions.Session]):
     """See `coordinator_sdk.sessions.Session`."""
 
@@ -133,7 +133,7 @@ class Session(OpenedWrapper[_sessions.Session]):
     close = closing(_sessions.Session.close)
 
 
-@explained_by(_leases.Lease)
+@documented_like(_leases.Lease)
 class Lease(OpenedWrapper[_leases.Lease]):
     """See `coordinator_sdk.leases.Lease`."""
 
@@ -146,7 +146,7 @@ class Lease(OpenedWrapper[_leases.Lease]):
     info = blocking(_leases.Lease.info)
 
 
-@explained_by(_services.Registration)
+@documented_like(_services.Registration)
 class Registration(OpenedWrapper[_services.Registration]):
     """See `coordinator_sdk.services.Registration`."""
 
@@ -201,12 +201,12 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
 
     release = blocking(_locks._Acquirable.release, must_finish=True)
 
-    @explained_by(_locks._Acquirable.acquire)
+    @documented_like(_locks._Acquirable.acquire)
     def acquire(self, timeout: float | None = None) -> Self:
         """See the asynchronous method."""
         return self._acquire(timeout)
 
-    @explained_by(_locks._Acquirable.try_acquire)
+    @documented_like(_locks._Acquirable.try_acquire)
     def try_acquire(self) -> bool:
         """See the asynchronous method."""
         return self._portal.run(
@@ -235,7 +235,7 @@ class _Replaceable(_GrantWrapper[GrantT], Generic[GrantT]):
     """Wraps something that can be handed over: a lock or a leadership."""
 
     @property
-    @explained_by(_elections.Leadership.asked_to_leave)
+    @documented_like(_elections.Leadership.asked_to_leave)
     def asked_to_leave(self) -> LeaveRequest:
         """See the asynchronous property."""
         inner: Any = self._inner
@@ -257,7 +257,7 @@ class Lock(_Acquirable[_locks.Lock], _Replaceable[_locks.Lock]):
     shared = Attribute(bool)
     share = blocking(_locks.Lock.share)
 
-    @explained_by(_locks.Lock.txn)
+    @documented_like(_locks.Lock.txn)
     def txn(
         self,
         compare: Sequence[Compare] = (),
@@ -269,7 +269,7 @@ class Lock(_Acquirable[_locks.Lock], _Replaceable[_locks.Lock]):
         return self._portal.run(partial(self._inner._run_txn, txn, get_ident()))
 
 
-@explained_by(_locks.LockSet)
+@documented_like(_locks.LockSet)
 class LockSet(Lock):
     """See `coordinator_sdk.locks.LockSet`."""
 
@@ -282,7 +282,7 @@ class LockSet(Lock):
         return guard
 
 
-@explained_by(_locks.Semaphore)
+@documented_like(_locks.Semaphore)
 class Semaphore(_Acquirable[_locks.Semaphore]):
     """See `coordinator_sdk.locks.Semaphore`."""
 
@@ -306,7 +306,7 @@ class Leadership(_Replaceable[_elections.Leadership]):
     proclaim = blocking(_elections.Leadership.proclaim)
     resign = blocking(_elections.Leadership.resign, must_finish=True)
 
-    @explained_by(_elections.Leadership.campaign)
+    @documented_like(_elections.Leadership.campaign)
     def campaign(self, timeout: float | None = None) -> Self:
         """See the asynchronous method."""
         return self._acquire(timeout)
@@ -331,7 +331,7 @@ class GroupMember(_GrantWrapper[_groups.GroupMember]):
     regroup = blocking(_groups.GroupMember.regroup)
 
 
-@explained_by(_latches.Latch)
+@documented_like(_latches.Latch)
 class Latch(SyncWrapper[_latches.Latch], covers=_latches.Latch):
     """See `coordinator_sdk.latches.Latch`."""
 
@@ -340,7 +340,7 @@ class Latch(SyncWrapper[_latches.Latch], covers=_latches.Latch):
     parties = Attribute(list[str])
 
 
-@explained_by(_shares.OwnParts)
+@documented_like(_shares.OwnParts)
 class OwnParts(dict[int, Lock]):
     """See `coordinator_sdk.shares.OwnParts`."""
 
@@ -349,7 +349,7 @@ class OwnParts(dict[int, Lock]):
         self.changed = Signal(portal, inner.changed)
 
 
-@explained_by(_shares.Share)
+@documented_like(_shares.Share)
 class Share(SyncIterator[OwnParts]):
     """See `coordinator_sdk.shares.Share`."""
 
@@ -381,7 +381,7 @@ class Run(_HeldWrapper[_jobs.Run], EnteredWrapper[_jobs.Run]):
         return WithBlock(self._portal.background(), self._inner._begin, self._inner._leave)
 
 
-@explained_by(_limits.Used)
+@documented_like(_limits.Used)
 class Used(EnteredWrapper[_limits.Used]):
     """See `coordinator_sdk.limits.Used`."""
 
@@ -405,7 +405,7 @@ class Budget(EnteredWrapper[_limits.Budget]):
         return wrap_in_with(lambda: self, function, f"limit {self.name!r}")
 
 
-@explained_by(_kv.KeyWatch)
+@documented_like(_kv.KeyWatch)
 class KeyWatch(SyncStream[Event]):
     """See `coordinator_sdk.kv.KeyWatch`."""
 
@@ -415,19 +415,19 @@ class KeyWatch(SyncStream[Event]):
     progress = blocking(_kv.KeyWatch.progress)
 
 
-@explained_by(_elections.ElectionWatch)
+@documented_like(_elections.ElectionWatch)
 class ElectionWatch(SyncStream[ElectionChange]):
     """See `coordinator_sdk.elections.ElectionWatch`."""
 
 
-@explained_by(_services.ServiceWatch)
+@documented_like(_services.ServiceWatch)
 class ServiceWatch(SyncStream[list[Instance]]):
     """See `coordinator_sdk.services.ServiceWatch`."""
 
     revision = Attribute(int)
 
 
-@explained_by(_topics.Subscription)
+@documented_like(_topics.Subscription)
 class Subscription(SyncStream[TopicMessage]):
     """See `coordinator_sdk.topics.Subscription`."""
 
@@ -453,7 +453,7 @@ class Cache(OpenableWrapper[_cache.Cache]):
     picker = direct(_cache.Cache.picker)
     reached = blocking(_cache.Cache.reached)
 
-    @explained_by(_cache.Cache.open)
+    @documented_like(_cache.Cache.open)
     def open(self, *, may_be_empty: bool = False) -> Self:
         """See the asynchronous method."""
         return self._open_with(may_be_empty=may_be_empty)
@@ -469,27 +469,27 @@ class Cache(OpenableWrapper[_cache.Cache]):
         return self._inner.age
 
     @property
-    @explained_by(_cache.Cache.source)
+    @documented_like(_cache.Cache.source)
     def source(self) -> Literal["live", "memory", "disk"]:
         """See the asynchronous property."""
         return self._inner.source
 
 
-@explained_by(_kv.KV)
+@documented_like(_kv.KV)
 class KV(SyncWrapper[_kv.KV], covers=_kv.KV):
     """See `coordinator_sdk.kv.KV`."""
 
     watch = creating(_kv.KV.watch, KeyWatch)
 
 
-@explained_by(_leases.Leases)
+@documented_like(_leases.Leases)
 class Leases(SyncWrapper[_leases.Leases], covers=_leases.Leases):
     """See `coordinator_sdk.leases.Leases`."""
 
     grant = opening(_leases.Leases.grant, Lease)
 
 
-@explained_by(_sessions.Sessions)
+@documented_like(_sessions.Sessions)
 class Sessions(SyncWrapper[_sessions.Sessions]):
     """See `coordinator_sdk.sessions.Sessions`."""
 
@@ -499,7 +499,7 @@ class Sessions(SyncWrapper[_sessions.Sessions]):
     list = blocking(_sessions.Sessions.list)
 
 
-@explained_by(_services.Services)
+@documented_like(_services.Services)
 class Services(SyncWrapper[_services.Services], covers=_services.Services):
     """See `coordinator_sdk.services.Services`."""
 
@@ -507,7 +507,7 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
     watch = creating(_services.Services.watch, ServiceWatch)
     _client: Callable[[], Client | None]
 
-    @explained_by(_services.Services.transport)
+    @documented_like(_services.Services.transport)
     def transport(
         self,
         *,
@@ -520,7 +520,7 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
 
         return SyncServiceTransport(self._living_client(), zone, disk, inner)
 
-    @explained_by(_services.Services.channel)
+    @documented_like(_services.Services.channel)
     def channel(
         self,
         service: str,
@@ -541,7 +541,7 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
         return client
 
 
-@explained_by(_locks.Locks)
+@documented_like(_locks.Locks)
 class Locks(SyncWrapper[_locks.Locks], covers=_locks.Locks):
     """See `coordinator_sdk.locks.Locks`."""
 
@@ -550,12 +550,12 @@ class Locks(SyncWrapper[_locks.Locks], covers=_locks.Locks):
     semaphore = creating(_locks.Locks.semaphore, Semaphore)
 
 
-@explained_by(_semaphores.Semaphores)
+@documented_like(_semaphores.Semaphores)
 class Semaphores(SyncWrapper[_semaphores.Semaphores], covers=_semaphores.Semaphores):
     """See `coordinator_sdk.semaphores.Semaphores`."""
 
 
-@explained_by(_elections.Elections)
+@documented_like(_elections.Elections)
 class Elections(SyncWrapper[_elections.Elections], covers=_elections.Elections):
     """See `coordinator_sdk.elections.Elections`."""
 
@@ -563,11 +563,11 @@ class Elections(SyncWrapper[_elections.Elections], covers=_elections.Elections):
     observe = creating(_elections.Elections.observe, ElectionWatch)
 
 
-@explained_by(_jobs.Jobs)
+@documented_like(_jobs.Jobs)
 class Jobs(SyncWrapper[_jobs.Jobs], covers=_jobs.Jobs):
     """See `coordinator_sdk.jobs.Jobs`."""
 
-    @explained_by(_jobs.Jobs.once)
+    @documented_like(_jobs.Jobs.once)
     def once(
         self,
         name: str,
@@ -600,7 +600,7 @@ class Jobs(SyncWrapper[_jobs.Jobs], covers=_jobs.Jobs):
         return json.loads(inner._outcome)
 
 
-@explained_by(_groups.Groups)
+@documented_like(_groups.Groups)
 class Groups(SyncWrapper[_groups.Groups], covers=_groups.Groups):
     """See `coordinator_sdk.groups.Groups`."""
 
@@ -609,7 +609,7 @@ class Groups(SyncWrapper[_groups.Groups], covers=_groups.Groups):
     latch = creating(_groups.Groups.latch, Latch)
 
 
-@explained_by(_topics.Topics)
+@documented_like(_topics.Topics)
 class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
     """See `coordinator_sdk.topics.Topics`."""
 
@@ -617,7 +617,7 @@ class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
     consume = creating(_topics.Topics.consume, Consumer)
 
     @arguments_of(_topics.Topics.handler)
-    @explained_by(_topics.Topics.handler)
+    @documented_like(_topics.Topics.handler)
     def handler(self, *args: Any, **options: Any) -> Callable[[FunctionT], FunctionT]:
         """Register a function to handle a consumer group's messages while the client is connected.
 
@@ -632,16 +632,16 @@ class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
     serve = creating(_topics.Topics.serve, Questions)
 
 
-@explained_by(_discovery.Discovery)
+@documented_like(_discovery.Discovery)
 class Discovery(SyncWrapper[_discovery.Discovery], covers=_discovery.Discovery):
     """See `coordinator_sdk.discovery.Discovery`."""
 
 
-@explained_by(_config.Configuration)
+@documented_like(_config.Configuration)
 class Configuration(SyncWrapper[_config.Configuration], covers=_config.Configuration):
     """See `coordinator_sdk.config.Configuration`."""
 
-    @explained_by(_config.Configuration.follow)
+    @documented_like(_config.Configuration.follow)
     def follow(
         self,
         name: str,
@@ -664,12 +664,12 @@ class Configuration(SyncWrapper[_config.Configuration], covers=_config.Configura
         )
 
 
-@explained_by(_schedules.Schedules)
+@documented_like(_schedules.Schedules)
 class Schedules(SyncWrapper[_schedules.Schedules], covers=_schedules.Schedules):
     """See `coordinator_sdk.schedules.Schedules`."""
 
     @arguments_of(_schedules.Schedules.every)
-    @explained_by(_schedules.Schedules.every)
+    @documented_like(_schedules.Schedules.every)
     def every(self, *args: Any, **options: Any) -> Callable[[FunctionT], FunctionT]:
         """Run a function at each planned time, in one process of the whole fleet.
 
@@ -682,26 +682,26 @@ class Schedules(SyncWrapper[_schedules.Schedules], covers=_schedules.Schedules):
         return run_on_schedule(self._portal, wrap, args, options)
 
 
-@explained_by(_latches.Latches)
+@documented_like(_latches.Latches)
 class Latches(SyncWrapper[_latches.Latches], covers=_latches.Latches):
     """See `coordinator_sdk.latches.Latches`."""
 
 
-@explained_by(_limits.RateLimits)
+@documented_like(_limits.RateLimits)
 class RateLimits(SyncWrapper[_limits.RateLimits], covers=_limits.RateLimits):
     """See `coordinator_sdk.limits.RateLimits`."""
 
     rate = creating(_limits.RateLimits.rate, Budget)
 
 
-@explained_by(_cluster.Cluster)
+@documented_like(_cluster.Cluster)
 class Cluster(SyncWrapper[_cluster.Cluster], covers=_cluster.Cluster):
     """See `coordinator_sdk.cluster.Cluster`."""
 
     header = Attribute(Header)
 
 
-@explained_by(_auth.Auth)
+@documented_like(_auth.Auth)
 class Auth(SyncWrapper[_auth.Auth], covers=_auth.Auth):
     """See `coordinator_sdk.auth.Auth`."""
 
@@ -720,7 +720,7 @@ class Client(SyncWrapper[_client.Client]):
     """
 
     @arguments_of(_client.Client.__init__)
-    @explained_by(_client.Client.__init__)
+    @documented_like(_client.Client.__init__)
     def __init__(self, *endpoints: str, **options: Any) -> None:
         """See `coordinator_sdk.Client`."""
         portal = Portal(partial(_make_client, *endpoints, **options))
@@ -754,7 +754,7 @@ class Client(SyncWrapper[_client.Client]):
     cache = creating(_client.Client.cache, Cache)
 
     @property
-    @explained_by(_client.Client.leaderless)
+    @documented_like(_client.Client.leaderless)
     def leaderless(self) -> Leaderless | None:
         """See the asynchronous property."""
         return self._inner.leaderless

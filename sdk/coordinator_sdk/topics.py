@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING, Literal
 from ._arguments import (
     Bytes,
     Guarding,
-    check_whole,
-    facts,
+    check_non_negative_int,
     since_ms,
     to_bytes,
     to_guard,
     to_milliseconds,
+    to_str_dict,
 )
 from ._connection.client_stream import CREDIT_ITEMS
 from ._grants.grants import Grants
 from ._handlers import HandlerCalls
-from ._pages import whole_list
+from ._pages import fetch_all_pages
 from ._publishing import to_draft, to_drafts
 from ._reader import Reader
 from ._streams import MessageStream
-from ._unused import made_here
+from ._unused import warn_if_unused
 from .consumers import Consumer, group_settings
 from .errors import InvalidRequest, UnknownOperation, UpgradeNeeded
 from .protocol.publishing import (
@@ -151,7 +151,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                 self._namespace,
                 topic,
                 to_bytes(payload, "payload"),
-                facts(headers, "headers"),
+                to_str_dict(headers, "headers"),
                 to_guard(guard),
             )
             return await self._link.call(body)
@@ -202,7 +202,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             pattern: Name or pattern of the topics.
         """
         request = PlannedMessageList(self._namespace, pattern)
-        return await whole_list(self._link, request, "messages")
+        return await fetch_all_pages(self._link, request, "messages")
 
     async def cancel(self, topic: str, id: str) -> TopicResult:
         """Cancel a message that is planned for later.
@@ -288,7 +288,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         """
         if on_gap not in ("raise", "continue"):
             raise InvalidRequest("on_gap: is 'raise' or 'continue'", field="on_gap")
-        check_whole(credit, "credit")
+        check_non_negative_int(credit, "credit")
         body = TopicSubscribe(
             self._namespace, pattern, start, position, dict(after or {}), credit, 0, name
         )
@@ -296,8 +296,8 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             if start != LATEST or position:
                 raise InvalidRequest("since: takes the place of start and position", field="since")
             body.start, body.position = TIME, since_ms(since)
-        body.headers = facts(headers, "headers")
-        return made_here(Subscription(self._link, body, credit, on_gap == "continue"))
+        body.headers = to_str_dict(headers, "headers")
+        return warn_if_unused(Subscription(self._link, body, credit, on_gap == "continue"))
 
     def consume(
         self,
@@ -365,7 +365,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             headers=headers,
             hold=hold,
         )
-        return made_here(Consumer(self._link, self._sessions, settings, ttl))
+        return warn_if_unused(Consumer(self._link, self._sessions, settings, ttl))
 
     async def get(
         self, topic: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
@@ -418,7 +418,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             serializable,
             to_milliseconds(max_staleness, "max_staleness"),
             0 if since is None else since_ms(since),
-            facts(headers, "headers"),
+            to_str_dict(headers, "headers"),
         )
         if body.since_ms or body.headers:
             self._check_selecting()
@@ -471,11 +471,11 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         request = TopicLast(
             self._namespace,
             pattern,
-            facts(headers, "headers"),
+            to_str_dict(headers, "headers"),
             serializable,
             to_milliseconds(max_staleness, "max_staleness"),
         )
-        return await whole_list(self._link, request, "messages")
+        return await fetch_all_pages(self._link, request, "messages")
 
     async def subscribers(self, topic: str = "") -> list[SubscriptionInfo]:
         """List the subscriptions that the connected member serves, with their positions."""

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from ._arguments import check_ttl, facts, texts, to_milliseconds
+from ._arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._instances.registration import check_service
 from ._instances.served_port import ServedPort, check_port
@@ -155,8 +155,8 @@ class coordinated:
             "address": address,
             "instance": instance,
             "ttl": ttl,
-            "tags": texts(tags, "tags"),
-            "metadata": facts(metadata, "metadata"),
+            "tags": to_str_list(tags, "tags"),
+            "metadata": to_str_dict(metadata, "metadata"),
             "zone": zone,
             "version": version,
             "weight": weight,

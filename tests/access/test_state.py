@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from coordinator.access import audit_log
 from coordinator.access.audit_log import decode_record
 from coordinator.access.rights import rights_of
-from coordinator.replica.restore import begin_anew
+from coordinator.replica.restore import reset_for_restore
 from coordinator.wire.command import TokenKeyAdd
 from coordinator.wire.raft import Entry
 from coordinator_sdk.errors import Unauthenticated
@@ -106,7 +106,7 @@ def test_a_restored_group_keeps_users_and_no_tokens():
     allow(member, "a", both(b"k"))
     member.execute(TokenKeyAdd("1", b"s"))
     member.execute(Put(b"k", b"1"), **who(member, "a"))
-    begin_anew(member.machine, [9], [])
+    reset_for_restore(member.machine, [9], [])
     assert member.machine.auth.enabled
     assert member.machine.auth.token_keys == {}
     assert sorted(member.machine.auth.users) == ["a", "root"]
@@ -122,7 +122,7 @@ def test_a_restored_group_believes_no_login_from_before():
     member = guarded()
     allow(member, "a", both(b"k"))
     before = member.machine.auth.revision
-    begin_anew(member.machine, [9], [])
+    reset_for_restore(member.machine, [9], [])
     assert member.machine.auth.revision > before + 1000
     for machine in (member.machine, member.reloaded()):
         for revision in (before, before + 1000):

@@ -154,7 +154,7 @@ async def test_a_retry_costs_no_quorum(tmp_path: Path) -> None:
         node = cluster.members[cluster.leader()].node
         down, working = (name for name, one in cluster.members.items() if one.node is not node)
         cluster.cut_off(down)
-        await until(lambda: len(node.group.reached()) == 1)
+        await until(lambda: len(node.group.reachable_members()) == 1)
         await node.execute(ClientRegister(5))
         removal = MemberRemove(cluster.members[working].node.member_id)
         almost_late = {"sent_ms": node.replica.now_ms - VALID_MS + 100}

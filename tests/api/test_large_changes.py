@@ -33,7 +33,7 @@ class Waiting(dict[LargeSender, None]):
 async def test_large_changes_pause_their_connections(tmp_path: Path) -> None:
     """Many large changes of several clients at once are all made, in order; what the member holds
     of them is bounded meanwhile, and nothing is left of the count when a client is gone."""
-    limits = few(under_way_bytes=TOGETHER_BYTES, request_bytes=VALUE_BYTES + 1000)
+    limits = few(large_change_bytes=TOGETHER_BYTES, request_bytes=VALUE_BYTES + 1000)
     async with running(tmp_path, limits=limits) as member:
         large_change_budget = member.serving.large_change_budget
         large_change_budget.waiting = waiting = Waiting(large_change_budget)
@@ -94,7 +94,7 @@ async def test_every_face_waits(tmp_path: Path, face: str) -> None:
 async def test_large_answers_hold_no_room_for_changes(tmp_path: Path) -> None:
     """Changes that are made count no more, although their answers wait until the client has room:
     its updates of the window come over the same connection."""
-    limits = few(under_way_bytes=TOGETHER_BYTES)
+    limits = few(large_change_bytes=TOGETHER_BYTES)
     async with (
         running(tmp_path, limits=limits) as member,
         connected(member.port, greets=False) as grpc,

@@ -17,10 +17,10 @@ class Part:
     def __init__(self) -> None:
         self.errors: list[Exhausted] = []
 
-    def hold_back(self) -> None:
+    def pause_requests(self) -> None:
         raise AssertionError
 
-    def go_on(self) -> None:
+    def resume_requests(self) -> None:
         raise AssertionError
 
     def give_up(self, error: Exhausted) -> None:

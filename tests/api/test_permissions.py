@@ -11,11 +11,11 @@ import pytest
 import pytest_asyncio
 from msgspec import Struct, inspect
 
-from coordinator.access.commands import why_useless
+from coordinator.access.commands import explain_useless
 from coordinator.access.rights import Rights
 from coordinator.access.rules import Requester
 from coordinator.api.auth.authorization import authorize, require_root
-from coordinator.api.monitoring.domain_events import Happening
+from coordinator.api.monitoring.domain_events import EventDescription
 from coordinator.domains import apis
 from coordinator_sdk.errors import CoordinatorError, PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import REQUESTS, auth
@@ -462,9 +462,12 @@ async def test_events_are_shown_to_readers_of_what_they_are_about(member: Runnin
     now_ms = member.node.replica.wall_ms
     for name in ("seen-1", "hidden"):
         log.note(
-            now_ms, Happening("lock_lost", "bad", name, name), domain="locks", namespace="default"
+            now_ms,
+            EventDescription("lock_lost", "bad", name, name),
+            domain="locks",
+            namespace="default",
         )
-    log.note(now_ms, Happening("leader", "info", "a", "a leads"))
+    log.note(now_ms, EventDescription("leader", "info", "a", "a leads"))
     own = (await ask(member, "ev", ClusterEvents())).events
     assert [event.name for event in own] == ["seen-1"]
     cluster = (await ask(member, "evc", ClusterEvents())).events
@@ -593,7 +596,7 @@ async def test_permissions_that_allow_nothing_are_told(member: Running) -> None:
             rule.allows(requester, body_of(kind))
     for action, places in spy.places.items():
         for at, field in enumerate(("namespace", "name")):
-            reason = why_useless(DomainPermission(action, **{field: "some"}))
+            reason = explain_useless(DomainPermission(action, **{field: "some"}))
             is_useful = any(place[at] for place in places)
             assert ("" if is_useful else f"nothing that has a {field}") in reason
             assert bool(reason) != is_useful

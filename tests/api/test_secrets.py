@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.config import Config, resolve, setting_fields, shown
+from coordinator.config import Config, display_value, resolve, setting_fields
 from coordinator.wire.command import TokenKeyAdd
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Login, Reauthenticate
@@ -183,7 +183,7 @@ def test_settings_show_nothing() -> None:
     flags = {"initial-cluster-token": PLANTED}
     config = resolve(flags, {})
     assert PLANTED not in repr(config)
-    assert shown(config, "initial-cluster-token") == "***"
+    assert display_value(config, "initial-cluster-token") == "***"
     named = {flag for flag in setting_fields() if re.search(r"password|secret|token", flag)}
     open_ones = {"password-cost", "auth-token"}
     for flag in named - open_ones:

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from coordinator.node.membership.initial_cluster import InitialCluster
 from coordinator.transport.frames import FrameReader, Kind
-from coordinator.transport.greeting import decode_hello
+from coordinator.transport.hello import decode_hello
 from coordinator_sdk.testing import ClusterProcess
 
 TOKEN = "coordinator"

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from coordinator.transport.frames import PREAMBLE, Kind, encode
-from coordinator.transport.greeting import encode_hello
+from coordinator.transport.hello import encode_hello
 from coordinator.transport.interfaces import PEER_FORMAT, PeerHello
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.proxy import Network

@@ -178,7 +178,7 @@ def test_leases_may_be_granted_for_what_is_left(
         raise OSError("no need for a backup")
 
     monkeypatch.setattr(Source, "ask", ask)
-    monkeypatch.setattr(import_etcd, "_backed_up", backed_up)
+    monkeypatch.setattr(import_etcd, "_write_backup", backed_up)
     parser = argparse.ArgumentParser()
     import_etcd.add_arguments(parser)
     words = [str(tmp_path / "copy.db"), "--from", "http://127.0.0.1:1", *flags]

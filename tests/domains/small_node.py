@@ -66,7 +66,7 @@ class SmallNode:
         self.group = SimpleNamespace(
             leader_watch=SimpleNamespace(on_lost=[], on_found=[], leaderless_ms=0),
             statuses=SimpleNamespace(status=None, received={}),
-            reached=list,
+            reachable_members=list,
             links=list,
             leader=0,
             engine="raft",

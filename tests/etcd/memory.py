@@ -129,7 +129,7 @@ class Memory:
         identity: Any = SimpleNamespace(
             identify=lambda token, origin, tls: Caller(origin=origin), logouts=0
         )
-        budget = LargeChangeBudget(limits.under_way_bytes)
+        budget = LargeChangeBudget(limits.large_change_bytes)
         status: Any = None
         operations = (
             keyspace.operations(limits),

@@ -125,7 +125,7 @@ async def test_open_streams_end_with_their_credential(
     house: Guarded, how: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Whatever makes a credential void ends all that is open by it, in etcd's words."""
-    monkeypatch.setattr(authorization, "EXPIRY_LOOK_SECONDS", 0.05)
+    monkeypatch.setattr(authorization, "EXPIRY_TIMER_MAX_SECONDS", 0.05)
     clock = house.member.serving.authenticator.credentials._clock_ms
     key, shown = await _prepare(house, how)
     async with connected(house.member.port) as grpc:
@@ -150,7 +150,7 @@ async def test_gateway_streams_end_with_their_credential(
     house: Guarded, how: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A stream of the gateway ends its watch with the reason, and its body with an error."""
-    monkeypatch.setattr(authorization, "EXPIRY_LOOK_SECONDS", 0.05)
+    monkeypatch.setattr(authorization, "EXPIRY_TIMER_MAX_SECONDS", 0.05)
     clock = house.member.serving.authenticator.credentials._clock_ms
     key, shown = await _prepare(house, how)
     body = json.dumps({"create_request": {"key": base64.b64encode(b"app/a").decode()}})

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.etcd.http2.headers import HeadReader
+from coordinator.etcd.http2.headers import RequestHeadDecoder
 from coordinator.grpc.frames import ConnectionBroken, H2Error, StreamBroken
 from coordinator.grpc.hpack_decoder import BAD, KEPT, PLAIN, PSEUDO, HpackDecoder, classify
 
@@ -91,7 +91,7 @@ def test_headers_are_judged(name: bytes, value: bytes, kind: int) -> None:
 
 def test_the_same_block_may_mean_something_else_later() -> None:
     """A block of indexes is looked up only while they mean the same."""
-    reader, encoder = HeadReader(10_000), hpack.Encoder()
+    reader, encoder = RequestHeadDecoder(10_000), hpack.Encoder()
     base = [(b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/one")]
     reader.read(encoder.encode(base))
     block = encoder.encode(base)
@@ -105,8 +105,12 @@ def test_a_timeout_has_a_unit() -> None:
     """Each unit of grpc-timeout is read; what is none is refused."""
     base = [(b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/one")]
     for text, seconds in ((b"2H", 7200), (b"3M", 180), (b"4S", 4), (b"5m", 0.005), (b"6u", 6e-6)):
-        head = HeadReader(10_000).read(hpack.Encoder().encode([*base, (b"grpc-timeout", text)]))
+        head = RequestHeadDecoder(10_000).read(
+            hpack.Encoder().encode([*base, (b"grpc-timeout", text)])
+        )
         assert head.timeout_s == pytest.approx(seconds)
     for wrong in (b"", b"5", b"m", b"123456789S", b"-1S"):
         with pytest.raises(StreamBroken):
-            HeadReader(10_000).read(hpack.Encoder().encode([*base, (b"grpc-timeout", wrong)]))
+            RequestHeadDecoder(10_000).read(
+                hpack.Encoder().encode([*base, (b"grpc-timeout", wrong)])
+            )

@@ -52,7 +52,7 @@ async def test_calls_that_need_a_leader(tmp_path: Path) -> None:
             async with connect(url, proxy=None, additional_headers=headers) as socket:
                 assert json.loads(await socket.recv())["error"] == "etcdserver: no leader"
             assert (await member.ask("POST", "/v3/kv/range", read)).status == 200
-            member.serving.leader_wait.patience_s = 0.0
+            member.serving.leader_wait.timeout_s = 0.0
             with pytest.raises(Refused, match="14: etcdserver: request timed out"):
                 await grpc.call(PUT, key=b"a")
             cluster.switchboard.mend_all()

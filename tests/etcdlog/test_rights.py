@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from coordinator.etcdlog.log import EtcdLog
 from coordinator.etcdlog.settings import EtcdSettings
-from coordinator.sharedlog.ports import WINDOW, LogRefused, SnapshotPlace
+from coordinator.sharedlog.ports import WINDOW, LogRefused, SnapshotManifest
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_program, running_etcd
 from tests.etcd.client import Grpc, connected
 
@@ -105,7 +105,7 @@ async def test_rights_on_the_prefix_are_enough(server: EtcdServer, root: Adminis
     former = None
     for name in "ab":
         await log.save_piece(name, 0, b"")
-        place = SnapshotPlace(name, 3, 1, 0, b"")
+        place = SnapshotManifest(name, 3, 1, 0, b"")
         assert await log.publish_snapshot(place, former)
         former = place
     await log.discard_snapshots()

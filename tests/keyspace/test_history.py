@@ -46,10 +46,10 @@ def test_very_many_changes_are_freed_little_by_little(revisions: int) -> None:
     sizes = []
     while log._evicted:
         sizes.append(len(log._evicted))
-        log.let_go()
+        log.free_evicted()
     assert sizes[0] >= 2 * FREED_AT_ONCE_MAX
     assert len(sizes) == -(-sizes[0] // FREED_AT_ONCE_MAX)
-    log.let_go()
+    log.free_evicted()
 
 
 def test_the_tail_has_no_gap() -> None:

@@ -151,11 +151,11 @@ class Exchange(Replicas):
         return outcomes
 
     def ask(
-        self, member: int, *leases: int, only_look: bool = False
+        self, member: int, *leases: int, ttl_only: bool = False
     ) -> list[list[int] | CoordinatorError]:
         """Have leases renewed by way of a member; gives the list that the answer comes to."""
         answers: list[list[int] | CoordinatorError] = []
-        self.keepalives[member].ask(list(leases), answers.append, only_look=only_look)
+        self.keepalives[member].ask(list(leases), answers.append, ttl_only=ttl_only)
         self.settle()
         return answers
 

@@ -94,7 +94,7 @@ def test_a_member_that_differs_is_rebuilt(leads: bool):
         await members.until(lambda: members.leader() is not wrong)
         await members.until(lambda: members.leader().machine.alarms)
         assert [*members.leader().machine.alarms] == [(wrong.member_id, "CORRUPT")]
-        assert members.leader().group.comparison.first_of(wrong.member_id) == first
+        assert members.leader().group.comparison.diverged_at(wrong.member_id) == first
         await write(members)
         await healed(members, wrong)
         seen: list[object] = []

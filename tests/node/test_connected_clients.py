@@ -36,7 +36,7 @@ class Door:
     def come(self, client: int) -> str:
         """Let a client come; gives its connection."""
         self.member.register(client)
-        self.presence.came(f"to {client}", client)
+        self.presence.connected(f"to {client}", client)
         return f"to {client}"
 
     def tick(self, ms: int = 100) -> None:
@@ -57,7 +57,7 @@ def test_who_is_connected_is_never_forgotten(door: Door) -> None:
     door.upgrade()
     door.come(5)
     for client in range(100, 300):
-        door.presence.went(door.come(client), is_goodbye=False)
+        door.presence.disconnected(door.come(client), is_goodbye=False)
         door.tick()
     assert door.member.machine.requests.knows(5)
     assert not door.member.machine.requests.knows(100)
@@ -68,7 +68,7 @@ def test_short_programs_leave_nothing(door: Door) -> None:
     """Clients that say goodbye are gone from the table soon after."""
     door.upgrade()
     for client in range(100, 130):
-        door.presence.went(door.come(client), is_goodbye=True)
+        door.presence.disconnected(door.come(client), is_goodbye=True)
     door.tick()
     assert len(door.member.machine.requests) == 30
     door.tick(GOODBYE_MS)
@@ -91,12 +91,12 @@ def test_what_could_not_be_told_is_told_later(door: Door) -> None:
     door.upgrade()
     connections = [door.come(client) for client in (5, 6)]
     for connection in connections:
-        door.presence.went(connection, is_goodbye=True)
+        door.presence.disconnected(connection, is_goodbye=True)
     door.fails = True
     door.tick()
     door.tick(GOODBYE_MS)
     door.fails = False
-    door.presence.came("again", 6)
+    door.presence.connected("again", 6)
     door.tick()
     door.tick(GOODBYE_MS)
     assert [[client for client, _ in told.gone] for told in door.told] == [[5, 6], [5]]
@@ -104,7 +104,7 @@ def test_what_could_not_be_told_is_told_later(door: Door) -> None:
 
 def test_older_members_are_told_nothing(door: Door) -> None:
     """Until all members understand it, nothing is told."""
-    door.presence.went(door.come(5), is_goodbye=True)
+    door.presence.disconnected(door.come(5), is_goodbye=True)
     door.tick()
     door.upgrade()
     door.tick()

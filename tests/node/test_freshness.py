@@ -20,7 +20,7 @@ class Reader:
         self.waiting: list[Any] = []
         self.now_ms = 5000
         self.told: list[CoordinatorError | None] = []
-        environment: Any = SimpleNamespace(sleepless_ns=lambda: self.now_ms * 1_000_000)
+        environment: Any = SimpleNamespace(boottime_ns=lambda: self.now_ms * 1_000_000)
         replica: Any = SimpleNamespace(read=self.waiting.append)
         self.freshness = Freshness(replica, environment)
 

@@ -37,16 +37,16 @@ def test_any_member_renews():
     group = granted()
     for member in (1, 2, 3):
         group.tick(20)
-        assert group.ask(member, LEASE, only_look=True) == [[TTL_MS - 2000]]
+        assert group.ask(member, LEASE, ttl_only=True) == [[TTL_MS - 2000]]
         assert group.ask(member, LEASE) == [[TTL_MS]]
-        assert group.ask(member, LEASE, only_look=True) == [[TTL_MS]]
+        assert group.ask(member, LEASE, ttl_only=True) == [[TTL_MS]]
 
 
 def test_a_missing_lease_is_not_renewed():
     """A lease that does not exist is not renewed, nor looked at; others beside it are."""
     group = granted()
     assert group.ask(2, LEASE, 77) == [[TTL_MS, 0]]
-    assert group.ask(2, LEASE, 77, only_look=True) == [[TTL_MS, -1]]
+    assert group.ask(2, LEASE, 77, ttl_only=True) == [[TTL_MS, -1]]
     assert group.ask(2) == [[]]
 
 
@@ -114,9 +114,9 @@ def test_a_new_leader_gives_the_full_ttl():
     """Whoever is elected counts every lease anew: none ends early because leadership moved."""
     group = granted()
     group.tick(40)
-    assert group.ask(2, LEASE, only_look=True) == [[TTL_MS - 4000]]
+    assert group.ask(2, LEASE, ttl_only=True) == [[TTL_MS - 4000]]
     group.depose(3)
-    assert group.ask(2, LEASE, only_look=True) == [[TTL_MS]]
+    assert group.ask(2, LEASE, ttl_only=True) == [[TTL_MS]]
     group.tick(TTL_MS // TICK_MS - 1)
     assert LEASE in group.leader.machine.keyspace.leases.by_id
     group.tick(2)

@@ -23,7 +23,7 @@ class Watched:
             self.raw,
             self.heard,
             timeout_ms=TIMEOUT_MS,
-            sleepless_ns=lambda: 1_000_000 * (self.now_ms + self.slept_ms),
+            boottime_ns=lambda: 1_000_000 * (self.now_ms + self.slept_ms),
         )
         self.told: list[int] = []
         self.leader_watch.on_lost.append(lambda: self.told.append(self.now_ms))

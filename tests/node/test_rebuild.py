@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.node.environment import SystemEnvironment
 from coordinator.replica import install
-from coordinator.storage.errors import FactsDamaged
+from coordinator.storage.errors import MetadataDamaged
 from coordinator.storage.stream import read_snapshot
 from coordinator.wire.raft import ConfState, decode_message, encode_message
 from coordinator_sdk.errors import Unavailable
@@ -107,7 +107,7 @@ async def test_altered_facts_keep_a_member_out(tmp_path: Path, fact: str):
         altered = "CAST(substr(value, 1, length(value) - 1) || x'01' AS BLOB)"
         database.execute(f"UPDATE meta SET value = {altered} WHERE name = '{fact}'")
     database.close()
-    with pytest.raises(FactsDamaged, match="single facts"):
+    with pytest.raises(MetadataDamaged, match="single facts"):
         await target.start()
 
 
@@ -119,7 +119,7 @@ async def test_a_crash_while_it_is_replaced(
     """After a crash at any step a start has the new state, or the old one and knows that it is
     wrong."""
     target, leader = await follower_of(tmp_path / "first", kind)
-    target.machine.distrust()
+    target.machine.mark_damaged()
     target.persistence.save_facts()
     await target.persistence.flush()
     owner = target.booted.directory if step in ("finish_install", "open_state") else None

@@ -208,7 +208,9 @@ async def test_restore_wants_an_empty_directory(tmp_path: Path):
         await restored(backup, tmp_path / "empty")
 
 
-@pytest.mark.parametrize("step", ["load_machine", "begin_anew", "machine_batch", "_begin_log"])
+@pytest.mark.parametrize(
+    "step", ["load_machine", "reset_for_restore", "machine_batch", "_begin_log"]
+)
 async def test_failed_restore_leaves_nothing(
     tmp_path: Path, step: str, monkeypatch: pytest.MonkeyPatch
 ):

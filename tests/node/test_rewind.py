@@ -13,7 +13,7 @@ from coordinator.node.node import Node
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.restore import restore_directory
 from coordinator.replica.machine import Machine
-from coordinator.replica.restore import begin_anew
+from coordinator.replica.restore import reset_for_restore
 from coordinator.storage.errors import HistoryGone
 from coordinator.storage.state import StateStore
 from coordinator.wire import systemkey
@@ -114,7 +114,7 @@ def test_what_comes_back_is_timed():
     changed = list(member.machine.keyspace.stores[SYSTEM].live)
     for key in timers:
         member.machine.timers.cancel(key)
-    begin_anew(member.machine, [9], [], changed=changed)
+    reset_for_restore(member.machine, [9], [], changed=changed)
     assert timers <= set(member.machine.timers.records)
 
 

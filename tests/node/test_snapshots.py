@@ -182,7 +182,7 @@ async def test_log_is_kept_for_a_snapshot_in_flight(
     source: Target, monkeypatch: pytest.MonkeyPatch
 ):
     """While a snapshot is under way the log is not cut past it, and for a while after."""
-    monkeypatch.setattr(persistence_module, "LOOK_EVERY", 1)
+    monkeypatch.setattr(persistence_module, "CUT_CHECK_ENTRIES", 1)
     monkeypatch.setattr(transfer, "POLL_SECONDS", 0.0)
     network, done = Network(), asyncio.get_running_loop().create_future()
     network.hold(5)

@@ -71,7 +71,7 @@ async def test_a_few_entries_are_written_without_another_thread():
     """While another thread writes many, the next requests are taken."""
     replica = Replicas(3).leader
     member = Turning(replica)
-    for count in (loop.ALONE_ENTRIES_MAX, loop.ALONE_ENTRIES_MAX + 1):
+    for count in (loop.INLINE_ENTRIES_MAX, loop.INLINE_ENTRIES_MAX + 1):
         for _ in range(count):
             replica.propose(Proposal(Put(b"key", b"value"), None))
         member.turns._run()

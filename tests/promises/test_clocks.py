@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from coordinator.node.housekeeping import BELIEVED_MS, HistoryRetention, Housekeeping
+from coordinator.node.housekeeping import STEADY_MS, HistoryRetention, Housekeeping
 from coordinator.replica.clock import STEP_MS
 from coordinator_sdk.protocol.kv import Compact, Put
 from coordinator_sdk.protocol.locks import LockAcquire
@@ -61,7 +61,7 @@ def test_25_a_clock_that_was_ahead_leaves_no_trace(seed: int):
     for _ in range(3):
         ahead_ms = rng.choice((2000, 9000, 60_000, HOUR_MS, YEAR_MS))
         member.wall_ms += ahead_ms
-        work(rng.randrange(20_000, BELIEVED_MS - 20_000))
+        work(rng.randrange(20_000, STEADY_MS - 20_000))
         member.wall_ms -= ahead_ms
         keep_writing(member, 5000)
         assert abs(member.machine.clock_ms - member.wall_ms) <= STEP_MS

@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.services.model import discover
-from coordinator.replica.deadlines import LOOK_MS, READS_MAX
+from coordinator.replica.deadlines import CHECK_MS, DEFERRED_TICKS_MAX
 from coordinator_sdk.errors import NotHeld
 from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.services import (
@@ -119,7 +119,7 @@ def test_18_a_leader_that_stutters_ends_leases():
     member.grant(5, 2000)
     while member.machine.keyspace.leases.get(5) is not None:
         pauses += 1
-        assert pauses <= 2000 // LOOK_MS + READS_MAX + 1
+        assert pauses <= 2000 // CHECK_MS + DEFERRED_TICKS_MAX + 1
         member.now_ms += 60_000
         member.replica.set_time(member.now_ms, member.wall_ms)
         member.replica.tick()

@@ -11,7 +11,7 @@ from coordinator.domains import DOMAINS
 from coordinator.domains.latches.commands import OPENING_KEPT_MS
 from coordinator.domains.topics.message_ids import IDS_MAX
 from coordinator.node.faults.comparison import BUSY_MS
-from coordinator.node.housekeeping import BELIEVED_MS
+from coordinator.node.housekeeping import STEADY_MS
 from coordinator.replica import clock, requests
 from coordinator.replica.machine import HOOKS_PER_ENTRY, Machine
 from coordinator.replica.restore import begin_life
@@ -70,7 +70,7 @@ def figures() -> dict[int, list[str]]:
             f"{topic.max_messages:,}",
             mib(topic.max_bytes),
         ],
-        25: [f"{clock.STEP_MS // 1000} s", f"{BELIEVED_MS // 60_000} min"],
+        25: [f"{clock.STEP_MS // 1000} s", f"{STEADY_MS // 60_000} min"],
         28: [f"{life_after(1) - life_after(0):,}"],
         33: [f"{2 * BUSY_MS // 1000} s"],
         35: [mib(UNUSED_BYTES)],

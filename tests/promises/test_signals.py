@@ -86,7 +86,7 @@ class Cluster:
             node, links = small.node, OwnLinks(self.links, own)
             node.member_id = own
             node.group.relay = self.links.relays[own] = Relay(links)
-            node.group.reached = links.reached
+            node.group.reachable_members = links.reached
         self.exchanges: list[Exchange] = [
             exchange_of(small.node)  # type: ignore[arg-type]
             for small in self.members

@@ -131,12 +131,12 @@ def test_03_who_is_connected_is_never_forgotten(monkeypatch: pytest.MonkeyPatch)
     left: dict[int, int] = {}
     for client in range(1, 6 * most):
         member.register(client)
-        presence.came(client, client)
+        presence.connected(client, client)
         now_ms += 100
         presence.tick(now_ms)
         if client > 1:
             leaves = max(client - 7, 2)  # Each of them stays for a while.
-            presence.went(leaves, is_goodbye=False)
+            presence.disconnected(leaves, is_goodbye=False)
             left.setdefault(leaves, client)
         assert known(1)
         for one, since in left.items():

@@ -258,8 +258,8 @@ def state_of(machine: Machine) -> dict[str, Any]:
     return {
         "index": machine.index,
         "term": machine.term,
-        "clock": (machine.clock_ms, machine.leap.facts()),
-        "life": (machine.life, machine.is_reborn),
+        "clock": (machine.clock_ms, machine.clock_jump.facts()),
+        "life": (machine.life, machine.is_just_restored),
         "chain": machine.chain,
         "meta": keyspace.meta,
         "live": [store.live for store in keyspace.stores],

@@ -18,20 +18,20 @@ def chain(entry: int, parted: int = 1 << 60) -> bytes:
 def test_a_minority_is_wrong():
     """Whoever differs from more than half of all voters is wrong, also if others are silent."""
     table = ChainTable(1)
-    table.tell(1, 10, chain(10))
-    table.tell(3, 10, chain(10, 5))
+    table.record(1, 10, chain(10))
+    table.record(3, 10, chain(10, 5))
     assert table.judge(10, VOTERS) == (10, (), (), True)
-    table.tell(2, 10, chain(10))
+    table.record(2, 10, chain(10))
     assert table.judge(10, VOTERS) == (10, (1, 2), (3,), False)
-    assert table.judge(10, (1, 2, 3, 4, 5)).parted
-    assert not table.judge(11, VOTERS).parted
+    assert table.judge(10, (1, 2, 3, 4, 5)).is_split
+    assert not table.judge(11, VOTERS).is_split
 
 
 def test_a_learner_has_no_weight():
     """What a learner tells makes no majority, but it may be found wrong."""
     table = ChainTable(1)
     for member, parted in ((1, 99), (2, 99), (7, 5), (8, 5), (9, 5)):
-        table.tell(member, 10, chain(10, parted))
+        table.record(member, 10, chain(10, parted))
     assert table.judge(10, VOTERS) == (10, (1, 2), (7, 8, 9), False)
 
 
@@ -42,12 +42,12 @@ def test_where_two_part_lies_between_what_was_the_same_and_what_was_not(
     """In whatever order chains arrive, the entry that parted two members lies in what is told."""
     table = ChainTable(1)
     for entry in entries:
-        table.tell(1, entry, chain(entry))
-        table.tell(2, entry, chain(entry, parted))
+        table.record(1, entry, chain(entry))
+        table.record(2, entry, chain(entry, parted))
     difference = table.difference((2,))
     if difference is None:
         assert all(entry < parted for entry in entries)
-        assert table.same_at(2) == max(entries, default=0)
+        assert table.last_agreed(2) == max(entries, default=0)
     else:
         assert difference.same < parted <= difference.first
         assert difference.is_exact == (difference.same + 1 == parted == difference.first)
@@ -58,11 +58,11 @@ def test_a_rebuilt_member_is_the_same_again():
     table = ChainTable(1)
     for entry in (10, 20):
         for member, parted in ((1, 99), (2, 99), (3, 5)):
-            table.tell(member, entry, chain(entry, parted))
+            table.record(member, entry, chain(entry, parted))
     assert table.difference((3,)) is not None
-    table.tell(1, 30, chain(30))
-    table.tell(3, 30, chain(30))
-    assert (table.difference((3,)), table.same_at(3)) == (None, 30)
+    table.record(1, 30, chain(30))
+    table.record(3, 30, chain(30))
+    assert (table.difference((3,)), table.last_agreed(3)) == (None, 30)
     assert table.judge(20, VOTERS).wrong == ()
 
 
@@ -70,7 +70,7 @@ def test_it_is_bounded():
     """However many entries are named, only the latest are remembered."""
     table = ChainTable(1)
     for entry in range(1, 10 * ENTRIES_MAX):
-        table.tell(2, entry, chain(entry))
+        table.record(2, entry, chain(entry))
     assert len(table.awaited(1 << 60)) == ENTRIES_MAX
-    table.tell(2, 1, chain(1))
+    table.record(2, 1, chain(1))
     assert not table.knows(2, 1)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.node.housekeeping import BELIEVED_MS, HistoryRetention, Housekeeping
+from coordinator.node.housekeeping import STEADY_MS, HistoryRetention, Housekeeping
 from coordinator.replica.clock import EARLIEST_MS, JUMP_FINAL_MS, ClockJump
 from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import Unauthenticated
@@ -112,7 +112,7 @@ def test_history_is_not_compacted_for_a_moment_ahead():
     work(HOUR_MS // 2)
     assert compacted_to() == 0
     member.wall_ms += YEAR_MS
-    work(BELIEVED_MS // 2)
+    work(STEADY_MS // 2)
     assert compacted_to() == 0
     member.wall_ms -= YEAR_MS
     work(HOUR_MS)

@@ -318,7 +318,7 @@ def test_a_wait_that_ends_late_leaves_the_next_one_known() -> None:
 def test_who_is_in_nobodys_way_costs_no_search(monkeypatch: pytest.MonkeyPatch) -> None:
     """The search begins only if somebody waits for what the asker holds."""
     searches: list[deadlocks.Wait] = []
-    monkeypatch.setattr(deadlocks.Search, "circle", lambda _, wait: searches.append(wait))
+    monkeypatch.setattr(deadlocks.Search, "find_cycle", lambda _, wait: searches.append(wait))
     world = World(3)
     first, second, third = world.tasks
     world.ask(first, "locks", "a")

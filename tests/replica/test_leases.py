@@ -3,7 +3,7 @@
 import pytest
 
 from coordinator.keyspace.records import SYSTEM, USER
-from coordinator.replica.deadlines import LOOK_MS, READS_MAX, RETRY_MS, WORK_MAX
+from coordinator.replica.deadlines import CHECK_MS, DEFERRED_TICKS_MAX, RETRY_MS, WORK_MAX
 from coordinator.replica.domain import Meta
 from coordinator.replica.entry import EntryTxn, granted_at
 from coordinator.replica.machine import HOOKS_PER_ENTRY
@@ -101,12 +101,12 @@ def test_leases_that_end_together_leave_room_for_others(keys: int):
         if keys and lease <= WORK_MAX:
             names = [b"%d/%d" % (lease, number) for number in range(keys)]
             member.execute(Txn(success=[Put(name, b"", lease=lease) for name in names]))
-    member.advance(RETRY_MS - LOOK_MS, settles=False)
+    member.advance(RETRY_MS - CHECK_MS, settles=False)
     member.settle()
     batch = -(-WORK_MAX // max(keys, 1))
     assert len(expiries(member)) == batch
     later = member.propose(Put(b"later", b""))
-    member.advance(LOOK_MS, settles=False)
+    member.advance(CHECK_MS, settles=False)
     member.settle()
     assert later.result()
     assert len(expiries(member)) == 2 * batch
@@ -171,7 +171,7 @@ def test_nothing_lives_for_ever_because_the_leader_stutters():
         member.replica.tick()
         member.settle()
         pauses += 1
-    assert pauses <= 2000 // LOOK_MS + READS_MAX + 1
+    assert pauses <= 2000 // CHECK_MS + DEFERRED_TICKS_MAX + 1
 
 
 def test_timers_get_the_time_back_as_well():

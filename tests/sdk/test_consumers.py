@@ -279,16 +279,16 @@ async def test_a_consumer_goes_on_after_an_overload(
 ) -> None:
     """If the cluster is too busy to hand out messages, they come later, and the log says why."""
     client, refusals = workers[0], [Exhausted("too many requests", limit="proposals")]
-    link, firm_call = client._link, client._link.firm_call
+    link, call_uncancellable = client._link, client._link.call_uncancellable
 
     def call(body: Any, timeout: float) -> asyncio.Future[Any]:
         if not (isinstance(body, MessageTake) and refusals):
-            return firm_call(body, timeout)
+            return call_uncancellable(body, timeout)
         answer = link.loop.create_future()
         answer.set_exception(refusals.pop())
         return answer
 
-    monkeypatch.setattr(link, "firm_call", call)
+    monkeypatch.setattr(link, "call_uncancellable", call)
     await publish(client, 1)
     async with (
         client.topics.consume("orders.new", group="billing") as consumer,
@@ -351,18 +351,18 @@ async def test_handle_waits_for_no_acknowledgement(
     """One worker's acknowledgements are batched; one whose answer is lost is logged."""
     monkeypatch.setattr(_consumer, "PREFETCH_SECONDS", 1000)
     client, link, answers = workers[0], workers[0]._link, list[int]()
-    firm_call: Any = link.firm_call
+    call_uncancellable: Any = link.call_uncancellable
     are_handled = asyncio.Event()
 
     def call(body: Any, limit: float | None = None) -> asyncio.Future[Any]:
         if isinstance(body, MessageSettle):
             answers.append(len(body.done))
             if len(answers) == 1:
-                firm_call(body, limit)
+                call_uncancellable(body, limit)
                 lost: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
                 lost.set_exception(OutcomeUnknown("no answer came"))
                 return lost
-        answer: asyncio.Future[Any] = firm_call(body, limit)
+        answer: asyncio.Future[Any] = call_uncancellable(body, limit)
         return answer
 
     seen: list[bytes] = []
@@ -373,7 +373,7 @@ async def test_handle_waits_for_no_acknowledgement(
             are_handled.set()
 
     await publish(client, 200)
-    monkeypatch.setattr(link, "firm_call", call)
+    monkeypatch.setattr(link, "call_uncancellable", call)
     async with client.topics.consume("orders.new", group="billing") as consumer:
         task = asyncio.create_task(consumer.handle(bill))
         await are_handled.wait()

@@ -200,7 +200,8 @@ def test_warnings_are_seen_without_any_setting() -> None:
     """A program that has not set up logging shows the warnings, and only these."""
     program = (
         "from coordinator_sdk._connection.events import Journal; "
-        "Journal().tell('connected', 'all is well'); Journal().tell('session_lost', 'it is gone')"
+        "Journal().report('connected', 'all is well'); "
+        "Journal().report('session_lost', 'it is gone')"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "it is gone\n")

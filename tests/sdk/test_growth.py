@@ -23,14 +23,15 @@ async def test_a_session_is_opened_without_a_look_at_the_others(client: Client) 
     sessions, steps = client.sessions, []
 
     def open_and_lose() -> None:
-        Session(client._link, 1, 60.0, now(), sessions._mine)._end("test")
+        Session(client._link, 1, 60.0, now(), sessions._live_sessions)._end("test")
 
     for others in (10, 1000):
         opened = [
-            Session(client._link, others + n, 60.0, now(), sessions._mine) for n in range(others)
+            Session(client._link, others + n, 60.0, now(), sessions._live_sessions)
+            for n in range(others)
         ]
         steps.append(steps_of(open_and_lose))
-        assert len(sessions._mine) == others
+        assert len(sessions._live_sessions) == others
         for session in opened:
             session._end("test")
     assert steps[1] <= steps[0]
@@ -74,7 +75,7 @@ async def test_very_many_sessions_are_renewed(
 ) -> None:
     """However many leases a client has, no renewal names more than a member accepts."""
     link, asked = client._link, list[list[int]]()
-    opened = [Session(link, n, 60.0, now(), client.sessions._mine) for n in range(1, 2501)]
+    opened = [Session(link, n, 60.0, now(), client.sessions._live_sessions) for n in range(1, 2501)]
     monkeypatch.setattr(link.conversation, "submit", lambda call: asked.append(call.body.leases))
     link._renew(now() + 40.0)
     monkeypatch.undo()

@@ -80,7 +80,7 @@ async def test_what_passes_ends_no_handler(
     class Unlucky(Consumer):
         async def open(self) -> Self:
             if failures:
-                self._made_at = None
+                self._creation_site = None
                 raise failures.pop()
             return await super().open()
 

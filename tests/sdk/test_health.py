@@ -66,13 +66,13 @@ async def test_a_check_fails_if_it_raises_or_denies() -> None:
         (lambda: denies(), "it returned False"),
         (lambda: [][0], "IndexError: list index out of range"),
     ):
-        assert await HealthCheck(check, LATE, 1).look() == reason
+        assert await HealthCheck(check, LATE, 1).run() == reason
 
 
 async def test_a_plain_function_runs_in_a_thread() -> None:
     """A check that is not asynchronous does not stop the event loop."""
     threads: list[int] = []
-    await HealthCheck(lambda: threads.append(threading.get_ident()), LATE, 1).look()
+    await HealthCheck(lambda: threads.append(threading.get_ident()), LATE, 1).run()
     assert threads != [threading.get_ident()]
 
 
@@ -85,13 +85,13 @@ async def test_a_check_that_hangs_has_failed() -> None:
         is_over.wait()
 
     check = HealthCheck(hang, SOON, 1)
-    assert [await check.look() for _ in range(3)] == ["no answer within 0.0005 s"] * 3
+    assert [await check.run() for _ in range(3)] == ["no answer within 0.0005 s"] * 3
     while not calls:  # noqa: ASYNC110 - its thread may be late
         await asyncio.sleep(0)
     assert len(calls) == 1
     is_over.set()
     check.timeout = LATE
-    while await check.look():
+    while await check.run():
         pass
     assert len(calls) == 2
 
@@ -108,9 +108,9 @@ async def test_an_asynchronous_check_that_hangs_is_cancelled(is_lambda: bool) ->
 
     health = HealthCheck((lambda: check()) if is_lambda else check, SOON, 1)
     while hangs:  # The thread of a lambda may be late.
-        assert "no answer" in await health.look()
+        assert "no answer" in await health.run()
     health.timeout = LATE
-    assert not await health.look()
+    assert not await health.run()
 
 
 async def test_a_check_may_wait_for_an_asynchronous_function() -> None:
@@ -120,7 +120,7 @@ async def test_a_check_may_wait_for_an_asynchronous_function() -> None:
     def check() -> bool:
         return asyncio.run(denies())
 
-    assert await HealthCheck(check, LATE, 1).look() == "it returned False"
+    assert await HealthCheck(check, LATE, 1).run() == "it returned False"
 
 
 @pytest.mark.parametrize(

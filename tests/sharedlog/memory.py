@@ -13,7 +13,7 @@ from coordinator.sharedlog.ports import (
     LogRewound,
     LogTrimmed,
     LogUnreachable,
-    SnapshotPlace,
+    SnapshotManifest,
 )
 
 READ_BYTES = 2 << 20
@@ -38,7 +38,7 @@ class MemorySystem:
         self.batches: dict[int, LoggedBatch] = {}
         self.end = self.trimmed = 0
         self.is_full = self.only_appends = False
-        self.snapshot: SnapshotPlace | None = None
+        self.snapshot: SnapshotManifest | None = None
         self.pieces: dict[tuple[str, int], bytes] = {}
         self._names: dict[str, int] = {}
         self._readers: list[asyncio.Future[None]] = []
@@ -157,11 +157,13 @@ class MemoryLog:
         """See `SharedLog.load_piece`."""
         return self.system.pieces.get((snapshot, number))
 
-    async def snapshot(self) -> SnapshotPlace | None:
+    async def snapshot(self) -> SnapshotManifest | None:
         """See `SharedLog.snapshot`."""
         return self.system.snapshot
 
-    async def publish_snapshot(self, new: SnapshotPlace, former: SnapshotPlace | None) -> bool:
+    async def publish_snapshot(
+        self, new: SnapshotManifest, former: SnapshotManifest | None
+    ) -> bool:
         """See `SharedLog.publish_snapshot`."""
         if self.system.snapshot == new:
             return True

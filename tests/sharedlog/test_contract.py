@@ -18,7 +18,7 @@ from coordinator.sharedlog.ports import (
     LogTrimmed,
     LogUnreachable,
     SharedLog,
-    SnapshotPlace,
+    SnapshotManifest,
 )
 from tests.sharedlog.batches import ALL, fill, gathered, read
 from tests.sharedlog.conftest import Join
@@ -213,13 +213,15 @@ async def test_trimming_everything(join: Join) -> None:
 # ---------------------------------------------------------------- snapshots
 
 
-async def save(log: SharedLog, name: str, pieces: list[bytes], position: int = 0) -> SnapshotPlace:
+async def save(
+    log: SharedLog, name: str, pieces: list[bytes], position: int = 0
+) -> SnapshotManifest:
     """Write the pieces of a snapshot."""
     for number, piece in enumerate(pieces):
         await log.save_piece(name, number, piece)
     data = b"".join(pieces)
     digest = hashlib.sha256(data).digest()
-    return SnapshotPlace(name, position, len(pieces), len(data), digest, b"\0facts")
+    return SnapshotManifest(name, position, len(pieces), len(data), digest, b"\0facts")
 
 
 async def test_a_snapshot_takes_the_place_of_the_former(join: Join) -> None:

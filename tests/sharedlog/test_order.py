@@ -9,7 +9,7 @@ from coordinator.keyspace.records import USER
 from coordinator.replica import install
 from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.replica.entry import granted_at
-from coordinator.sharedlog import attendance, order, ports
+from coordinator.sharedlog import liveness, order, ports
 from coordinator.sharedlog.batch import (
     COMMAND_BYTES_MAX,
     MESSAGE_BYTES_MAX,
@@ -333,7 +333,7 @@ def test_who_leaves_hands_the_duties_over():
 
 def test_the_cluster_knows_its_replicas(monkeypatch: pytest.MonkeyPatch):
     """Replicas are noted when they come, and forgotten when they say goodbye or are silent."""
-    monkeypatch.setattr(attendance, "GONE_MS", 4000)
+    monkeypatch.setattr(liveness, "GONE_MS", 4000)
     monkeypatch.setattr(order, "BEAT_MS", 1000)
     cluster = Cluster(3)
     cluster.advance(3000)

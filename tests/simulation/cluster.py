@@ -55,7 +55,7 @@ class Environment:
         host = self._host
         return int((host.loop.now - host.booted_at) * host.pace * 1e9)
 
-    sleepless_ns = monotonic_ns
+    boottime_ns = monotonic_ns
 
     def wall_ms(self) -> int:
         """Give what the machine takes for Unix time."""

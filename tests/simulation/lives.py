@@ -15,7 +15,7 @@ from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.effects import Applied, Proposal, envelope_of
 from coordinator.replica.machine import Machine
-from coordinator.replica.restore import begin_anew
+from coordinator.replica.restore import reset_for_restore
 from coordinator.wire.raft import ConfState, Entry
 from coordinator_sdk.protocol.auth import UserAdd
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
@@ -52,7 +52,7 @@ class Life:
             machine.begin(1, 1, ConfState(voters=(1,)))
         else:
             machine = _run(load_machine(DOMAINS, MemoryStateStore(database)))
-            begin_anew(machine, [1], [])
+            reset_for_restore(machine, [1], [])
             # The member starts with what the restore has written.
             database.write(machine_batch(machine))
             machine = _run(load_machine(DOMAINS, MemoryStateStore(database)))

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from coordinator.domains.groups.membership import _Roster
-from coordinator.domains.groups.model import Place
+from coordinator.domains.groups.model import MemberTicket
 from coordinator.domains.jobs import model
 from coordinator.domains.latches import model as latch_model
 from coordinator.domains.limits.budgets import BudgetQueue, LimitRecord
@@ -47,9 +47,9 @@ from coordinator.replica.machine import Machine
 from coordinator.replica.permits import PermitQueue
 from coordinator.replica.replica import Replica
 from coordinator.replica.requests import RequestTable
-from coordinator.sharedlog.appending import Appending
-from coordinator.sharedlog.judging import Judge
+from coordinator.sharedlog.appending import BatchAppender
 from coordinator.sharedlog.order import SharedOrder
+from coordinator.sharedlog.validation import BatchValidator
 from coordinator.storage.segments import SegmentedLog
 from coordinator.storage.write_behind import WriteBehind
 from tests.simulation.disk import DelayedLog
@@ -306,7 +306,7 @@ MUTANTS: dict[str, Mutant] = {
     "end leases early": Mutant(LeaderClock, "granted", state.end_leases_early),
     "revive leases": Mutant(LeaderClock, "renew", state.revive_leases, profile=OLD_LEADERS),
     "new leader keeps deadlines": Mutant(
-        LeaderClock, "take_office", state.keep_deadlines_of_the_last_leader
+        LeaderClock, "start_leading", state.keep_deadlines_of_the_last_leader
     ),
     "waiter granted twice": Mutant(GrantQueue, "_dequeue", state.leave_the_waiter_in_the_queue),
     "serve the last first": Mutant(EntryTxn, "scan", state.serve_the_last_first),
@@ -323,17 +323,17 @@ MUTANTS: dict[str, Mutant] = {
         PermitQueue, "_grant", permits.count_every_request_as_one, profile=SHARERS
     ),
     "let small requests pass": Mutant(
-        PermitQueue, "_is_nobody_waiting", permits.let_small_requests_pass, profile=SHARERS
+        PermitQueue, "_is_queue_empty", permits.let_small_requests_pass, profile=SHARERS
     ),
     "keep what is given back": Mutant(
         PermitQueue, "_serve", permits.keep_what_is_given_back, profile=SHARERS
     ),
     # Circles of waiters.
     "let circles be": Mutant(
-        deadlocks.Search, "circle", circles.let_circles_be, profile=NESTED_LOCKS
+        deadlocks.Search, "find_cycle", circles.let_circles_be, profile=NESTED_LOCKS
     ),
     "refuse whoever meets a waiter": Mutant(
-        deadlocks.Search, "circle", circles.refuse_whoever_meets_a_waiter, profile=NESTED_LOCKS
+        deadlocks.Search, "find_cycle", circles.refuse_whoever_meets_a_waiter, profile=NESTED_LOCKS
     ),
     # Shared locks.
     "readers pass a writer": Mutant(LockQueue, "_join", sharing.let_readers_pass, profile=READERS),
@@ -358,7 +358,7 @@ MUTANTS: dict[str, Mutant] = {
     ),
     # Schedules.
     "planned time has two turns": Mutant(
-        ScheduleRecord, "turn_of", schedules.forget_turns, TOGETHER, WRONG_CLOCKS
+        ScheduleRecord, "handled_until", schedules.forget_turns, TOGETHER, WRONG_CLOCKS
     ),
     "run begins again for ever": Mutant(
         OpenSchedule, "end_run", schedules.begin_again_for_ever, profile=WRONG_CLOCKS
@@ -373,7 +373,7 @@ MUTANTS: dict[str, Mutant] = {
     "run what is done": Mutant(model, "job_view", jobs.forget_what_is_done, profile=JOBS_FOR_ALL),
     # Groups.
     "arrivals count twice": Mutant(
-        Place, "has_arrived", groups.count_every_arrival, profile=GROUPS_FOR_ALL
+        MemberTicket, "has_arrived", groups.count_every_arrival, profile=GROUPS_FOR_ALL
     ),
     "arrivals outlive their generation": Mutant(
         _Roster, "_begin_generation", groups.keep_those_who_have_arrived, profile=GROUPS_FOR_ALL
@@ -396,7 +396,7 @@ MUTANTS: dict[str, Mutant] = {
     ),
     "a message for two": Mutant(
         consumer_commands.OpenGroup,
-        "take_again",
+        "take_redeliveries",
         consumers.give_out_again_twice,
         profile=MESSAGES_FOR_ALL,
     ),
@@ -404,7 +404,7 @@ MUTANTS: dict[str, Mutant] = {
         latch_model, "has_arrived", latches.count_every_arrival, profile=LATCHES_FOR_ALL
     ),
     "missed by a reset": Mutant(
-        latch_model.LatchRecord, "made_anew", latches.forget_the_opening, profile=LATCHES_FOR_ALL
+        latch_model.LatchRecord, "after_reset", latches.forget_the_opening, profile=LATCHES_FOR_ALL
     ),
     # Rate limits.
     "count on with another clock": Mutant(
@@ -419,26 +419,28 @@ MUTANTS: dict[str, Mutant] = {
     ),
     # Probes.
     "overrule whoever drains": Mutant(
-        service_model, "take_in_probe", probes.overrule_whoever_drains, profile=PROBED
+        service_model, "apply_probe_result", probes.overrule_whoever_drains, profile=PROBED
     ),
     "judge whoever is there": Mutant(
         service_commands, "probed_record", probes.judge_whoever_is_there, profile=PROBED
     ),
     # A log that another system keeps.
     "take everything for new": Mutant(
-        Judge, "_note", sharedlog.take_everything_for_new, profile=SHARED_LOG
+        BatchValidator, "_note", sharedlog.take_everything_for_new, profile=SHARED_LOG
     ),
     "accept what comes too late": Mutant(
-        Judge, "judge", sharedlog.accept_what_comes_too_late, profile=SHARED_LOG
+        BatchValidator, "judge", sharedlog.accept_what_comes_too_late, profile=SHARED_LOG
     ),
     "end what was renewed": Mutant(
-        Judge, "_is_over", sharedlog.end_what_was_renewed, profile=SHARED_LOG
+        BatchValidator, "_is_over", sharedlog.end_what_was_renewed, profile=SHARED_LOG
     ),
-    "remember nothing": Mutant(Judge, "__init__", sharedlog.remember_nothing, profile=SHARED_LOG),
+    "remember nothing": Mutant(
+        BatchValidator, "__init__", sharedlog.remember_nothing, profile=SHARED_LOG
+    ),
     "write anew what is in doubt": Mutant(
-        Appending, "answer", sharedlog.write_anew_what_is_in_doubt, profile=SHARED_LOG
+        BatchAppender, "answer", sharedlog.write_anew_what_is_in_doubt, profile=SHARED_LOG
     ),
-    "send for ever": Mutant(Appending, "give_up", sharedlog.send_for_ever, profile=DEAF_LOG),
+    "send for ever": Mutant(BatchAppender, "give_up", sharedlog.send_for_ever, profile=DEAF_LOG),
     "read what is here": Mutant(
         SharedOrder, "ask_read_index", sharedlog.read_what_is_here, profile=SHARED_LOG
     ),

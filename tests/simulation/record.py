@@ -238,7 +238,7 @@ def recording(record: Record) -> Iterator[None]:
             record.consensus.voted(message)
         add_before(links, message)
 
-    def take_role(replica: Replica, *, leads: bool) -> None:
+    def set_leading(replica: Replica, *, leads: bool) -> None:
         was_leader = replica.is_leader
         take_role_before(replica, leads=leads)
         if leads and not was_leader:
@@ -258,7 +258,7 @@ def recording(record: Record) -> Iterator[None]:
 
     observers: list[tuple[Any, str, Any]] = [
         (Replica, "_applied", applied),
-        (Replica, "take_role", take_role),
+        (Replica, "set_leading", set_leading),
         (Replica, "turn", turn),
         (RaftOrder, "persisted", persisted),
         (RaftOrder, "__init__", begin),

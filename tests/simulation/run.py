@@ -15,7 +15,7 @@ from unittest.mock import patch
 
 from coordinator.keyspace.records import SYSTEM, USER
 from coordinator.node import persistence
-from coordinator.storage.upkeep import Upkeep
+from coordinator.storage.upkeep import SpaceReclaimer
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.kv import Delete, Put
 from tests.replica.raw import raw_of
@@ -71,7 +71,7 @@ SIZES = {1: 15, 3: 60, 5: 25}
 """How often clusters of which size are drawn."""
 
 
-LOOK_EVERY = 40
+CUT_CHECK_ENTRIES = 40
 """Entries between two looks at whether the log may be cut: logs are short here."""
 SAVE_SECONDS = 0.1
 """How long changes gather until they are saved: runs are short as well."""
@@ -81,9 +81,9 @@ SAVE_SECONDS = 0.1
 def small_scale() -> Iterator[None]:
     """Let what takes thousands of entries happen after dozens, and no space be given back."""
     with (
-        patch.object(persistence, "LOOK_EVERY", LOOK_EVERY),
+        patch.object(persistence, "CUT_CHECK_ENTRIES", CUT_CHECK_ENTRIES),
         patch.object(persistence, "SAVE_SECONDS", SAVE_SECONDS),
-        patch.object(Upkeep, "start"),
+        patch.object(SpaceReclaimer, "start"),
     ):
         yield
 

@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.raft.tracker import ProgressTracker
 from coordinator.replica import restore
-from coordinator.replica.deadlines import LOOK_MS, LeaderClock
+from coordinator.replica.deadlines import CHECK_MS, LeaderClock
 from coordinator.replica.entry import EntryTxn
 from coordinator.replica.machine import Machine
 from tests.simulation.lives import restores
@@ -33,7 +33,7 @@ def forget_the_clock(machine: Machine, told_ms: int, entry: bytes) -> None:
     """A life begins 2^40 above its backup, whatever other lives there were."""
     machine.keyspace.skip_revisions(restore.REVISIONS_SKIPPED)
     machine.life = machine.keyspace.revision
-    machine.is_reborn = False
+    machine.is_just_restored = False
 
 
 def look_at_this_machine(machine: Machine, told_ms: int, entry: bytes) -> None:
@@ -81,14 +81,14 @@ def test_leases_end_in_time_however_rare_heartbeats_are(seed: int):
 
 def count_all_time(self: LeaderClock, now_ms: int) -> None:
     """Time goes on while the leader stands still."""
-    self._now_ms = self._told_ms = now_ms
+    self._now_ms = self._reported_ms = now_ms
 
 
 def let_nothing_end(self: LeaderClock, now_ms: int) -> None:
     """Hardly any time counts."""
-    self._missed_ms += max(0, now_ms - self._told_ms - LOOK_MS // 100)
-    self._told_ms = now_ms
-    self._now_ms = now_ms - self._missed_ms
+    self._stalled_ms += max(0, now_ms - self._reported_ms - CHECK_MS // 100)
+    self._reported_ms = now_ms
+    self._now_ms = now_ms - self._stalled_ms
 
 
 @pytest.mark.parametrize("mistake", [count_all_time, let_nothing_end])

@@ -69,10 +69,10 @@ def test_what_looks_on_goes_away_again():
     from coordinator.replica.replica import Replica
 
     def replaced() -> list[object]:
-        of_replica = [Replica._applied, Replica._applied_run, Replica.take_role, Replica.turn]
+        of_replica = [Replica._applied, Replica._applied_run, Replica.set_leading, Replica.turn]
         of_replica.append(Replica._in_slices)
         of_order = [RaftOrder.persisted, RaftOrder.__init__]
-        return [*of_replica, *of_order, Outbox.add, node._log_fault, persistence.LOOK_EVERY]
+        return [*of_replica, *of_order, Outbox.add, node._log_fault, persistence.CUT_CHECK_ENTRIES]
 
     before = replaced()
     with recording(Record()), small_scale():

@@ -7,9 +7,9 @@ from coordinator.storage.backup_folder import (
     ABANDONED_SECONDS,
     BackupRetention,
     backup_name,
+    expired_backups,
     list_backups,
     remove_abandoned,
-    surplus,
 )
 
 HOUR_MS = 3_600_000
@@ -39,8 +39,8 @@ def test_the_newest_are_kept_by_number(tmp_path: Path) -> None:
     """Of four backups, three are kept: the oldest goes."""
     folder_of(tmp_path, *((NOON_MS + at * HOUR_MS, at) for at in range(1, 5)))
     backups = list_backups(tmp_path, 7)
-    assert surplus(backups, BackupRetention(count=3), NOON_MS) == backups[:1]
-    assert surplus(backups, BackupRetention(count=4), NOON_MS) == []
+    assert expired_backups(backups, BackupRetention(count=3), NOON_MS) == backups[:1]
+    assert expired_backups(backups, BackupRetention(count=4), NOON_MS) == []
 
 
 def test_the_last_one_is_never_removed(tmp_path: Path) -> None:
@@ -48,9 +48,9 @@ def test_the_last_one_is_never_removed(tmp_path: Path) -> None:
     folder_of(tmp_path, *((NOON_MS + at * HOUR_MS, at) for at in range(1, 5)))
     backups = list_backups(tmp_path, 7)
     late_ms = NOON_MS + 1000 * HOUR_MS
-    assert surplus(backups, BackupRetention(age_ms=HOUR_MS), late_ms) == backups[:2]
-    assert surplus(backups[2:], BackupRetention(age_ms=HOUR_MS), late_ms) == backups[2:3]
-    assert surplus(backups[3:], BackupRetention(age_ms=HOUR_MS), late_ms) == []
+    assert expired_backups(backups, BackupRetention(age_ms=HOUR_MS), late_ms) == backups[:2]
+    assert expired_backups(backups[2:], BackupRetention(age_ms=HOUR_MS), late_ms) == backups[2:3]
+    assert expired_backups(backups[3:], BackupRetention(age_ms=HOUR_MS), late_ms) == []
 
 
 def test_what_a_crash_left_is_removed(tmp_path: Path) -> None:

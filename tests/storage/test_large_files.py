@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.storage import large_files
-from coordinator.storage.large_files import close_nameless, remove_large
+from coordinator.storage.large_files import close_unlinked, remove_large
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ async def test_a_nameless_file_is_closed_by_a_thread(tmp_path: Path, steps: list
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(os, "fsync", wait)
-            close_nameless(file)
+            close_unlinked(file)
             assert not file.closed
             may_sync.set()
             while not file.closed:  # noqa: ASYNC110 - nobody tells
@@ -71,5 +71,5 @@ def test_without_a_loop_a_nameless_file_is_closed_at_once(tmp_path: Path):
     path = tmp_path / "large"
     path.write_bytes(b"x")
     with path.open("r+b") as file:
-        close_nameless(file)
+        close_unlinked(file)
         assert file.closed

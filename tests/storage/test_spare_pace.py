@@ -31,8 +31,13 @@ class PacedLog:
         assert self.may_continue.wait(DEADLINE_SECONDS)
 
     @property
+    def writer(self) -> wal.LogWriter:
+        assert isinstance(self.bench.log, wal.LogWriter)
+        return self.bench.log
+
+    @property
     def segments(self) -> SegmentedLog:
-        return self.bench.log._group.log
+        return self.writer._group.log
 
     def wait_until(self, is_met: Callable[[], bool]) -> None:
         """Poll the log's threads, which report these steps to nobody."""
@@ -101,7 +106,7 @@ def test_closing_ends_the_pauses(paced: PacedLog):
     paced.begin_second_segment()
     closing = threading.Thread(target=paced.bench.log.close)
     closing.start()
-    paced.wait_until(lambda: paced.bench.log._is_closing)
+    paced.wait_until(lambda: paced.writer._is_closing)
     paced.may_continue.set()
     closing.join(DEADLINE_SECONDS)
     assert not closing.is_alive()

@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.storage import upkeep
 from coordinator.storage.state import StateBatch, StateStore
-from coordinator.storage.upkeep import Upkeep, give_back, make_shrinkable
+from coordinator.storage.upkeep import SpaceReclaimer, make_shrinkable, release_space
 from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
 
 ROWS = 60
@@ -40,12 +40,12 @@ async def test_what_compaction_took_comes_back(tmp_path: Path, monkeypatch: pyte
     await store.empty_wal()
     assert size(path) > ROWS * VALUE_BYTES
     await drop(store)
-    looking = asyncio.ensure_future(Upkeep(store).check())
+    looking = asyncio.ensure_future(SpaceReclaimer(store).check())
     for n in range(10):
         await store.write(batch(1000 + n, row(1000 + n)))
         assert await store.fetch_values([(1000 + n, 0)]) != [None]
     await looking
-    await Upkeep(store).check()
+    await SpaceReclaimer(store).check()
     assert size(path) < 500_000
     assert len(await all_versions(store)) == 3 + 10
     await check_integrity(store)
@@ -58,10 +58,10 @@ async def test_all_unused_space_is_given_back_on_demand(tmp_path: Path):
     store = await StateStore.open(path)
     await fill(store)
     await drop(store)
-    assert await give_back(store) > (ROWS - 5) * VALUE_BYTES
+    assert await release_space(store) > (ROWS - 5) * VALUE_BYTES
     assert (await store.measure())[1] == 0
     assert size(path) == (await store.measure())[0]
-    assert await give_back(store) == 0
+    assert await release_space(store) == 0
     await store.close()
 
 
@@ -74,9 +74,9 @@ async def test_the_write_ahead_file_shrinks_after_a_pinned_reader(
     await fill(store)
     async with store.snapshot():
         await fill(store, 1000)
-        await Upkeep(store).check()
+        await SpaceReclaimer(store).check()
         assert store.wal_bytes() > 1_000_000
-    await Upkeep(store).check()
+    await SpaceReclaimer(store).check()
     assert store.wal_bytes() == 0
     await store.close()
 
@@ -97,7 +97,7 @@ async def test_a_database_of_before_is_made_able(tmp_path: Path):
     assert (await store.load_meta())["note"] == "x"
     await fill(store)
     await drop(store)
-    assert await give_back(store) > 0
+    assert await release_space(store) > 0
     assert path.stat().st_mode & 0o777 == 0o600
     assert not (tmp_path / "state.db.copy").exists()
     await store.close()

@@ -11,7 +11,7 @@ from typing import Any
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from coordinator.tls.making import CLIENT, SERVER, Pair, new_authority, new_certificate
+from coordinator.tls.issuing import CLIENT, SERVER, Pair, new_authority, new_certificate
 from coordinator.tls.ports import TlsPort
 
 HOSTS = ("localhost", "127.0.0.1")

@@ -10,8 +10,8 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from coordinator.tls import making
-from coordinator.tls.admission import refusal
+from coordinator.tls import issuing
+from coordinator.tls.admission import rejection_reason
 from coordinator.tls.material import read_material
 from tests.tls.authority import Authority
 
@@ -22,8 +22,8 @@ def test_odd_names_make_no_noise(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         country = x509.NameAttribute(NameOID.COUNTRY_NAME, "USA", _validate=False)
-        named = making._named
-        monkeypatch.setattr(making, "_named", lambda name: x509.Name([country, *named(name)]))
+        named = issuing._named
+        monkeypatch.setattr(issuing, "_named", lambda name: x509.Name([country, *named(name)]))
         authority = Authority(tmp_path)
         files = authority.issue("member")
         port = authority.port("peer", files, allowed_cn="member")
@@ -31,4 +31,4 @@ def test_odd_names_make_no_noise(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         material = read_material(port)
     with warnings.catch_warnings():
         warnings.simplefilter("error")
-        assert refusal(port, material, shown) == ""
+        assert rejection_reason(port, material, shown) == ""

@@ -54,10 +54,10 @@ def test_certificates_of_cfssl(tmp_path: Path, key: dict[str, Any]) -> None:
 
     member = TlsCredentials(port("peer", "peer"))
     server, client = agree(member.server, member.client)
-    assert member.problem_of(server) == member.problem_of(client) == ""
+    assert member.rejection_reason(server) == member.rejection_reason(client) == ""
     front = TlsCredentials(port("client", "server"))
     member.client.load_cert_chain(tmp_path / "client.pem", tmp_path / "client-key.pem")
     server, _ = agree(front.server, member.client)
-    assert front.problem_of(server) == ""
+    assert front.rejection_reason(server) == ""
     server, _ = agree(member.server, member.client)
-    assert "is no member's" in member.problem_of(server)
+    assert "is no member's" in member.rejection_reason(server)

@@ -10,7 +10,7 @@ import pytest
 from coordinator.config.suites import SUITES, openssl_ciphers
 from coordinator.config.suites import problems as problems_of_suites
 from coordinator.tls.contexts import client_context, server_context
-from coordinator.tls.making import CLIENT, SERVER
+from coordinator.tls.issuing import CLIENT, SERVER
 from coordinator.tls.names import certificate_names
 from coordinator.tls.ports import ALPN_CLIENTS
 from tests.tls.authority import Authority, agree

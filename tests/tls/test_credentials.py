@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import serialization
 from coordinator.config import ConfigError
 from coordinator.metrics import Metrics
 from coordinator.tls.credentials import TlsCredentials
-from coordinator.tls.making import CLIENT, SERVER
+from coordinator.tls.issuing import CLIENT, SERVER
 from coordinator.tls.metrics import register
 from coordinator.tls.ports import TlsPort
 from tests.tls.authority import Authority, agree
@@ -167,7 +167,7 @@ def problem(port: TlsPort, other: TlsPort) -> str:
     """Say why a port does not let somebody in."""
     ours, theirs = TlsCredentials(port), TlsCredentials(other)
     server, _ = agree(ours.server, theirs.client)
-    return ours.problem_of(server)
+    return ours.rejection_reason(server)
 
 
 def test_a_client_is_no_member(tmp_path: Path) -> None:
@@ -178,7 +178,7 @@ def test_a_client_is_no_member(tmp_path: Path) -> None:
     stranger = TlsCredentials(authority.port("peer", authority.issue("two")))
     stranger.client.load_cert_chain(*files)
     server, _ = agree(ours.server, stranger.client)
-    found = ours.problem_of(server)
+    found = ours.rejection_reason(server)
     assert found == (
         "the certificate of CN=alice is no member's: it is not for server authentication"
     )
@@ -308,11 +308,11 @@ def test_a_new_list_of_revocations(tmp_path: Path) -> None:
     ours = TlsCredentials(authority.port("client", authority.issue("one"), crl_file=crl))
     theirs = TlsCredentials(authority.port("peer", bad))
     server, _ = agree(ours.server, theirs.client)
-    assert ours.problem_of(server) == ""
+    assert ours.rejection_reason(server) == ""
     authority.revoke(bad[0])
     ours.refresh()
     server, _ = agree(ours.server, theirs.client)
-    assert "revoked" in ours.problem_of(server)
+    assert "revoked" in ours.rejection_reason(server)
 
 
 def test_expiry_is_told_in_time(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

@@ -12,7 +12,7 @@ import pytest
 from cryptography import x509
 
 from coordinator.cli.coordctl import main
-from coordinator.tls.admission import refusal
+from coordinator.tls.admission import rejection_reason
 from coordinator.tls.contexts import client_context, server_context
 from coordinator.tls.files import write_private
 from coordinator.tls.folder import CannotMake, CertificateFolder, CertificateRequest
@@ -89,7 +89,7 @@ def test_a_client_is_never_a_member(tmp_path: Path) -> None:
             agree(server_context(peer), context)
         content = (tmp_path / f"{name}.pem").read_bytes()
         shown = ssl.PEM_cert_to_DER_cert(content.decode())
-        assert "no member's" in refusal(peer, read_material(peer), shown)
+        assert "no member's" in rejection_reason(peer, read_material(peer), shown)
 
 
 def test_nothing_is_overwritten(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -14,8 +14,8 @@ import pytest
 import uvloop
 
 from coordinator.tls.credentials import TlsCredentials
+from coordinator.tls.issuing import CLIENT
 from coordinator.tls.listener import TlsListener
-from coordinator.tls.making import CLIENT
 from tests.tls.authority import Authority
 
 HANGING_SECONDS = 10

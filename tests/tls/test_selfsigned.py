@@ -12,7 +12,7 @@ import pytest
 from cryptography import x509
 
 from coordinator.config import Config, ConfigError, resolve
-from coordinator.tls.making import CLIENT, SERVER, new_certificate
+from coordinator.tls.issuing import CLIENT, SERVER, new_certificate
 from coordinator.tls.ports import client_port, peer_port
 from coordinator.tls.setup import client_credentials, peer_credentials
 from tests.tls.authority import Authority, agree
@@ -38,7 +38,7 @@ def test_a_member_makes_its_own(tmp_path: Path) -> None:
     assert client
     assert peer
     agree(peer.server, peer.client, host="anything")
-    assert peer.problem_of(None) == ""
+    assert peer.rejection_reason(None) == ""
     made = x509.load_pem_x509_certificate(Path(client.port.cert_file).read_bytes())
     text = str(made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
     for host in ("db1.test", "127.0.0.1", "localhost", "::1"):

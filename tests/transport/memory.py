@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from coordinator.transport.errors import CannotListenForPeers, PeerRefused, PeerUnreachable
-from coordinator.transport.greeting import anonymous, answer, problem_of_answer, problem_of_caller
+from coordinator.transport.hello import anonymous, answer, problem_of_answer, problem_of_caller
 from coordinator.transport.interfaces import PeerHandler, PeerHello, Purpose
 from tests.transport.memory_link import MemoryLink
 from tests.transport.memory_stream import MemoryStream, ask

@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.transport.errors import PeerRefused, PeerUnreachable
 from coordinator.transport.frames import HEADER_BYTES, MAGIC, PREAMBLE, FrameReader, Kind, encode
-from coordinator.transport.greeting import encode_hello
+from coordinator.transport.hello import encode_hello
 from coordinator.transport.interfaces import PEER_FORMAT, PeerHello, Purpose
 from coordinator.transport.limits import TransportLimits
 from coordinator.transport.network import StreamNetwork

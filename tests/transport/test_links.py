@@ -18,7 +18,7 @@ from coordinator.config.rules import RANGES
 from coordinator.transport import dialling
 from coordinator.transport.errors import CannotListenForPeers, PeerUnreachable
 from coordinator.transport.frames import PREAMBLE, Kind, encode
-from coordinator.transport.greeting import encode_hello
+from coordinator.transport.hello import encode_hello
 from coordinator.transport.limits import TransportLimits
 from coordinator.transport.network import StreamNetwork
 from coordinator.transport.traffic import Traffic

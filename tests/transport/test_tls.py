@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from coordinator.tls.credentials import TlsCredentials
-from coordinator.tls.making import CLIENT
+from coordinator.tls.issuing import CLIENT
 from coordinator.tls.ports import TlsPort
 from coordinator.transport.errors import PeerUnreachable
 from tests.api.test_tls import Authority

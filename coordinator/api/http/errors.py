@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.errors import CoordinatorError
 
 JSON_TYPE = "application/json"
-NO_GUESSING = {"x-content-type-options": "nosniff"}
+NOSNIFF = {"x-content-type-options": "nosniff"}
 """Stops browsers from sniffing the content type, whatever names and values a response contains."""
 
 
@@ -54,7 +54,7 @@ def raw_answer(error: CoordinatorError, code: int | None = None) -> bytes:
 
 def error_headers(error: CoordinatorError) -> dict[str, str]:
     """Build the headers of an error response."""
-    headers = dict(NO_GUESSING)
+    headers = dict(NOSNIFF)
     if error.http_status in (429, 503):
         headers["retry-after"] = str(error.details.get("retry_after_s", 1))
     if error.http_status == 401:

@@ -333,14 +333,14 @@ class HttpProtocol(HttpToolsProtocol):
         """Refuse the request, as partial requests use too much memory."""
         self._refuse(error)
 
-    def hold_back(self) -> None:
+    def pause_requests(self) -> None:
         """Pause reading, as large changes in flight use too much memory."""
         self._flow.is_held = True
         self._flow.pause_reading()
         self._clear_deadline()
 
-    def go_on(self) -> None:
-        """Resume reading after `hold_back`."""
+    def resume_requests(self) -> None:
+        """Resume reading after `pause_requests`."""
         if self._flow.is_held and not self.transport.is_closing():
             self._flow.is_held = False
             self._flow.resume_reading()
@@ -375,7 +375,7 @@ class HttpProtocol(HttpToolsProtocol):
 
     def _refuse(self, error: CoordinatorError, status: int | None = None) -> None:
         """Answer with an error if no answer has begun, and close the connection."""
-        self.go_on()  # Closing with unread bytes would reset the connection.
+        self.resume_requests()  # Closing with unread bytes would reset the connection.
         self._release_body()
         self._clear_deadline()
         if self._is_refused or self.transport.is_closing():

@@ -37,7 +37,7 @@ from coordinator.api.connection import internal_error
 from coordinator.api.field_rules import invalid
 from coordinator.api.http import conversion, models
 from coordinator.api.http.conversion import to_json_in_turns
-from coordinator.api.http.errors import JSON_TYPE, NO_GUESSING, ErrorBody, answer_error
+from coordinator.api.http.errors import JSON_TYPE, NOSNIFF, ErrorBody, answer_error
 from coordinator.api.http.lazy_routes import LazyRouter
 from coordinator.api.http.streaming import StandsStill, StreamPosition, answer_stream
 from coordinator.api.http.targets import Parameters
@@ -67,7 +67,7 @@ ALWAYS: tuple[type[CoordinatorError], ...] = (
 """Errors that any operation may answer with."""
 CHANGES: tuple[type[CoordinatorError], ...] = (errors.NoSpace, errors.OutcomeUnknown)
 """Additional errors of any change."""
-HISTORIC: tuple[type[CoordinatorError], ...] = (errors.Compacted, errors.FutureRevision)
+HISTORY_ERRORS: tuple[type[CoordinatorError], ...] = (errors.Compacted, errors.FutureRevision)
 """Additional errors of any read of a past revision."""
 NOT_OVER_HTTP = frozenset(
     ("follow", "credit", "after", "seen_revision", "password_hash", "secret_hash")
@@ -165,7 +165,7 @@ def answer_json(
 ) -> Response:
     """Answer with a struct as JSON, and with the headers of `standing`."""
     plain = conversion.to_json(result) if isinstance(result, Struct) else dict(result or {})
-    headers = standing(request) | NO_GUESSING
+    headers = standing(request) | NOSNIFF
     headers["coordinator-revision"] = str(revision)
     return Response(_encode(plain), status, headers, JSON_TYPE)
 
@@ -240,7 +240,7 @@ class Route:
     Attributes:
         place: The method and the path below ``/v1``; ``{field}`` or ``{field:path}`` names fields.
         summary: A one-line summary; the description is the docstring of the request type.
-        raises: The operation's errors in addition to `ALWAYS`, `CHANGES` and `HISTORIC`.
+        raises: The operation's errors in addition to `ALWAYS`, `CHANGES` and `HISTORY_ERRORS`.
         status: The status of a successful answer.
         example: An example request body.
         descriptions: The descriptions of fields.
@@ -285,7 +285,7 @@ def _describe(
     is_stream = issubclass(kind, StreamRequest)
     errors_of_kind = [*ALWAYS, *(() if method == "GET" else CHANGES), *route.raises]
     if getattr(operation, "ranges", None) is not None:
-        errors_of_kind += HISTORIC
+        errors_of_kind += HISTORY_ERRORS
     answer = stream_content(items_of(kind)) if is_stream else answer_of(kind)
     serve = route.serve or partial(_serve_stream if is_stream else _serve_call, route)
     router.add_api_route(

@@ -30,10 +30,10 @@ COUNTED_CHANGES = (Put, Txn, TopicPublish, TopicPublishMany)
 class LargeSender(Protocol):
     """A connection that sends large messages."""
 
-    def hold_back(self) -> None:
+    def pause_requests(self) -> None:
         """Pause reading from the client."""
 
-    def go_on(self) -> None:
+    def resume_requests(self) -> None:
         """Resume reading; does nothing if the client is gone."""
 
 
@@ -61,7 +61,7 @@ class LargeChangeBudget:
         """Pause a connection that sends a large message, if the budget is exceeded."""
         if self.held_bytes > self.bytes_max and sender not in self.waiting:
             self.waiting[sender] = None
-            sender.hold_back()
+            sender.pause_requests()
 
     def release(self, size: int) -> None:
         """Release the bytes of a change that is answered, or whose client is gone."""
@@ -69,7 +69,7 @@ class LargeChangeBudget:
         while self.waiting and self.held_bytes <= self.bytes_max:
             sender = next(iter(self.waiting))
             del self.waiting[sender]
-            sender.go_on()
+            sender.resume_requests()
 
 
 class ConnectionLargeChanges:

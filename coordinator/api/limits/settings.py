@@ -38,7 +38,7 @@ class Limits:
         records_per_user: Records attached to one user's sessions: grants, waiters and instances.
         output_bytes: Unread output of one client; above it, the client is disconnected.
         unfinished_bytes: Partly received requests of all clients.
-        under_way_bytes: Large changes in flight, of all clients; above it, their senders are
+        large_change_bytes: Large changes in flight, of all clients; above it, their senders are
             paused.
         fragments: Fragments of one WebSocket message.
         control_frames: WebSocket pings and pongs between two of our own pings.
@@ -75,7 +75,7 @@ class Limits:
     records_per_user: int = 1_000_000
     output_bytes: int = 67_108_864
     unfinished_bytes: int = 12_582_912
-    under_way_bytes: int = 8_388_608
+    large_change_bytes: int = 8_388_608
     fragments: int = 1024
     control_frames: int = 128
     ping_s: float = 10.0

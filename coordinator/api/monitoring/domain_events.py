@@ -16,7 +16,7 @@ EXPIRY: Final = "leases.expire"
 """The operation that ends a session whose client has stopped renewing it."""
 
 
-class Happening(NamedTuple):
+class EventDescription(NamedTuple):
     """A human-readable description of an event.
 
     Attributes:
@@ -32,7 +32,7 @@ class Happening(NamedTuple):
     what: str
 
 
-Tell = Callable[[str, "Event", "tuple[Part, ...]"], Happening | None]
+Tell = Callable[[str, "Event", "tuple[Part, ...]"], EventDescription | None]
 """Describes a change of a record, given the operation, the change, and the parts of the key
 after the kind; None if the change is of no interest."""
 Find = Callable[[int], "Iterable[ClusterFinding]"]
@@ -50,5 +50,5 @@ class DomainEvents:
     """
 
     operations: frozenset[str] = frozenset()
-    tells: Mapping[str, Tell] = field(default_factory=dict)
+    describers: Mapping[str, Tell] = field(default_factory=dict)
     find: Callable[[Node], Find] | None = None

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator_sdk.protocol.monitoring import ClusterEvent
 
 if TYPE_CHECKING:
-    from coordinator.api.monitoring.domain_events import Happening
+    from coordinator.api.monitoring.domain_events import EventDescription
 
 EVENTS_MAX: Final = 1000
 KEPT_MS: Final = 3_600_000
@@ -33,7 +33,7 @@ class EventLog:
     def note(
         self,
         time_ms: int,
-        happening: Happening,
+        happening: EventDescription,
         *,
         domain: str = "",
         namespace: str = "",

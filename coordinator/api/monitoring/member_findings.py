@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.monitoring.domain_events import Happening
+from coordinator.api.monitoring.domain_events import EventDescription
 from coordinator_sdk.protocol.monitoring import BAD, INFO, WARNING, ClusterFinding
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class MemberFindings:
         if lead and lead != self._leader:
             name = self.name(lead)
             verb = "leads" if self._node.group.engine == "raft" else "does the chores"
-            happening = Happening(
+            happening = EventDescription(
                 "leader", INFO, name, f"{name} {verb} since term {self._node.term}"
             )
             self._events.note(self._node.replica.wall_ms, happening)
@@ -70,7 +70,7 @@ class MemberFindings:
 
     def _silent(self, now_ms: int) -> dict[int, int]:
         """Return the members that have been unreachable for `SILENT_MS`, and since when."""
-        reached = {*self._node.group.reached(), self._node.member_id}
+        reached = {*self._node.group.reachable_members(), self._node.member_id}
         self._silent_since_ms = {
             member: self._silent_since_ms.get(member, now_ms)
             for member, info in self._node.machine.members.items()
@@ -95,7 +95,7 @@ class MemberFindings:
                 node.member_id,
             )
         voters = node.machine.conf_state.voters
-        reached = {*node.group.reached(), node.member_id}
+        reached = {*node.group.reachable_members(), node.member_id}
         lost = sorted(self.name(voter) for voter in voters if voter not in reached)
         reachable, own = len(voters) - len(lost), self.name(node.member_id)
         if 2 * reachable > len(voters):

@@ -89,7 +89,7 @@ def _register_log(metrics: Metrics, node: Node) -> None:
     metrics.gauge(
         "coordinator_members_reached",
         "Members that this one can talk to, itself included.",
-        lambda: 1 + len(node.group.reached()),
+        lambda: 1 + len(node.group.reachable_members()),
     )
 
 
@@ -107,7 +107,7 @@ def _register_states(metrics: Metrics, node: Node) -> None:
     metrics.counter(
         "coordinator_states_rebuilt_total",
         "How often this member left service to be rebuilt, as its state was not the majority's.",
-        lambda: node.group.comparison.times_wrong,
+        lambda: node.group.comparison.times_diverged,
     )
 
 

@@ -10,11 +10,11 @@ import logging
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.monitoring.client_accounts import ClientAccounts
-from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, Happening
+from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription
 from coordinator.api.monitoring.event_log import EventLog
+from coordinator.api.monitoring.formatting import span
 from coordinator.api.monitoring.member_findings import MemberFindings
 from coordinator.api.monitoring.metric_samples import SAMPLE_MS, MetricSamples
-from coordinator.api.monitoring.words import span
 from coordinator.api.reading import NowView
 from coordinator.keyspace.records import SYSTEM
 from coordinator.sessions import records as sessions
@@ -88,7 +88,7 @@ class Monitor:
 
     def findings(self) -> list[ClusterFinding]:
         """Return the current findings of this member and the reachable others, the worst first."""
-        reached = set(self._node.group.reached())
+        reached = set(self._node.group.reachable_members())
         received = self._node.group.statuses.received
         findings = list(self._findings.values())
         for member, report in received.items():
@@ -159,7 +159,7 @@ class Monitor:
         self, finding: ClusterFinding, wall_ms: int, kind: str, level: str, what: str
     ) -> None:
         name = finding.name or (self._members.name(finding.member) if finding.member else "")
-        happening = Happening(kind, level, name, what)
+        happening = EventDescription(kind, level, name, what)
         self.events.note(wall_ms, happening, domain=finding.domain, namespace=finding.namespace)
 
     # ------------------------------------------------------------- events
@@ -176,7 +176,7 @@ class Monitor:
                     continue
                 namespace, domain, kind, *name = systemkey.unpack(event.kv.key)
                 tells = self._domains.get(str(domain))
-                describe = None if tells is None else tells.tells.get(str(kind))
+                describe = None if tells is None else tells.describers.get(str(kind))
                 happening = None if describe is None else describe(operation, event, tuple(name))
                 if happening is not None:
                     where = {"domain": str(domain), "namespace": str(namespace)}

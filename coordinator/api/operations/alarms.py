@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.api.connection import Connection, Responder
 from coordinator.api.field_rules import check_choice
 from coordinator.api.http.routes import Route
-from coordinator.api.operations.maintenance import give_space_back
+from coordinator.api.operations.maintenance import reclaim_space
 from coordinator.api.registry import Live, Operation
 from coordinator.wire.command import AlarmSet
 from coordinator_sdk.protocol.maintenance import (
@@ -82,13 +82,13 @@ def raised_alarms(node: Node) -> list[tuple[int, str]]:
     own = node.member_id
     if (node.machine.is_full or node.is_disk_full) and (own, "NOSPACE") not in alarms:
         alarms.append((own, "NOSPACE"))
-    if node.group.comparison.first_of(own) and (own, "CORRUPT") not in alarms:
+    if node.group.comparison.diverged_at(own) and (own, "CORRUPT") not in alarms:
         alarms.append((own, "CORRUPT"))  # It may have missed the alarm that the others raised.
     return sorted(alarm for alarm in alarms if alarm[1] in ALARMS)
 
 
 def _alarm_list(node: Node, alarms: list[tuple[int, str]]) -> AlarmListResult:
-    first_of = node.group.comparison.first_of
+    first_of = node.group.comparison.diverged_at
     return AlarmListResult(
         [
             Alarm(member, alarm, first_of(member) if alarm == "CORRUPT" else 0)
@@ -146,7 +146,7 @@ def _revision_at(connection: Connection, id: int, op: RevisionAt) -> None:
 
 
 async def _defragment(connection: Connection, id: int, op: Defragment) -> None:
-    freed_bytes = await give_space_back(connection.node)
+    freed_bytes = await reclaim_space(connection.node)
     connection.answer(id, connection.node.revision, DefragmentResult(freed_bytes))
 
 

@@ -37,7 +37,7 @@ class ChangeSource:
         state: Builds the stream's first item from the revision and those items.
         watch: Returns the watch that feeds the stream, given the request and the first revision.
         change: Builds the item for what one revision changed.
-        tells_progress: Whether it answers progress requests, with an item that has no changes.
+        sends_progress: Whether it answers progress requests, with an item that has no changes.
     """
 
     verb: str
@@ -45,7 +45,7 @@ class ChangeSource:
     state: Callable[[int, list[Any]], Struct]
     watch: Callable[[Any, int], Watch]
     change: Callable[[int, Sequence[Event]], Struct]
-    tells_progress: bool = False
+    sends_progress: bool = False
 
     def serve(self, connection: Connection, id: int, request: Any) -> None:
         """Open a stream for a request, which has ``start_revision`` and ``credit``."""

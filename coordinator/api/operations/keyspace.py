@@ -11,7 +11,7 @@ from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.routes import HISTORIC, Route
+from coordinator.api.http.routes import HISTORY_ERRORS, Route
 from coordinator.api.limits.session_quota import admit_lease
 from coordinator.api.limits.settings import Limits
 from coordinator.api.listing import id_of
@@ -111,7 +111,7 @@ def operations(limits: Limits) -> dict[type[Any], Operation]:
             route=Route(
                 "POST /kv/range",
                 "Read keys",
-                raises=HISTORIC,
+                raises=HISTORY_ERRORS,
                 example={"key": "config/", "range_end": "config0", "limit": 10},
                 adjust=cap_limit,
             ),
@@ -134,14 +134,17 @@ def operations(limits: Limits) -> dict[type[Any], Operation]:
             route=Route(
                 "POST /kv/txn",
                 "Compare, then write or read, atomically",
-                raises=(*_GUARDED, *HISTORIC),
+                raises=(*_GUARDED, *HISTORY_ERRORS),
                 example=_TXN_EXAMPLE,
             ),
         ),
         Compact: Change(
             completion=_compaction,
             route=Route(
-                "POST /kv/compact", "Forget history", raises=HISTORIC, example={"revision": 42}
+                "POST /kv/compact",
+                "Forget history",
+                raises=HISTORY_ERRORS,
+                example={"revision": 42},
             ),
         ),
     }
@@ -285,7 +288,7 @@ async def _fill_txn(
 
 
 def _compaction(node: Node, op: Compact) -> Awaitable[None] | None:
-    return node.compacted_in_full() if op.physical else None
+    return node.wait_until_swept() if op.physical else None
 
 
 # ---------------------------------------------------------------- leases

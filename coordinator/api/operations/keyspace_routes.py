@@ -13,7 +13,7 @@ from coordinator.api.http.models import IdText
 from coordinator.api.http.routes import (
     ALWAYS,
     CHANGES,
-    HISTORIC,
+    HISTORY_ERRORS,
     LAST_EVENT_ID,
     answer_json,
     call,
@@ -105,7 +105,7 @@ async def _put(
     "/kv/{key:path}",
     summary="Read a key; with raw=true its bytes alone",
     operation_id="kv_get",
-    responses=documented(KeyValue, 200, (*ALWAYS, NotFound, *HISTORIC)),
+    responses=documented(KeyValue, 200, (*ALWAYS, NotFound, *HISTORY_ERRORS)),
 )
 async def _get(
     request: Request,
@@ -148,7 +148,7 @@ async def _delete(
     "/kv",
     summary="Read the keys of a prefix, or from start up to but not including end",
     operation_id="kv_list",
-    responses=documented(RangeResult, 200, (*ALWAYS, *HISTORIC)),
+    responses=documented(RangeResult, 200, (*ALWAYS, *HISTORY_ERRORS)),
 )
 async def _list(
     request: Request,
@@ -188,7 +188,7 @@ async def _list(
     ),
     openapi_extra=LAST_EVENT_ID,
     operation_id="watch_create",
-    responses=documented(stream_content(items_of(Watch)), 200, (*ALWAYS, *HISTORIC)),
+    responses=documented(stream_content(items_of(Watch)), 200, (*ALWAYS, *HISTORY_ERRORS)),
 )
 async def _watch(
     request: Request,

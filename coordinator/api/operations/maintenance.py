@@ -16,7 +16,7 @@ from coordinator.api.http.routes import ALWAYS, documented, new_router, standing
 from coordinator.api.reading import fresh
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError
 from coordinator.storage.identity import backup_path
-from coordinator.storage.large_files import close_nameless
+from coordinator.storage.large_files import close_unlinked
 from coordinator_sdk import errors
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class Backups:
 
         Returns:
             Its status, and its file, which is open and already unlinked; close it with
-            `close_nameless`.
+            `close_unlinked`.
 
         Raises:
             Exhausted: Another one is being made.
@@ -124,14 +124,14 @@ async def _save(node: Node, path: Path) -> tuple[BackupStatus, BinaryIO]:
         return status, await asyncio.to_thread(_open_and_unlink, path)
 
 
-async def give_space_back(node: Node) -> int:
+async def reclaim_space(node: Node) -> int:
     """Release a member's unused disk space, and return the number of bytes freed.
 
     Raises:
         CoordinatorError: The storage is closed, full or failing.
     """
     with _storage_errors("giving space back"):
-        return await node.give_space_back()
+        return await node.reclaim_space()
 
 
 @contextmanager
@@ -158,4 +158,4 @@ async def _chunks(file: BinaryIO) -> AsyncIterator[bytes]:
         while chunk := await asyncio.to_thread(file.read, CHUNK_BYTES):
             yield chunk
     finally:
-        close_nameless(file)
+        close_unlinked(file)

@@ -16,9 +16,9 @@ from coordinator.storage.backup_folder import (
     BackupRetention,
     ScheduledBackup,
     backup_name,
+    expired_backups,
     list_backups,
     remove_abandoned,
-    surplus,
 )
 from coordinator.storage.errors import ArchiveDamaged, StorageError
 from coordinator.storage.files import DIRECTORY_MODE
@@ -135,7 +135,9 @@ class BackupSchedule:
         """Delete the backups that the retention no longer keeps, and return the rest."""
         cluster_id = self._node.cluster_id
         remove_abandoned(self._folder, cluster_id, now_ms / 1000)
-        for backup in surplus(list_backups(self._folder, cluster_id), self._retention, now_ms):
+        for backup in expired_backups(
+            list_backups(self._folder, cluster_id), self._retention, now_ms
+        ):
             backup.path.unlink(missing_ok=True)
         return list_backups(self._folder, cluster_id)
 

@@ -155,7 +155,7 @@ def _sources(
         yield _members(node, text), None
     for domain in domains:
         parts = [(part, kinds[:1]) for part, kinds in domain.parts.items()]
-        for title, kinds in [(domain.domain.name, domain.found_by), *parts]:
+        for title, kinds in [(domain.domain.name, domain.searchable_kinds), *parts]:
             request, named_by = _list_request(domain, title, op.namespace)
             if request is None or not _is_allowed(node, requester, request):
                 continue

@@ -92,7 +92,7 @@ def _progress(connection: Connection, id: int, op: Progress) -> None:
 def _send_progress(connection: Connection, id: int, op: Progress) -> None:
     stream = connection.streams.get(op.stream)
     if not isinstance(stream, WatchStream) and not (
-        isinstance(stream, ChangeStream) and stream.source.tells_progress
+        isinstance(stream, ChangeStream) and stream.source.sends_progress
     ):
         raise invalid("stream", "no watch of this connection")
     revision = stream.progress()

@@ -26,7 +26,7 @@ WORK_PER_TURN: Final = 20_000
 CHANGE_WORK: Final = 10
 """Units of work that processing one change costs."""
 REFINE_STEPS_MAX: Final = 20
-"""How many unfinished steps of `Tally.look` one scrape runs; the next scrape continues."""
+"""How many unfinished steps of `Tally.refine` one scrape runs; the next scrape continues."""
 
 
 class TallyFollower:
@@ -74,10 +74,10 @@ class TallyFollower:
             self._reset(error)
 
     async def _refine(self) -> None:
-        """Run the tallies' `Tally.look`, for at most `REFINE_STEPS_MAX` unfinished steps."""
+        """Run the tallies' `Tally.refine`, for at most `REFINE_STEPS_MAX` unfinished steps."""
         left = REFINE_STEPS_MAX
         for tally in self.tallies:
-            while left and not tally.look(NowView(self._node.keyspace)):
+            while left and not tally.refine(NowView(self._node.keyspace)):
                 left -= 1
                 await self._node.turns.next()
 

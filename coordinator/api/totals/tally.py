@@ -40,7 +40,7 @@ class Tally:
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
         """Count a record that was created, changed or deleted."""
 
-    def look(self, view: View) -> bool:
+    def refine(self, view: View) -> bool:
         """Compute one step of the values that changes alone do not give; return whether done."""
         return True
 

@@ -64,8 +64,8 @@ class ApplicationSocket(WebSocketsSansIOProtocol):
         self._unfinished_bytes = 0
         self.transport.abort()
 
-    def hold_back(self) -> None:
+    def pause_requests(self) -> None:
         """Keep reading: partial messages are bounded, and large changes count once complete."""
 
-    def go_on(self) -> None:
-        """Do nothing, as `hold_back` does not pause."""
+    def resume_requests(self) -> None:
+        """Do nothing, as `pause_requests` does not pause."""

@@ -83,7 +83,7 @@ def record_departure(connection: WebSocketConnection, core: ServerProtocol) -> N
     """
     close = core.close_rcvd if core.close_rcvd_then_sent else None
     is_goodbye = close is not None and close.code in _GOODBYES and not connection.in_flight
-    connection.node.connected_clients.went(connection, is_goodbye=is_goodbye)
+    connection.node.connected_clients.disconnected(connection, is_goodbye=is_goodbye)
 
 
 def _new_client_id() -> int:
@@ -173,7 +173,7 @@ class Greeting:
             connection.announce()
         else:
             group = connection.node.group
-            alone = max(1, group.leader_watch.leaderless_ms), group.reached()
+            alone = max(1, group.leader_watch.leaderless_ms), group.reachable_members()
             self._answer(connection.node.revision, hello.client, is_known=False, alone=alone)
         return True
 
@@ -235,5 +235,5 @@ class Greeting:
             limits.in_flight,
             *alone,
         )
-        node.connected_clients.came(self._connection, client)
+        node.connected_clients.connected(self._connection, client)
         self._connection.greeted(self._id, revision, result)

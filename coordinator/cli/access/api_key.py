@@ -10,14 +10,14 @@ from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import hexadecimal, seconds
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
 
 KEY_TEXT = re.compile(r"ck_([0-9a-f]{16})_.*")
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("api-key", "API keys: credentials for programs")
+    group = command_set.group("api-key", "API keys: credentials for programs")
     new = group.command("create", create, "<user>", "create a key; it is printed only once")
     new.add_argument("--role", default="", metavar="ROLE", help="limit the key to this role")
     new.add_argument(

@@ -13,15 +13,15 @@ from coordinator_sdk import AlreadyExists, Conflict
 from coordinator_sdk.protocol.auth import ROOT, ROOT_ROLE_MISSING
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
 
 GENERATED_BYTES = 18
 _NO_ARGUMENTS = "auth {} command does not accept any arguments"
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("auth", "authentication: enable, disable, log in")
+    group = command_set.group("auth", "authentication: enable, disable, log in")
     parser = group.command("init", init, "", "create the user root and enable authentication")
     parser.add_argument("--generate", action="store_true", help="generate a password and print it")
     user.add_interactive(parser)

@@ -16,17 +16,17 @@ from coordinator_sdk.protocol.audit import HELD
 from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk.protocol.audit import GrantHistoryResult
 
 KINDS = {**NOUNS, "consumer": "consumers", "auth": "auth"}
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
     words = f"<key> | {'|'.join(KINDS)} <name>"
     summary = "show who changed something, newest first"
-    command = nouns.command("blame", blame, words, summary, 0, formats=tables.FORMATS)
+    command = command_set.command("blame", blame, words, summary, 0, formats=tables.FORMATS)
     command.add_argument("--limit", type=integer, default=0, help="number of changes to show")
     command.add_argument(
         "--before", type=integer, default=0, help="only changes below this revision"

@@ -12,7 +12,7 @@ from coordinator.cli.help import EpilogFormatter
 from coordinator.cli.values import integer
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator.tls.folder import CertificateFolder, CertificateRequest
 
 VERBS = ("create", "client", "renew", "new-ca", "drop-ca")
@@ -27,9 +27,9 @@ drop-ca  stops trusting the old CAs
 """
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
-    parser = nouns.command(
+    parser = command_set.command(
         "certs",
         certs,
         "[create | client <name>... | renew | new-ca | drop-ca]",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.access.commands import why_useless
+from coordinator.access.commands import explain_useless
 from coordinator.cli import output
 from coordinator.cli.errors import UsageError
 from coordinator.cli.help import EpilogFormatter
@@ -21,7 +21,7 @@ from coordinator_sdk.protocol.auth import (
 from coordinator_sdk.protocol.kv import prefix_end
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
 
 KINDS = frozenset(action.partition(":")[0] for action in ACTIONS)
@@ -32,9 +32,9 @@ REVOKE_USAGE = "<role> <key> [range_end] | <role> <action> [namespace name]"
 EPILOG = "An action is e.g. lock:acquire, or lock:* for all lock actions; see docs/reference."
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("role", "roles: sets of permissions for users")
+    group = command_set.group("role", "roles: sets of permissions for users")
     group.command("add", add_role, "<role>", "add a role without permissions")
     group.command("delete", delete, "<role>", "delete a role and remove it from its users")
     group.command("get", get, "<role>", "show the permissions of a role")
@@ -137,7 +137,7 @@ async def grant_permission(context: Context) -> None:
         async with context.client() as client:
             await client.auth.allow(args[0], args[1], namespace, name)
             output.confirm(context, client, f"Role {args[0]} updated")
-        if reason := why_useless(DomainPermission(args[1], namespace, name)):
+        if reason := explain_useless(DomainPermission(args[1], namespace, name)):
             output.notify(f"Warning: {reason}")
         return
     context.arguments(3, None, complaint)

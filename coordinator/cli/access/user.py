@@ -12,12 +12,12 @@ from coordinator.cli.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.cli.command import Context, Nouns, Parser
+    from coordinator.cli.command import CommandSet, Context, Parser
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("user", "users: passwords and roles")
+    group = command_set.group("user", "users: passwords and roles")
     new = group.command("add", add_user, "<name or name:password>", "add a user")
     add_interactive(new)
     new.add_argument("--new-user-password", default="", metavar="TEXT", help="the password")

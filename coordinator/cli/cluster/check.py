@@ -22,7 +22,7 @@ from coordinator_sdk import Client, CoordinatorError
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
 
 DURATION_SECONDS = 60
 KEY_BYTES, VALUE_BYTES = 256, 1024
@@ -53,9 +53,9 @@ DATASCALE = {
 _NAMES = {"small": "s", "medium": "m", "large": "l", "xlarge": "xl"}
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("check", "checks: how a cluster handles a load")
+    group = command_set.group("check", "checks: how a cluster handles a load")
     timed = group.command("perf", perf, "", "write for a minute; report throughput and latency")
     timed.add_argument("--duration", type=int, default=DURATION_SECONDS, help="seconds to write")
     sized = group.command("datascale", datascale, "", "write many keys; report the memory used")

@@ -24,7 +24,7 @@ from coordinator_sdk.protocol.monitoring import BAD, ClusterFinding
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.cluster import MemberInfo
 
@@ -124,10 +124,10 @@ class MemberReport:
         return SyncTime(int(count), total / count, min(slow, default=math.inf))
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
     summary = "check every member, and say how to fix what is wrong"
-    nouns.command("doctor", doctor, "", summary, formats=tables.FORMATS)
+    command_set.command("doctor", doctor, "", summary, formats=tables.FORMATS)
 
 
 async def doctor(context: Context) -> int:

@@ -19,7 +19,7 @@ from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-    from coordinator.cli.command import Context, Nouns, Parser
+    from coordinator.cli.command import CommandSet, Context, Parser
     from coordinator_sdk import Client, Instance
     from coordinator_sdk.elections import Elections
     from coordinator_sdk.locks import Locks
@@ -36,14 +36,14 @@ GRACE_SECONDS = 2.0
 """How long the command keeps waiting after the holders' deadline, for their replacement."""
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
     summary = "ask a lock holder or a leader to hand over to a waiter"
-    parser = nouns.command("hand-over", hand_over, "<lock|election> <name>", summary)
+    parser = command_set.command("hand-over", hand_over, "<lock|election> <name>", summary)
     parser.add_argument("--to", default="", metavar="HOST", help="the successor [next in line]")
     _add_flags(parser)
     summary = "move leaderships, locks and traffic off a host, and report when it can be stopped"
-    parser = nouns.command("drain", drain, "<host>", summary)
+    parser = command_set.command("drain", drain, "<host>", summary)
     parser.epilog = (
         "Hosts are named as in `coordctl session ls`. Locks and leaderships without a waiter on "
         "another host cannot be moved, nor can permits, group memberships and runs: the command "

@@ -15,7 +15,7 @@ from coordinator_sdk import TLS, CoordinatorError, PermissionDenied
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.cluster import ClusterStatusResult
     from coordinator_sdk.protocol.maintenance import HashKeysResult
@@ -31,9 +31,9 @@ STATUS_TITLES = (
 )
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("endpoint", "endpoints: health and status of each member")
+    group = command_set.group("endpoint", "endpoints: health and status of each member")
     for name, run, summary in (
         ("health", health, "check each endpoint with a linearizable read"),
         ("status", status, "show version, size, term and indexes of each endpoint"),

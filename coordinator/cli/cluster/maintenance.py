@@ -12,24 +12,24 @@ from coordinator_sdk import CoordinatorError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.maintenance import Alarm
 
 _NUMBERS = {"NOSPACE": 1, "CORRUPT": 2}
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    command = nouns.command(
+    command = command_set.command(
         "compaction", compact, "<revision>", "discard the history below a revision"
     )
     command.add_argument("--physical", action="store_true", help="wait until the space is free")
-    group = nouns.group("alarm", "alarms: members that are out of space or corrupt")
+    group = command_set.group("alarm", "alarms: members that are out of space or corrupt")
     group.command("list", list_alarms, "", "list the alarms", formats=fields.FORMATS)
     summary = "clear all alarms; an alarm whose cause persists is raised again"
     group.command("disarm", disarm, "", summary, formats=fields.FORMATS)
-    command = nouns.command(
+    command = command_set.command(
         "defrag", defragment, "", "release the unused disk space of each endpoint"
     )
     endpoint.cluster_flag(command)

@@ -14,7 +14,7 @@ from coordinator.config import values
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.cluster import MemberChangeResult, MemberInfo
 
@@ -22,9 +22,9 @@ TITLES = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
 _PEER_URLS = "comma-separated URLs at which the other members reach it"
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("member", "members of the cluster")
+    group = command_set.group("member", "members of the cluster")
     group.command("list", list_all, "", "list the members", formats=tables.FORMATS)
     parser = group.command("add", add_one, "NAME", "add a member, before it is started")
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
@@ -39,7 +39,7 @@ def add(nouns: Nouns) -> None:
     group.command("promote", promote, "ID", "promote a learner that has caught up to a voter")
     parser = group.command("update", update, "ID", "change the peer URLs of a member")
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
-    nouns.command("move-leader", move_leader, "ID", "hand leadership over to a member")
+    command_set.command("move-leader", move_leader, "ID", "hand leadership over to a member")
 
 
 async def list_all(context: Context) -> None:

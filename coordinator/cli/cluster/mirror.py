@@ -20,7 +20,7 @@ from coordinator_sdk.protocol.kv import Delete, Put
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
 
 PAGE_KEYS = 100
 """Keys per page: this many records of the default maximum size fit into one response."""
@@ -31,10 +31,10 @@ QUEUE_EVENTS = 4096
 Op = Put | Delete
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
     summary = "copy keys to another cluster, then every later change"
-    add_flag = nouns.command("make-mirror", mirror, "<destination>", summary).add_argument
+    add_flag = command_set.command("make-mirror", mirror, "<destination>", summary).add_argument
     add_flag("--prefix", default="", help="only keys with this prefix")
     add_flag("--dest-prefix", default="", help="replaces the prefix at the destination")
     add_flag("--no-dest-prefix", action="store_true", help="strip the prefix at the destination")

@@ -10,21 +10,21 @@ from coordinator.cli import output, tables
 from coordinator.cli.values import seconds
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk.cluster import ClusterEvent
 
 EVENT_TITLES = ("TIME", "LEVEL", "WHAT", "TIMES", "REVISION")
 METRIC_TITLES = ("METRIC", "NOW", "LEAST", "MOST", "SAMPLES")
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
     summary = "show the events of the last hour"
-    command = nouns.command("events", events, "", summary, 0, formats=tables.FORMATS)
+    command = command_set.command("events", events, "", summary, 0, formats=tables.FORMATS)
     command.add_argument("--follow", action="store_true", help="keep printing new events")
     command.add_argument("--interval", type=seconds, default=1.0, help="time between polls")
     summary = "show the metrics of a member over the last hour"
-    nouns.command("metrics", metrics, "[name...]", summary, 0, formats=tables.FORMATS)
+    command_set.command("metrics", metrics, "[name...]", summary, 0, formats=tables.FORMATS)
 
 
 async def events(context: Context) -> None:

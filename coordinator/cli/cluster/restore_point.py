@@ -100,9 +100,9 @@ def print_plan(file: str, revision: int, is_json: bool) -> None:
             "file": file,
             "revision": revision,
             "time": moment_ms,
-            "back": changes.back,
-            "former": changes.former,
-            "gone": changes.gone,
+            "back": changes.revived,
+            "former": changes.reverted,
+            "gone": changes.removed,
             "records": records_by_domain,
         }
         output.say_json(plan)
@@ -113,9 +113,9 @@ def print_plan(file: str, revision: int, is_json: bool) -> None:
         "beside the newest state that it has,",
     )
     for sign, verb, keys in (
-        ("+", "come back", changes.back),
-        ("~", "get an earlier value", changes.former),
-        ("-", "go", changes.gone),
+        ("+", "come back", changes.revived),
+        ("~", "get an earlier value", changes.reverted),
+        ("-", "go", changes.removed),
     ):
         output.say(f"{len(keys)} keys {verb}")
         output.say(*(f"  {sign} {output.clean(output.decoded(key))}" for key in keys[:NAMES_SHOWN]))

@@ -22,7 +22,7 @@ from coordinator.config.engines import RAFT, system_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator.node.membership.bootstrap import Origin
     from coordinator.sharedlog.ports import SharedLog
     from coordinator.storage.backup import BackupStatus
@@ -34,9 +34,9 @@ _SESSIONS_ENDED = "sessions have ended, and with them all locks, leaderships and
 LAST_TITLES = ("MADE", "FILE", "REVISION", "SIZE", "KEPT", "BY", "LAST ATTEMPT")
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("snapshot", "backups: take, check and restore them")
+    group = command_set.group("snapshot", "backups: take, check and restore them")
     group.command("save", save, "<file>", "save the whole state of a member to a file")
     summary = "show the newest scheduled backup"
     group.command("last", last, "", summary, formats=tables.FORMATS)

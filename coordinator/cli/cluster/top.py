@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from rich.live import Live
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.cluster import ClusterStatusResult
 
@@ -31,9 +31,11 @@ TITLES = (
 StatusSample = tuple[float, "ClusterStatusResult | None"]
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
-    parser = nouns.command("top", top, "", "show the status of all members, refreshed periodically")
+    parser = command_set.command(
+        "top", top, "", "show the status of all members, refreshed periodically"
+    )
     parser.add_argument("--interval", type=seconds, default=1.0, help="time between refreshes")
     parser.add_argument("--count", type=integer, default=0, help="exit after this many refreshes")
 

@@ -16,7 +16,7 @@ from coordinator.cli.values import seconds
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
 
 POLL_SECONDS = 0.25
@@ -29,10 +29,10 @@ SILENT_SECONDS = 15.0
 AGAIN = "run the same command again then: it goes on with the members that are left"
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
     summary = "restart the members with a new release, one at a time"
-    parser = nouns.command("upgrade", upgrade, "", summary)
+    parser = command_set.command("upgrade", upgrade, "", summary)
     add_flag = parser.add_argument
     add_flag(
         "--restart",

@@ -16,7 +16,7 @@ from coordinator.cli.values import integer
 from coordinator_sdk.errors import NotFound
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client, ConfigVersion
 
 HISTORY_MAX = 100
@@ -27,9 +27,9 @@ _PUT_EPILOG = (
 )
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("config", "configuration: documents that programs watch")
+    group = command_set.group("config", "configuration: documents that programs watch")
     listing = group.command("ls", ls, "[prefix]", "list the documents", formats=tables.FORMATS)
     listing.set_defaults(reads_past=True)
     getting = group.command("get", get, "<name>", "print a document")

@@ -7,7 +7,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import Context, Nouns, reads
+from coordinator.cli.command import CommandSet, Context, reads
 from coordinator.cli.domains import listing, messages
 from coordinator.cli.domains.piped import header_variables, require_program, run_piped
 from coordinator.cli.values import integer, pairs, seconds
@@ -20,9 +20,11 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.consumers import ConsumerGroupInfo, DeadLetter
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("consumer", "consumer groups: each message goes to one of many workers")
+    group = command_set.group(
+        "consumer", "consumer groups: each message goes to one of many workers"
+    )
     summary = "run a command for each message that this worker gets"
     parser = group.command("run", run, "<group> <pattern> -- <command> [arguments]", summary, 2)
     parser.epilog = (

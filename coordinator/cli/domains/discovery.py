@@ -10,13 +10,13 @@ from coordinator.cli.values import integer
 from coordinator_sdk.discovery import split_url
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk.protocol.discovery import DiscoveryInfo
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("discovery", "discovery tokens, for bootstrapping a new cluster")
+    group = command_set.group("discovery", "discovery tokens, for bootstrapping a new cluster")
     new = group.command("new", make, "", "make a token and print its URL")
     new.add_argument("--size", type=integer, default=3, help="number of initial members")
     group.command("status", status, "<url or token>", "show which members have registered")

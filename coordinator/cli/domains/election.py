@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import loss_flags
-from coordinator.cli.command import Context, Nouns, reads, split_at_dashes
+from coordinator.cli.command import CommandSet, Context, reads, split_at_dashes
 from coordinator.cli.domains import holding, listing, recipe, waits
 from coordinator.cli.errors import UsageError
 from coordinator.cli.keys import kv
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 DEFAULT_TTL = 10.0
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
     summary = "campaign, and lead until a signal; with -l, follow the leader"
     usage = "<name> [value] [-- command [arguments]]"
-    parser = nouns.command("elect", elect, usage, summary, 1)
+    parser = command_set.command("elect", elect, usage, summary, 1)
     parser.epilog = (
         "A command after -- runs while this process leads, with the token in COORD_ELECTION_TOKEN. "
         "With ETCDCTL_API=3 in the environment the election is one of keys, as with etcdctl."
@@ -40,7 +40,7 @@ def add(nouns: Nouns) -> None:
         "--timeout", type=seconds, help="how long to wait to be elected; forever by default"
     )
     loss_flags(parser)
-    group = nouns.group("election", "elections: one leader out of many candidates")
+    group = command_set.group("election", "elections: one leader out of many candidates")
     summary = "list the elections that have a leader"
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
     group.command("observe", observe, "<name>", "print every new leader, the present one first")

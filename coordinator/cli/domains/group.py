@@ -13,13 +13,13 @@ from coordinator_sdk.protocol.groups import RESERVE
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import GroupInfo
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("group", "groups: members, ranks and barriers")
+    group = command_set.group("group", "groups: members, ranks and barriers")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the groups that have members"))
     reads(group.command("show", show, "<name>", "show the members, and who waits at the barrier"))
     removing = group.command(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import Child, loss_flags
-from coordinator.cli.command import Context, Nouns, reads
+from coordinator.cli.command import CommandSet, Context, reads
 from coordinator.cli.domains import listing
 from coordinator.cli.errors import CommandError
 from coordinator.cli.values import seconds
@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 WORK_SHOWN_MAX = 200
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
     summary = "run a command once in the whole cluster; other callers wait for it"
-    parser = nouns.command("once", once, "<name> -- <command> [arguments]", summary, 1)
+    parser = command_set.command("once", once, "<name> -- <command> [arguments]", summary, 1)
     parser.epilog = (
         "The first caller runs the command; the others wait, and exit with 0 if it succeeds. Later "
         "calls exit at once. If the command fails, the waiting callers fail too, and the "
@@ -35,7 +35,7 @@ def add(nouns: Nouns) -> None:
     add_flag("--ttl", type=seconds, default=10.0, help="how long the job outlives this process")
     add_flag("--timeout", type=seconds, help="how long to wait for others; forever by default")
     loss_flags(parser)
-    group = nouns.group("job", "jobs: work that runs once, and its outcome")
+    group = command_set.group("job", "jobs: work that runs once, and its outcome")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the jobs that run or have run"))
     reads(group.command("show", show, "<name>", "show who runs a job, and how it ended"))
     group.command("rm", remove, "<name>", "forget how a job ended, so that it can run again")

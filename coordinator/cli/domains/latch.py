@@ -13,13 +13,13 @@ from coordinator_sdk._connection.process import process_facts
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import LatchInfo
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("latch", "latches: gates that open once, when all have arrived")
+    group = command_set.group("latch", "latches: gates that open once, when all have arrived")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the latches with arrivals"))
     reads(group.command("show", show, "<name>", "show who has arrived, and who is missing"))
     usage = "<name> <count, or names joined by commas>"

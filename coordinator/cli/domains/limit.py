@@ -12,13 +12,13 @@ from coordinator.cli.values import integer, integer_argument, seconds
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import LimitInfo
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("limit", "rate limits: budgets that all clients share")
+    group = command_set.group("limit", "rate limits: budgets that all clients share")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the rate limits in use"))
     reads(group.command("show", show, "<name>", "show the rate, the holders and the queue"))
     taking = group.command("take", take, "<name> <units> --rate <n>", "wait until units are free")

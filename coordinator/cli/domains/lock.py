@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import loss_flags
-from coordinator.cli.command import Context, Nouns, reads
+from coordinator.cli.command import CommandSet, Context, reads
 from coordinator.cli.domains import holding, listing, recipe, waits
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, seconds
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 WORDS = ("ls", "show", "why", "release", "force-release")
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
     summary = "hold a lock until a signal or while a command runs; ls, show, release"
-    parser = nouns.command("lock", hold, "<name> [[--] command [arguments]]", summary, 1)
+    parser = command_set.command("lock", hold, "<name> [[--] command [arguments]]", summary, 1)
     parser.epilog = (
         "`lock ls [prefix]` lists the locks that are held, `lock show <name>` tells who holds one, "
         "and the queue, `lock why <name>` what its holders wait for and who holds that, "

@@ -13,11 +13,11 @@ from coordinator.cli.values import integer, pairs, seconds
 from coordinator_sdk import NewMessage
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk.protocol.topics import TopicPublishResult
 
 
-def add(group: Nouns) -> None:
+def add(group: CommandSet) -> None:
     """Add the commands to the ``topic`` group."""
     summary = "append a message; without a payload, read it from standard input"
     parser = group.command("publish", publish, "<topic> [payload]", summary, 1)

@@ -13,13 +13,15 @@ from coordinator.cli.values import integer, seconds
 from coordinator_sdk.web import DRAIN_SECONDS, SERVICE_VARIABLE, ServedPort
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
     summary = "run a server, registered while its port is open, and drained before it closes"
-    parser = nouns.command("run", run, "<service> --port PORT -- command [arguments]", summary, 1)
+    parser = command_set.command(
+        "run", run, "<service> --port PORT -- command [arguments]", summary, 1
+    )
     parser.epilog = (
         "SIGTERM is forwarded after the instance has drained. If the cluster is unreachable, the "
         "command starts anyway and is registered later."

@@ -13,13 +13,13 @@ from coordinator_sdk.schedules import Schedules, planned_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk.protocol.schedules import ScheduledRunInfo, ScheduleInfo, ScheduleResult
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("schedule", "schedules: periodic work, run by one worker each time")
+    group = command_set.group("schedule", "schedules: periodic work, run by one worker each time")
     summary = "list schedules, each with its last run"
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
     reads(group.command("show", show, "<name>", "show the timing, the workers and the last runs"))

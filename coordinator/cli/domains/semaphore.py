@@ -17,13 +17,13 @@ from coordinator.cli.values import integer_argument
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import SemaphoreInfo
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("semaphore", "semaphores: who has permits, and how many there are")
+    group = command_set.group("semaphore", "semaphores: who has permits, and how many there are")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the semaphores in use"))
     reads(group.command("show", show, "<name>", "show who has permits, and the queue"))
     summary = "show what the holders wait for, and who holds that"

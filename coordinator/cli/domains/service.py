@@ -22,7 +22,7 @@ from coordinator_sdk.web import SERVICE_VARIABLE
 if TYPE_CHECKING:
     from argparse import Namespace
 
-    from coordinator.cli.command import Context, Nouns, Parser
+    from coordinator.cli.command import CommandSet, Context, Parser
     from coordinator_sdk import Instance, Registration
     from coordinator_sdk.protocol.services import ServiceSummary
 
@@ -30,9 +30,9 @@ LEAVE_SECONDS = 1.0
 TITLES = ("INSTANCE", "ADDRESS", "STATUS", "SINCE", "ZONE", "VERSION", "WEIGHT", "TAGS")
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("service", "services: register instances, find them, follow them")
+    group = command_set.group("service", "services: register instances, find them, follow them")
     ls = listing.ls("services", ("SERVICE", "INSTANCES", "STATUS"), _row)
     listing.tabular(group.command("ls", ls, "[prefix]", "list the services"))
     summary = "list the instances of a service, in any status"

@@ -8,12 +8,14 @@ from coordinator.cli import output, tables
 from coordinator.cli.values import hexadecimal
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("session", "sessions: the leases behind locks, leaderships and instances")
+    group = command_set.group(
+        "session", "sessions: the leases behind locks, leaderships and instances"
+    )
     group.command("ls", list_all, "", "list sessions and what they hold", formats=tables.FORMATS)
     group.command("end", end, "<session>", "end a session and release all that it holds")
 

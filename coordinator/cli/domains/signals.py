@@ -10,11 +10,11 @@ from coordinator.cli.domains.piped import header_variables, require_program, run
 from coordinator.cli.values import integer, pairs, seconds
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Question
 
 
-def add(group: Nouns) -> None:
+def add(group: CommandSet) -> None:
     """Add the commands."""
     summary = "send a signal to the current listeners; it is not stored"
     messages.add_header_flag(group.command("signal", send, "<topic> [payload]", summary, 1))

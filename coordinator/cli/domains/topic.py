@@ -10,13 +10,13 @@ from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import integer, pairs, seconds
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import TopicInfo, TopicMessage
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("topic", "topics: durable publish and subscribe")
+    group = command_set.group("topic", "topics: durable publish and subscribe")
     create_flag = group.command(
         "create", create, "<topic>", "create a topic, or change its retention"
     ).add_argument

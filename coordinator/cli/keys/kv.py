@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output
-from coordinator.cli.command import Context, Nouns, Parser, Run, is_serializable
+from coordinator.cli.command import CommandSet, Context, Parser, Run, is_serializable
 from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.keys import answers
 from coordinator.cli.values import hexadecimal, integer
@@ -33,7 +33,7 @@ _SORTS = {
 """The values of ``--sort-by``."""
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
     kinds: tuple[tuple[str, Run, str, str, Callable[[Parser], None]], ...] = (
         ("put", put, "<key> <value>", "write a key", put_flags),
@@ -41,7 +41,7 @@ def add(nouns: Nouns) -> None:
         ("del", delete, "<key> [range_end]", "delete a key or a range of keys", del_flags),
     )
     for name, run, usage, summary, add_flags in kinds:
-        parser = nouns.command(name, run, usage, summary, 0, formats=answers.FORMATS)
+        parser = command_set.command(name, run, usage, summary, 0, formats=answers.FORMATS)
         parser.set_defaults(reads_past=name == "get")
         add_flags(parser)
 

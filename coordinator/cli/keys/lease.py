@@ -14,15 +14,15 @@ from coordinator.grpc.texts import LEASE_NOT_FOUND
 from coordinator_sdk import Client, CoordinatorError, LeaseNotFound
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import Context, Nouns
+    from coordinator.cli.command import CommandSet, Context
 
 SHORTEST_SECONDS = 2
 """Shorter TTLs are raised to this, as in etcd."""
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = nouns.group("lease", "leases: keys that expire unless renewed")
+    group = command_set.group("lease", "leases: keys that expire unless renewed")
     command = partial(group.command, formats=fields.FORMATS)
     command("grant", grant, "<ttl>", "create a lease that lives for <ttl> seconds")
     command("revoke", revoke, "<id>", "end a lease and delete its keys")

@@ -8,7 +8,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.command import Context, Nouns, Parser
+from coordinator.cli.command import CommandSet, Context, Parser
 from coordinator.cli.errors import BAD_INPUT, CommandError
 from coordinator.cli.keys import answers, kv
 from coordinator_sdk.files import lines_of
@@ -44,10 +44,10 @@ _ESCAPE = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{
 _SIMPLE = {"n": "\n", "t": "\t", "r": "\r", "a": "\a", "b": "\b", "f": "\f", "v": "\v"}
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
     summary = "read a transaction from standard input and run it"
-    parser = nouns.command("txn", run, "", summary, formats=answers.FORMATS)
+    parser = command_set.command("txn", run, "", summary, formats=answers.FORMATS)
     parser.add_argument("-i", "--interactive", action="store_true", help="show prompts")
 
 

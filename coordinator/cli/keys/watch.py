@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output
 from coordinator.cli.child import Child
-from coordinator.cli.command import Context, Nouns, Parser, split_at_dashes
+from coordinator.cli.command import CommandSet, Context, Parser, split_at_dashes
 from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
 from coordinator.cli.keys import kv
 from coordinator.cli.keys.txn import words
@@ -42,11 +42,11 @@ class WatchSpec:
     command: list[str]
 
 
-def add(nouns: Nouns) -> None:
+def add(command_set: CommandSet) -> None:
     """Add the command."""
     usage = "<key> [range_end] [-- command [arguments]]"
     summary = "follow the changes of a key or range of keys"
-    parser = nouns.command("watch", run, usage, summary, 0, formats=fields.FORMATS)
+    parser = command_set.command("watch", run, usage, summary, 0, formats=fields.FORMATS)
     watch_flags(parser)
     parser.add_argument(
         "-i", "--interactive", action="store_true", help="read watches from standard input"

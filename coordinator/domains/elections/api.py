@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.http.routes import HISTORIC, Route
+from coordinator.api.http.routes import HISTORY_ERRORS, Route
 from coordinator.api.http.streaming import StreamPosition
 from coordinator.api.operations.changes import ChangeSource
 from coordinator.api.operations.grants import GrantApi
@@ -66,7 +66,7 @@ API = DomainApi(
             route=Route(
                 "GET /elections/{name:path}/observe",
                 "Stream every change of leadership",
-                raises=HISTORIC,
+                raises=HISTORY_ERRORS,
                 descriptions={
                     "start_revision": "The last revision seen; left out, the stream begins anew.",
                 },
@@ -77,6 +77,6 @@ API = DomainApi(
         ElectionGet: ELECTIONS.get("Read an election: leader and candidates"),
     },
     tallies=(partial(GrantTally, "elections"),),
-    found_by=("holder",),
+    searchable_kinds=("holder",),
     events=EVENTS,
 )

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, Happening
-from coordinator.api.monitoring.words import who
+from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription
+from coordinator.api.monitoring.formatting import who
 from coordinator.replica.grant_records import decode_holder
 from coordinator_sdk.protocol.kv import EventType
 from coordinator_sdk.protocol.monitoring import INFO, WARNING
@@ -15,17 +15,17 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Event
 
 
-def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
+def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> EventDescription | None:
     election = str(name[0])
     if event.type == EventType.PUT:
         if event.kv.version != 1:
             return None
         what = f"{who(decode_holder(event.kv.value))} leads {election}"
-        return Happening("leadership", INFO, election, what)
+        return EventDescription("leadership", INFO, election, what)
     if operation != EXPIRY or event.prev_kv is None:
         return None
     what = f"{who(decode_holder(event.prev_kv.value))} lost {election}: its session expired"
-    return Happening("leadership_lost", WARNING, election, what)
+    return EventDescription("leadership_lost", WARNING, election, what)
 
 
 EVENTS = DomainEvents(

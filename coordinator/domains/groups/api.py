@@ -141,5 +141,5 @@ API = DomainApi(
         GroupGet: GROUPS.get("Read a group: its members, and who waits at the barrier"),
     },
     tallies=(partial(GrantTally, "groups", has_queues=False),),
-    found_by=("group", "holder"),
+    searchable_kinds=("group", "holder"),
 )

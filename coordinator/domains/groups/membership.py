@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from coordinator.domains.groups import model
-from coordinator.domains.groups.model import GroupCount, GroupRecord, Place, decode_place
+from coordinator.domains.groups.model import GroupCount, GroupRecord, MemberTicket, decode_place
 from coordinator.replica.domain import DomainTxn, session_record
 from coordinator.replica.grant_records import Holder, decode_holder, encode, permit_key
 from coordinator.replica.grants import GrantQueue
@@ -88,7 +88,7 @@ class GroupQueue(GrantQueue):
         opener = session_record(txn, session)
         earlier = txn.get(self.ticket_key(namespace, name, request.ticket))
         if earlier is not None:
-            return self._asked_again(txn, request, _session_of(earlier))
+            return self._existing_ticket(txn, request, _session_of(earlier))
         if _member_of(txn, request) is not None:
             raise WouldDeadlock(
                 f"owner {request.owner!r} is a member of {name!r} already", name=name
@@ -105,7 +105,7 @@ class GroupQueue(GrantQueue):
             opener.pid,
             b"",
         )
-        place = Place(GRANTED, txn.revision, "", session, request.owner)
+        place = MemberTicket(GRANTED, txn.revision, "", session, request.owner)
         roster.add(request.ticket, place)
         txn.put(model.member_key(namespace, name, place), encode(holder), session)
         return self.ticket(txn, namespace, name, request.ticket)
@@ -183,7 +183,7 @@ class GroupQueue(GrantQueue):
         return state
 
     def _check_barrier(
-        self, request: GroupArrive, group: GroupRecord, count: GroupCount, place: Place
+        self, request: GroupArrive, group: GroupRecord, count: GroupCount, place: MemberTicket
     ) -> None:
         if place.rank == RESERVE:
             raise Conflict(
@@ -256,7 +256,7 @@ def _check_same_shape(group: GroupRecord, request: Any) -> None:
 
 def _member_of(txn: DomainTxn, request: Any) -> KeyValue | None:
     """Return the record of the member that a request names, with a rank or in reserve."""
-    standby = Place(GRANTED, 0, "", request.session, request.owner)
+    standby = MemberTicket(GRANTED, 0, "", request.session, request.owner)
     return txn.get(permit_key(model.DOMAIN, request)) or txn.get(
         model.member_key(request.namespace, request.name, standby)
     )
@@ -293,13 +293,13 @@ class _Roster:
         namespace, name = self._group_name
         return systemkey.pack(namespace, model.DOMAIN, kind, name, *parts)
 
-    def place(self, ticket: str) -> Place:
+    def place(self, ticket: str) -> MemberTicket:
         """Read the place of a member."""
         record = self._txn.get(self._key("ticket", ticket))
         assert record is not None, "a member has a place"
         return decode_place(record.value)
 
-    def add(self, ticket: str, place: Place) -> None:
+    def add(self, ticket: str, place: MemberTicket) -> None:
         """Assign the next rank to a new member, or put it in reserve."""
         if self.group.size and self.count.members == self.group.size:
             self._txn.put(self._key("reserve", place.order), ticket.encode())
@@ -309,7 +309,7 @@ class _Roster:
         self.count.members += 1
         self._begin_generation()
 
-    def remove(self, ticket: str, place: Place) -> None:
+    def remove(self, ticket: str, place: MemberTicket) -> None:
         """Remove a member, and reassign its rank."""
         txn = self._txn
         txn.delete(model.member_key(*self._group_name, place))
@@ -338,7 +338,7 @@ class _Roster:
         if held is not None:  # Else its session has ended, and its hook is still to run.
             self._txn.put(model.member_key(*self._group_name, place), held.value, held.lease)
 
-    def _assign_rank(self, ticket: str, place: Place, rank: int) -> None:
+    def _assign_rank(self, ticket: str, place: MemberTicket, rank: int) -> None:
         place.rank = rank
         self._txn.put(self._key("rank", rank), ticket.encode())
         self._txn.put(self._key("ticket", ticket), encode(place))

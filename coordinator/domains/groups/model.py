@@ -78,7 +78,7 @@ class GroupCount(Struct, array_like=True):
     barrier: str = ""
 
 
-class Place(TicketRecord):
+class MemberTicket(TicketRecord):
     """The record of a member's ticket; ``order`` is the revision at which it joined.
 
     Attributes:
@@ -101,7 +101,7 @@ class Place(TicketRecord):
 
 decode_group = msgspec.msgpack.Decoder(GroupRecord).decode
 decode_count = msgspec.msgpack.Decoder(GroupCount).decode
-decode_place = msgspec.msgpack.Decoder(Place).decode
+decode_place = msgspec.msgpack.Decoder(MemberTicket).decode
 
 
 def group_key(namespace: str, name: str) -> bytes:
@@ -114,19 +114,19 @@ def count_key(namespace: str, name: str) -> bytes:
     return systemkey.pack(namespace, DOMAIN, "count", name)
 
 
-def member_key(namespace: str, name: str, place: Place) -> bytes:
+def member_key(namespace: str, name: str, place: MemberTicket) -> bytes:
     """Return the key of the record that lives as long as a member's session."""
     kind = "standby" if place.rank == RESERVE else "holder"
     return systemkey.pack(namespace, DOMAIN, kind, name, place.session, place.owner)
 
 
-def member_token(place: Place, held: KeyValue) -> int:
+def member_token(place: MemberTicket, held: KeyValue) -> int:
     """Return the fencing token of a member's rank; 0 in reserve."""
     return 0 if place.rank == RESERVE else held.create_revision
 
 
 def ticket_key(namespace: str, name: str, ticket: str) -> bytes:
-    """Return the key of a member's `Place`."""
+    """Return the key of a member's `MemberTicket`."""
     return systemkey.pack(namespace, DOMAIN, "ticket", name, ticket)
 
 

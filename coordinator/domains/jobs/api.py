@@ -147,5 +147,5 @@ API = DomainApi(
         ),
     },
     tallies=(partial(GrantTally, "jobs", has_queues=False), JobTally),
-    found_by=("job", "holder"),
+    searchable_kinds=("job", "holder"),
 )

@@ -117,5 +117,5 @@ API = DomainApi(
             )
         ),
     },
-    found_by=("latch",),
+    searchable_kinds=("latch",),
 )

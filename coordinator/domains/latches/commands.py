@@ -63,7 +63,7 @@ def apply_reset(txn: DomainTxn, command: LatchReset) -> LatchResult:
         txn.delete(record.key)
     txn.delete(model.count_key(namespace, name))
     key = model.latch_key(namespace, name)
-    txn.put(key, model.encode(latch.made_anew()))
+    txn.put(key, model.encode(latch.after_reset()))
     txn.set_timer(key, OPENING_KEPT_MS)
     return LatchResult(txn.revision)
 

@@ -44,7 +44,7 @@ class LatchRecord(Struct, array_like=True):
     is_open: bool = False
     opened: int = 0
 
-    def made_anew(self) -> LatchRecord:
+    def after_reset(self) -> LatchRecord:
         """Return the record that is left after a reset."""
         return LatchRecord(opened=self.opened)
 

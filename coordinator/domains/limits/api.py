@@ -88,5 +88,5 @@ API = DomainApi(
     },
     duty=lambda node: Refills(node).tick,
     tallies=(partial(GrantTally, "limits"),),
-    found_by=("limit",),
+    searchable_kinds=("limit",),
 )

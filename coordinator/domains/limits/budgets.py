@@ -132,7 +132,7 @@ class BudgetQueue(PermitQueue):
         Raises:
             NotHeld: The caller holds no batch with this token.
         """
-        held = self._held_by(txn, request)
+        held = self._require_holder(txn, request)
         self._end_batch(txn, request.namespace, request.name, held, request.used)
         return self._result(txn.revision, True)
 
@@ -159,14 +159,14 @@ class BudgetQueue(PermitQueue):
         budget = self._limit(txn, namespace, name)
         if budget is not None:
             budget.spend(units, used)
-            self._serve_within(txn, namespace, name, budget)
+            self._grant_waiters(txn, namespace, name, budget)
 
     def refill(self, txn: DomainTxn, request: Any) -> None:
         """Refill a limit, and grant the waiters for which there are enough units now."""
         budget = self._limit(txn, request.namespace, request.name)
         if budget is not None and request.term == txn.meta.term:
             budget.refill(request.term, request.clock_ms)
-            self._serve_within(txn, request.namespace, request.name, budget)
+            self._grant_waiters(txn, request.namespace, request.name, budget)
 
     def resize(self, txn: DomainTxn, request: Any) -> Struct:
         """Set rate and burst, and grant the waiters for which there are enough units now."""
@@ -177,13 +177,13 @@ class BudgetQueue(PermitQueue):
             return self._result(txn.revision - 1, False)
         # Time that has passed before does not count at the new rate.
         resized = LimitRecord(0, min(budget.limit, request.burst), budget.taken, *pace)
-        self._serve_within(txn, namespace, name, resized)
+        self._grant_waiters(txn, namespace, name, resized)
         return self._result(txn.revision, True)
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
         """Expire a waiter, or delete an idle limit that is full again."""
         namespace, _, kind, name, *_ = map(str, systemkey.unpack(key))
-        is_unused = kind == "limit" and self._is_nobody_waiting(txn, namespace, name)
+        is_unused = kind == "limit" and self._is_queue_empty(txn, namespace, name)
         if not is_unused:
             super().on_timer(txn, key)
         elif (budget := self._limit(txn, namespace, name)) and not budget.taken:
@@ -202,7 +202,7 @@ class BudgetQueue(PermitQueue):
         record = txn.get(self.limit_key(namespace, name))
         return None if record is None else decode_budget(record.value)
 
-    def _limit_of(self, txn: DomainTxn, request: Any) -> LimitRecord:
+    def _require_limit(self, txn: DomainTxn, request: Any) -> LimitRecord:
         """Return the limit that a request names, or a new one; refuse another rate."""
         name, pace = request.name, (request.rate, request.per_ms, request.burst)
         budget = self._limit(txn, request.namespace, name)
@@ -229,14 +229,14 @@ class BudgetQueue(PermitQueue):
             )
         return budget
 
-    def _keep(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
+    def _store_limit(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
         """Write the limit, its refill mark and its idle timer."""
         assert isinstance(limit, LimitRecord)
         key, value = self.limit_key(namespace, name), encode(limit)
         before = txn.get(key)
         if before is None or before.value != value:
             txn.put(key, value)
-        has_waiters = not self._is_nobody_waiting(txn, namespace, name)
+        has_waiters = not self._is_queue_empty(txn, namespace, name)
         due = due_key(namespace, name)
         if not has_waiters and limit.used * BURST_PARTS < limit.burst:
             txn.delete(due)

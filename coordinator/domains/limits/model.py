@@ -10,7 +10,7 @@ import msgspec
 from coordinator.domains.limits.budgets import BUDGETS, decode_budget
 from coordinator.replica.domain import Records
 from coordinator.replica.grant_records import PermitHolder, PermitWaiter
-from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView, shown
+from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.limits import LimitHolder, LimitInfo, LimitWaiter
@@ -56,11 +56,11 @@ class LimitView(GrantView[LimitInfo, LimitHolder]):
         """Return a rate limit with its holders and waiters; one that is not in use has no rate."""
         info = self._summary(records, namespace, name)
         info.holders = [
-            shown(LimitHolder, record, decode_batch(record.value))
+            client_struct(LimitHolder, record, decode_batch(record.value))
             for record in records.scan(*BUDGETS.holders(namespace, name), limit=WAITERS_SHOWN_MAX)
         ]
         info.queue = [
-            shown(LimitWaiter, record, decode_batch_waiter(record.value))
+            client_struct(LimitWaiter, record, decode_batch_waiter(record.value))
             for record in records.scan(*BUDGETS.waiters(namespace, name), limit=WAITERS_SHOWN_MAX)
         ]
         return info

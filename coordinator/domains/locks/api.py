@@ -102,6 +102,6 @@ API = DomainApi(
         LockGet: LOCKS.get("Read a lock: holders and queue"),
     },
     tallies=(partial(GrantTally, "locks"),),
-    found_by=("holder",),
+    searchable_kinds=("holder",),
     events=EVENTS,
 )

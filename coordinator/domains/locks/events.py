@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, Happening
-from coordinator.api.monitoring.words import who
+from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription
+from coordinator.api.monitoring.formatting import who
 from coordinator.domains.locks.stuck import StuckLocks
 from coordinator.replica.grant_records import decode_holder
 from coordinator_sdk.protocol.kv import EventType
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Event
 
 
-def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
+def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> EventDescription | None:
     if event.type == EventType.PUT or event.prev_kv is None or not event.prev_kv.lease:
         return None
     lock, holder = str(name[0]), decode_holder(event.prev_kv.value)
@@ -24,7 +24,7 @@ def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> Happening
         what = f"{who(holder)} lost lock {lock}: its session expired"
     else:
         what = f"Lock {lock} was taken from {who(holder)} by an operator"
-    return Happening("lock_lost", WARNING, lock, what)
+    return EventDescription("lock_lost", WARNING, lock, what)
 
 
 EVENTS = DomainEvents(

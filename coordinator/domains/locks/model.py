@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.replica.deadlocks import blocked, tell_waits
+from coordinator.replica.deadlocks import blocked, fill_waits
 from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView
 from coordinator.replica.lock_queue import LockQueue
 from coordinator.wire import systemkey
@@ -46,7 +46,7 @@ class LockView(GrantView[LockInfo, LockHolder]):
             for record in records.scan(*sharers, limit=WAITERS_SHOWN_MAX + 1):
                 self._add_holder(info, record)
             self._sort_holders(info)
-            tell_waits(records, LOCKS.domain, namespace, name, info.holders)
+            fill_waits(records, LOCKS.domain, namespace, name, info.holders)
         return info
 
     def held(

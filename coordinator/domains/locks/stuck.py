@@ -9,7 +9,7 @@ from shlex import quote
 from statistics import median
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.monitoring.words import span, who
+from coordinator.api.monitoring.formatting import span, who
 from coordinator.api.reading import NowView
 from coordinator.domains.locks.model import LOCKS
 from coordinator.keyspace.records import SYSTEM

@@ -168,5 +168,5 @@ API = DomainApi(
     },
     duty=lambda node: DueRuns(node).tick,
     tallies=(partial(GrantTally, "schedules", has_queues=False), ScheduleTally),
-    found_by=("schedule",),
+    searchable_kinds=("schedule",),
 )

@@ -381,7 +381,7 @@ def _handle_due(schedule: OpenSchedule, command: ScheduleDue) -> None:
     record, run_ms = schedule.record, command.run_ms
     if run_ms != command.planned_ms:
         record.begins_span = True  # The planned times in between were not handled.
-    if run_ms and not record.turn_of(run_ms):
+    if run_ms and not record.handled_until(run_ms):
         record.mark_handled(run_ms)
         if command.is_late:
             schedule.record_missed(run_ms)

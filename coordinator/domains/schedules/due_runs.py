@@ -159,6 +159,6 @@ def _schedule_of(view: NowView, due: KeyValue) -> tuple[str, str, ScheduleRecord
 def next_after(timetable: Timetable, schedule: ScheduleRecord, at_ms: int) -> int:
     """Return the first planned time after ``at_ms`` that has not been handled yet."""
     next_ms = timetable.after(at_ms)
-    while last_ms := schedule.turn_of(next_ms):
+    while last_ms := schedule.handled_until(next_ms):
         next_ms = timetable.after(last_ms)
     return next_ms

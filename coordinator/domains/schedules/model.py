@@ -83,7 +83,7 @@ class ScheduleRecord(Struct, array_like=True):
             times.append(self.next_ms)
         return min(times, default=None)
 
-    def turn_of(self, planned_ms: int) -> int:
+    def handled_until(self, planned_ms: int) -> int:
         """Return the end of the span that contains a planned time; 0 if it was not handled."""
         return max((last for first, last in self.spans if first <= planned_ms <= last), default=0)
 
@@ -128,7 +128,7 @@ class WorkerQueue(GrantQueue):
         Raises:
             NotHeld: It is not.
         """
-        self._held_by(txn, claim)
+        self._require_holder(txn, claim)
 
 
 WORKERS = WorkerQueue(DOMAIN, ScheduleResult)

@@ -61,5 +61,5 @@ API = DomainApi(
         SemaphoreGet: SEMAPHORES.get("Read a semaphore: permits, holders and queue"),
     },
     tallies=(partial(GrantTally, "semaphores"),),
-    found_by=("limit", "holder"),
+    searchable_kinds=("limit", "holder"),
 )

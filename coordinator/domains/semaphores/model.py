@@ -5,14 +5,14 @@ See `coordinator.replica.permits` for their records and rules.
 
 from __future__ import annotations
 
-from coordinator.replica.deadlocks import blocked, tell_waits
+from coordinator.replica.deadlocks import blocked, fill_waits
 from coordinator.replica.domain import Records
 from coordinator.replica.grant_records import (
     decode_limit,
     decode_permit_holder,
     decode_waiter,
 )
-from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView, shown
+from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
 from coordinator.replica.permits import PermitQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.kv import KeyValue
@@ -45,14 +45,14 @@ class SemaphoreView(GrantView[SemaphoreInfo, SemaphoreHolder]):
         """Return a semaphore with its holders and waiters; one that is not in use has limit 0."""
         info = self._summary(records, namespace, name)
         info.holders = [
-            shown(SemaphoreHolder, record, decode_permit_holder(record.value))
+            client_struct(SemaphoreHolder, record, decode_permit_holder(record.value))
             for record in records.scan(
                 *SEMAPHORES.holders(namespace, name), limit=WAITERS_SHOWN_MAX
             )
         ]
-        tell_waits(records, SEMAPHORES.domain, namespace, name, info.holders)
+        fill_waits(records, SEMAPHORES.domain, namespace, name, info.holders)
         info.queue = [
-            shown(SemaphoreWaiter, record, decode_waiter(record.value))
+            client_struct(SemaphoreWaiter, record, decode_waiter(record.value))
             for record in records.scan(
                 *SEMAPHORES.waiters(namespace, name), limit=WAITERS_SHOWN_MAX
             )

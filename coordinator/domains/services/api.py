@@ -18,7 +18,7 @@ from coordinator.api.field_rules import (
     check_session,
     invalid,
 )
-from coordinator.api.http.routes import HISTORIC, Route
+from coordinator.api.http.routes import HISTORY_ERRORS, Route
 from coordinator.api.http.streaming import StreamPosition
 from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.operations.changes import ChangeSource
@@ -231,7 +231,7 @@ API = DomainApi(
             model.discover,
             _check_discover,
             _discover_ranges,
-            is_kept=True,
+            is_cached=True,
             route=Route(
                 "GET /services/{service:path}/instances",
                 "Discover the instances of a service",
@@ -247,19 +247,19 @@ API = DomainApi(
         ServiceList: ListQuery(
             model.summaries,
             ranges=_list_ranges,
-            is_kept=True,
+            is_cached=True,
             route=Route("GET /services", "List the services with their instances by status"),
             named_by="service",
         ),
         ServiceWatch: Live(
             ChangeSource(
-                "watch", model.snapshot, ServiceSnapshot, _watch, model.change, tells_progress=True
+                "watch", model.snapshot, ServiceSnapshot, _watch, model.change, sends_progress=True
             ).serve,
             fresh=True,
             route=Route(
                 "GET /services/watch",
                 "Stream the instances of one or all services",
-                raises=HISTORIC,
+                raises=HISTORY_ERRORS,
                 descriptions={
                     "service": "Left out, all services of the namespace.",
                     "start_revision": "The last revision seen; left out, the stream begins anew.",
@@ -271,6 +271,6 @@ API = DomainApi(
     _duty,
     (targets.router,),
     tallies=(ServiceTally,),
-    found_by=("instance",),
+    searchable_kinds=("instance",),
     events=EVENTS,
 )

@@ -75,7 +75,7 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
         if instance.status == CRITICAL:
             instance.status_after_probe = PASSING
         elif old is not None and earlier.status_after_probe and _has_same_probe(earlier, instance):
-            model.take_in_probe(instance, earlier.status_reason)
+            model.apply_probe_result(instance, earlier.status_reason)
     value = model.encode_instance(instance)
     if old is not None and old.lease == command.session and old.value == value:
         return ServiceRegisterResult(old.mod_revision, command.instance, created=False)
@@ -152,7 +152,7 @@ def apply_probed(txn: DomainTxn, command: ServiceProbed) -> None:
     if record is None:
         return
     instance = model.decode_instance(record.value)
-    if model.take_in_probe(instance, command.reason):
+    if model.apply_probe_result(instance, command.reason):
         txn.put(record.key, model.encode_instance(instance), record.lease)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, Happening
+from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription
 from coordinator.domains.services.model import instance_view
 from coordinator_sdk.protocol.kv import EventType
 from coordinator_sdk.protocol.monitoring import INFO, WARNING
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Event
 
 
-def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> Happening | None:
+def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> EventDescription | None:
     service, instance = str(name[0]), str(name[1])
     if event.type == EventType.DELETE:
         if operation == EXPIRY:
             what = f"{service} lost instance {instance}: nothing was heard of it any more"
-            return Happening("instance_gone", WARNING, service, what)
-        return Happening(
+            return EventDescription("instance_gone", WARNING, service, what)
+        return EventDescription(
             "instance_left", INFO, service, f"Instance {instance} of {service} has left"
         )
     after = instance_view(event.kv)
@@ -31,10 +31,10 @@ def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> Happening
     if after.status == CRITICAL:
         reason = f": {after.status_reason}" if after.status_reason else ""
         what = f"Instance {instance} of {service} is critical{reason}"
-        return Happening("instance_critical", WARNING, service, what)
+        return EventDescription("instance_critical", WARNING, service, what)
     if before == CRITICAL:
         what = f"Instance {instance} of {service} is {after.status} again"
-        return Happening("instance_well", INFO, service, what)
+        return EventDescription("instance_well", INFO, service, what)
     return None
 
 

@@ -90,7 +90,7 @@ def instance_view(record: KeyValue) -> Instance:
     return shown
 
 
-def take_in_probe(instance: Instance, reason: str) -> bool:
+def apply_probe_result(instance: Instance, reason: str) -> bool:
     """Apply the result of a probe to an instance; return whether its status has changed.
 
     Args:

@@ -166,7 +166,7 @@ class Prober:
             failures.target, failures.count = target, 0
         failures.count += bool(reason)
         if not reason or failures.count >= probe.failures:
-            if model.take_in_probe(instance, reason):
+            if model.apply_probe_result(instance, reason):
                 names = instance.namespace, instance.service, instance.instance
                 replica.propose_internal(
                     ServiceProbed(*names, record.mod_revision, reason), "probe"

@@ -19,7 +19,7 @@ from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.http_credentials import caller_of
 from coordinator.api.checks import check_struct
 from coordinator.api.field_rules import check_choice
-from coordinator.api.http.errors import JSON_TYPE, NO_GUESSING
+from coordinator.api.http.errors import JSON_TYPE, NOSNIFF
 from coordinator.api.http.routes import (
     ALWAYS,
     DEFAULT_NAMESPACE,
@@ -139,5 +139,5 @@ async def _targets(
         return joined(_chosen_groups(view, queries))
 
     groups = await read_long(node, begin)
-    headers = standing(request) | NO_GUESSING | {"cache-control": "no-store"}
+    headers = standing(request) | NOSNIFF | {"cache-control": "no-store"}
     return Response(msgspec.json.encode(groups), 200, headers, JSON_TYPE)

@@ -257,7 +257,7 @@ API = DomainApi(
     },
     duty=lambda node: DueMessages(node).tick,
     tallies=(TopicTally, PlannedTally, ConsumerTally),
-    found_by=("topic",),
+    searchable_kinds=("topic",),
     events=EVENTS,
     parts={"consumers": ("group", *CONSUMER_KINDS)},
 )

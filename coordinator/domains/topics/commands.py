@@ -148,7 +148,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
 
 def _earlier_result(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
     """Return the result of an earlier publish with this id; None if there was none."""
-    return message_ids.published_before(txn, command) or planned.planned_before(txn, command)
+    return message_ids.earlier_publish(txn, command) or planned.planned_before(txn, command)
 
 
 def _check_expected(txn: DomainTxn, command: TopicPublish, record: TopicRecord | None) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
 from coordinator.api.monitoring.domain_events import DomainEvents
-from coordinator.api.monitoring.words import span
+from coordinator.api.monitoring.formatting import span
 from coordinator.domains.topics import model
 from coordinator.domains.topics.outstanding import Outstanding
 from coordinator.domains.topics.serving import feeds

@@ -102,7 +102,7 @@ def duplicate_error(topic: str, id: str, what: str, sequence: int = 0) -> Alread
     )
 
 
-def published_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
+def earlier_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
     """Return the result of the earlier publish with this id; None if there was none.
 
     Raises:

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from coordinator.api.http.protocol import CLOSE_GRACE_SECONDS, HTTP2_PREFACE, close_gracefully
 from coordinator.etcd.caller_cache import CallerCache, CallerLookup
-from coordinator.etcd.http2.headers import HeadReader, RequestHead, check_trailers
+from coordinator.etcd.http2.headers import RequestHead, RequestHeadDecoder, check_trailers
 from coordinator.etcd.http2.outgoing import (
     FRAME_BUDGET,
     RESET_BUDGET,
     WRITE_HIGH_BYTES,
+    Http2Sender,
     Http2Stream,
-    Outgoing,
 )
 from coordinator.grpc import frames
 from coordinator.grpc.frames import ConnectionBroken, H2Error, StreamBroken
@@ -40,7 +40,7 @@ _PING = b"coordctr"
 MakeStream = Callable[["Http2Connection", int, RequestHead], Http2Stream]
 
 
-class Http2Connection(Outgoing):
+class Http2Connection(Http2Sender):
     """The HTTP/2 connection of one client.
 
     Args:
@@ -72,7 +72,7 @@ class Http2Connection(Outgoing):
         self._slot = slot
         self.address = f"{client[0]}:{client[1]}"
         self._loop = asyncio.get_running_loop()
-        self._reader = HeadReader(self.limits.header_bytes)
+        self._reader = RequestHeadDecoder(self.limits.header_bytes)
         self._unparsed = b""
         self._last_stream = 0
         self._block: tuple[int, int, list[bytes]] | None = None
@@ -142,7 +142,7 @@ class Http2Connection(Outgoing):
         """Send GOAWAY with the reason for a connection error, and close."""
         if self._is_closed:
             return
-        self.go_on()  # Closing with unread data would reset the connection.
+        self.resume_requests()  # Closing with unread data would reset the connection.
         self._out.append(frames.goaway(self._last_stream, error.code, error.reason))
         self.flush()
         self._end()
@@ -228,13 +228,13 @@ class Http2Connection(Outgoing):
             self._has_partial_request = held > 0
             self._serving.partial_requests.hold(self, self._host, held)
 
-    def hold_back(self) -> None:
+    def pause_requests(self) -> None:
         """Pause reading because the large changes of all clients use too much memory."""
         if not self._is_closed:
             self._is_read_paused = True
             self.transport.pause_reading()
 
-    def go_on(self) -> None:
+    def resume_requests(self) -> None:
         """Resume reading."""
         if self._is_read_paused and not self.transport.is_closing():
             self.transport.resume_reading()

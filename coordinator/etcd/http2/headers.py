@@ -55,7 +55,7 @@ def _seconds(text: bytes | None) -> float | None:
     return timeout
 
 
-class HeadReader:
+class RequestHeadDecoder:
     """Decodes the header blocks of one connection, in order.
 
     Args:

@@ -59,7 +59,7 @@ class Http2Stream(Protocol):
         """End the stream because the server stops."""
 
 
-class Outgoing(asyncio.Protocol):
+class Http2Sender(asyncio.Protocol):
     """The sending half of an HTTP/2 connection.
 
     Attributes:

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Final
 from coordinator.api.auth.authorization import require_root
 from coordinator.api.http.health import ETCD_CLUSTER_VERSION, ETCD_VERSION
 from coordinator.api.operations.alarms import hash_at, raised_alarms, set_alarm
-from coordinator.api.operations.maintenance import give_space_back
+from coordinator.api.operations.maintenance import reclaim_space
 from coordinator.etcd.authorization import require_operator
 from coordinator.etcd.calls import PORTION_BYTES, Served, until_read
 from coordinator.etcd.errors import etcd_error
 from coordinator.etcd.services.service import EtcdService
 from coordinator.grpc.classes import encoded
 from coordinator.grpc.texts import NO_DOWNGRADE, NO_LEADER, NOT_LEADER, WRONG_VERSION
-from coordinator.storage.large_files import close_nameless
+from coordinator.storage.large_files import close_unlinked
 from coordinator_sdk.protocol.cluster import LeaderMove
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ class MaintenanceService(EtcdService):
 
     async def _defragment(self, call: Call, m: Message) -> bytes:
         require_operator(self.node, call.caller)
-        await give_space_back(self.node)
+        await reclaim_space(self.node)
         return b""
 
     async def _hash(self, call: Call, m: Message) -> bytes:
@@ -157,7 +157,7 @@ class MaintenanceService(EtcdService):
                 await until_read(call)
                 call.send(encoded(answer))
         finally:
-            close_nameless(file)
+            close_unlinked(file)
         call.finish()
 
 

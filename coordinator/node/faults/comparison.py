@@ -63,7 +63,7 @@ class Comparison:
         tie: Where this member diverges from others while no state has a majority; else None.
         sound: The members of the last majority seen.
         index: The last entry at which this member was confirmed to agree with the majority.
-        times_wrong: How often this member has left service because it diverged.
+        times_diverged: How often this member has left service because it diverged.
         on_diverged: Called once this member's state is known to differ from the majority's; it must
             then stop serving.
     """
@@ -97,7 +97,7 @@ class Comparison:
         self.wrong: dict[int, Difference] = {}
         self.tie: Difference | None = None
         self.sound: tuple[int, ...] = ()
-        self.index = self.times_wrong = 0
+        self.index = self.times_diverged = 0
         self.on_diverged: Callable[[], None] = lambda: None
 
     @property
@@ -115,7 +115,7 @@ class Comparison:
             return len(self._voters)
         return len(self.wrong) + bool(self._machine.differs_from)
 
-    def first_of(self, member: int) -> int:
+    def diverged_at(self, member: int) -> int:
         """Return the first entry at which a member diverged; 0 if it has not."""
         if member == self._own:
             return self._machine.differs_from or (self.tie.first if self.tie is not None else 0)
@@ -161,7 +161,7 @@ class Comparison:
 
     def take(self, member: int, report: ChainAt) -> None:
         """Handle the hash chain that another member sent."""
-        self._table.tell(member, report.index, report.chain)
+        self._table.record(member, report.index, report.chain)
         if report.is_wrong:
             self._out_of_service[member] = None
         else:
@@ -181,7 +181,7 @@ class Comparison:
         chain = self._machine.chain_at(index)
         if chain is None:
             return
-        self._table.tell(self._own, index, chain)
+        self._table.record(self._own, index, chain)
         for member in to or membership.configured(self._machine.conf_state):
             if member != self._own:
                 is_wrong = self._machine.differs_from != 0
@@ -196,7 +196,7 @@ class Comparison:
         verdict = self._table.judge(index, self._voters)
         if verdict.sound:
             self._apply_verdict(verdict)
-        elif verdict.parted:
+        elif verdict.is_split:
             self._check_tie(index)
 
     def _apply_verdict(self, verdict: Verdict) -> None:
@@ -304,6 +304,6 @@ class Comparison:
             del self._alarmed[gone]
         for member in raised:
             seen = self._alarmed.setdefault(member, machine.index)
-            agreed = self.index if member == self._own else self._table.same_at(member)
+            agreed = self.index if member == self._own else self._table.last_agreed(member)
             if agreed >= seen:
                 propose(AlarmSet(member, CORRUPT, False), "it has the state of the majority")

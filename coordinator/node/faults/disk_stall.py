@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from coordinator.replica.deadlines import LOOK_MS
+from coordinator.replica.deadlines import CHECK_MS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,7 +49,7 @@ class DiskStall:
             oldest: The oldest pending write; None if there is none.
             is_full: Whether the disk has no space left.
         """
-        if now_ms - self._now_ms > LOOK_MS + self._limit_ms // 2:
+        if now_ms - self._now_ms > CHECK_MS + self._limit_ms // 2:
             # The process was paused, not the disk: completed writes have not been reported yet.
             self._oldest_since_ms = now_ms
         self._now_ms = now_ms

@@ -30,7 +30,7 @@ class LeaderWatch(LeaderState):
         raw: The Raft core.
         last_contact_ms: When each member was last heard from, on the replica's clock.
         timeout_ms: The election timeout.
-        sleepless_ns: A monotonic clock that includes suspended time.
+        boottime_ns: A monotonic clock that includes suspended time.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class LeaderWatch(LeaderState):
         last_contact_ms: Mapping[int, int],
         *,
         timeout_ms: int,
-        sleepless_ns: Callable[[], int],
+        boottime_ns: Callable[[], int],
     ) -> None:
         super().__init__()
         self._raw = raw
@@ -49,8 +49,8 @@ class LeaderWatch(LeaderState):
         self._leaderless_ms = 0
         self._leader_seen_ms = -1
         """Last contact with the leader or, if this member leads, with a majority."""
-        self._sleepless_ns = sleepless_ns
-        self._leader_seen_ns = sleepless_ns()
+        self._sleepless_ns = boottime_ns
+        self._leader_seen_ns = boottime_ns()
         """The same moment on the clock that includes suspended time."""
         self._now_ms = 0
         self._last_leader = (0, 0)

@@ -107,7 +107,7 @@ class Rebuild:
 
     def _leave_service(self, now_ms: int) -> None:
         self._is_out_of_service = True
-        self._comparison.times_wrong += 1
+        self._comparison.times_diverged += 1
         self._due_ms = now_ms + LOCATE_MS
         self._leads_until_ms = now_ms + self._election_timeout_ms
         self._raw.bar(barred=True)

@@ -362,7 +362,7 @@ def publication(config: Config, identity: MemberIdentity, machine: Machine) -> M
     )
     # A restored cluster's first command raises its revision above its former lives, so it must come
     # before any client's.
-    if record is not None and (record.peer_urls or not has_peers) and not machine.is_reborn:
+    if record is not None and (record.peer_urls or not has_peers) and not machine.is_just_restored:
         facts = (record.name, record.client_urls, record.data_directory, record.format)
         if facts == (command.name, command.client_urls, command.data_directory, command.format):
             return None

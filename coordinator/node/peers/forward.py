@@ -198,7 +198,7 @@ class Forwarding:
         A command in doubt waits longer, because it can't be reported as not applied.
         """
         self._is_paused = False
-        oldest_ms = self._replica.waiting_since(self._timeout_ms)
+        oldest_ms = self._replica.timeout_cutoff(self._timeout_ms)
         late = [p for p in self._waiting if p.since_ms < oldest_ms and not p.in_doubt]
         if late:
             self._waiting = [p for p in self._waiting if p.since_ms >= oldest_ms or p.in_doubt]

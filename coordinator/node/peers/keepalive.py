@@ -25,7 +25,7 @@ RESEND_MS: Final = 500
 
 class _Renewal(Struct, gc=False):
     leases: list[int]
-    only_look: bool
+    ttl_only: bool
     done: OnLeaseTimes
     since_ms: int
     member: int = 0
@@ -56,7 +56,7 @@ class Keepalive:
         self._is_paused = False
         """Whether dispatching is paused until the next tick or leader change."""
 
-    def ask(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool = False) -> None:
+    def ask(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool = False) -> None:
         """Renew leases, or read their remaining time.
 
         Args:
@@ -64,16 +64,16 @@ class Keepalive:
             done: Called once, with milliseconds for each lease. A renewal gives the TTL, 0 if the
                 lease does not exist or is expiring; a read gives the remaining time, -1 if it does
                 not exist.
-            only_look: Read the remaining time without renewing.
+            ttl_only: Read the remaining time without renewing.
         """
         if self._replica.standing.is_leader:
-            self._answer_as_leader(leases, done, only_look=only_look)
+            self._answer_as_leader(leases, done, ttl_only=ttl_only)
         elif len(self._waiting) + len(self._sent) < WAITING_MAX:
-            self._waiting.append(_Renewal(leases, only_look, done, self._replica.now_ms))
+            self._waiting.append(_Renewal(leases, ttl_only, done, self._replica.now_ms))
         else:
             done(no_leader())
 
-    def _answer_as_leader(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
+    def _answer_as_leader(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
         """Answer as the leader, once a quorum has confirmed that this member still leads.
 
         Grants and expiries of an earlier leader may not be applied yet. Until they are, no lease is
@@ -88,7 +88,7 @@ class Keepalive:
                 done(no_leader())
             elif replica.machine.term == replica.standing.term:
                 clock, now_ms = replica.clock, replica.now_ms
-                measure = clock.remaining_ms if only_look else clock.renew
+                measure = clock.remaining_ms if ttl_only else clock.renew
                 left = [measure(lease, now_ms) for lease in leases]
                 if is_last or min(left, default=1) > 0:
                     done(left)
@@ -97,7 +97,7 @@ class Keepalive:
             else:
                 replica.read(lambda error: answer(error, is_last=True))
 
-        replica.read(lambda error: answer(error, is_last=only_look), applied=only_look)
+        replica.read(lambda error: answer(error, is_last=ttl_only), applied=ttl_only)
 
     def dispatch(self) -> None:
         """Send the queued requests, if there is a leader."""
@@ -111,9 +111,9 @@ class Keepalive:
         waiting, self._waiting = self._waiting, []
         for renewal in waiting:
             if self._replica.standing.is_leader:
-                self._answer_as_leader(renewal.leases, renewal.done, only_look=renewal.only_look)
+                self._answer_as_leader(renewal.leases, renewal.done, ttl_only=renewal.ttl_only)
                 continue
-            renew = Renew(self._next_call, renewal.leases, renewal.only_look)
+            renew = Renew(self._next_call, renewal.leases, renewal.ttl_only)
             if lead and self._outbox.renew(lead, renew):
                 renewal.member, renewal.sent_ms = lead, self._replica.now_ms
                 self._sent[self._next_call] = renewal
@@ -129,7 +129,7 @@ class Keepalive:
             self._outbox.renewed(member, Renewed(renew.call, left))
 
         if self._replica.standing.is_leader:
-            self._answer_as_leader(renew.leases, done, only_look=renew.only_look)
+            self._answer_as_leader(renew.leases, done, ttl_only=renew.ttl_only)
         else:
             done(no_leader())
 
@@ -156,7 +156,7 @@ class Keepalive:
     def tick(self) -> None:
         """Fail requests that have timed out, and requeue those that are overdue for a reply."""
         self._is_paused = False
-        oldest_ms = self._replica.waiting_since(self._timeout_ms)
+        oldest_ms = self._replica.timeout_cutoff(self._timeout_ms)
         late = self._pop_sent(lambda renewal: renewal.since_ms < oldest_ms)
         late += [renewal for renewal in self._waiting if renewal.since_ms < oldest_ms]
         self._waiting = [renewal for renewal in self._waiting if renewal.since_ms >= oldest_ms]

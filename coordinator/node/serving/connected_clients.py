@@ -55,14 +55,14 @@ class ConnectedClients:
         self._due_ms = 0
         self._is_reporting = False
 
-    def came(self, connection: object, client: int) -> None:
+    def connected(self, connection: object, client: int) -> None:
         """Track a client that has said hello on a connection, unless it has no id."""
         if not client:
             return
         self._connected[connection] = client
         self._gone.pop(client, None)
 
-    def went(self, connection: object, *, is_goodbye: bool) -> None:
+    def disconnected(self, connection: object, *, is_goodbye: bool) -> None:
         """Stop tracking a connection that has ended, with or without a hello.
 
         Args:

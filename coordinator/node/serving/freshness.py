@@ -25,7 +25,7 @@ class Freshness:
 
     def __init__(self, replica: Replica, environment: Environment) -> None:
         self._replica = replica
-        self._now_ns = environment.sleepless_ns
+        self._now_ns = environment.boottime_ns
         self._fresh_as_of_ns: int | None = None
         """The state includes everything that was committed before this moment."""
 

@@ -59,7 +59,7 @@ class WatchCatchup:
         """
         if self._is_scheduled:
             return
-        if self._hub.has_told_many:
+        if self._hub.is_turn_used_up:
             self._continue_soon()
             return
         self._fetches += self._hub.catch_up(CATCH_UP_EVENTS)

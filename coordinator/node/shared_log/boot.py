@@ -16,7 +16,7 @@ from coordinator.node.environment import DiskDirectory
 from coordinator.node.group import ReleaseTooOld
 from coordinator.node.opened import OpenedMember
 from coordinator.node.shared_log import streams
-from coordinator.node.shared_log.courier import require_cluster, unusable
+from coordinator.node.shared_log.driver import require_cluster, unusable
 from coordinator.node.shared_log.retry import LogRetry, ThrottledWarnings
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.machine import Machine

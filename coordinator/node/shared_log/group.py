@@ -11,11 +11,11 @@ from coordinator.grpc.texts import BAD_TRANSFEREE
 from coordinator.node.group import Group, LogUnusable
 from coordinator.node.membership.changes import publication
 from coordinator.node.shared_log.boot import fetch_snapshot, require_release
-from coordinator.node.shared_log.courier import Courier
-from coordinator.node.shared_log.letters import LogLinks
+from coordinator.node.shared_log.driver import LogDriver
+from coordinator.node.shared_log.links import LogLinks
 from coordinator.node.shared_log.log_watch import LogWatch
 from coordinator.node.shared_log.retry import LogRetry, ThrottledWarnings
-from coordinator.node.shared_log.snapshots import Snapshots
+from coordinator.node.shared_log.snapshots import SnapshotWriter
 from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
 from coordinator.replica import formats, install
 from coordinator.sharedlog.batch import place_of
@@ -90,10 +90,10 @@ class SharedGroup(Group):
         self._publish_ms = 0
         self.membership = NoTransfer(booted.replica)
         self.leader_watch = LogWatch(
-            order, system_of(self.engine), sleepless_ns=host.environment.sleepless_ns
+            order, system_of(self.engine), boottime_ns=host.environment.boottime_ns
         )
-        self.snapshots = Snapshots(booted, host, self.comparison)
-        self._driver = Courier(
+        self.snapshots = SnapshotWriter(booted, host, self.comparison)
+        self._driver = LogDriver(
             booted,
             host,
             on_batches=self.snapshots.count,
@@ -162,7 +162,7 @@ class SharedGroup(Group):
     @property
     def has_successor(self) -> bool:
         """Whether another replica is alive."""
-        return bool(self.reached())
+        return bool(self.reachable_members())
 
     def reaches_leader(self) -> bool:
         """Return whether the log answers."""
@@ -186,17 +186,17 @@ class SharedGroup(Group):
         self._schedule()
 
     @property
-    def takes_all(self) -> bool:
+    def has_fast_path(self) -> bool:
         """Whether the log answers and there is no tie between states."""
         return self.comparison.tie is None and not self.leader_watch.is_leaderless
 
-    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, only_look: bool) -> None:
-        """Renew leases or, with ``only_look``, report their remaining time."""
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
+        """Renew leases or, with ``ttl_only``, report their remaining time."""
         if self.leader_watch.is_leaderless:
             done(self.leader_watch.error)
             return
         order = self._order
-        if only_look:
+        if ttl_only:
             self._replica.read(lambda error: done(error or order.remaining(leases)))
         else:
             order.renew(leases, done)

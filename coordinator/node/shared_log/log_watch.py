@@ -25,15 +25,15 @@ class LogWatch(LeaderState):
     Args:
         order: Knows when the log last answered.
         system: Display name of the system that keeps the log.
-        sleepless_ns: A monotonic clock that includes suspended time.
+        boottime_ns: A monotonic clock that includes suspended time.
     """
 
-    def __init__(self, order: SharedOrder, system: str, *, sleepless_ns: Callable[[], int]) -> None:
+    def __init__(self, order: SharedOrder, system: str, *, boottime_ns: Callable[[], int]) -> None:
         super().__init__()
         self._order = order
         self._system = system
-        self._sleepless_ns = sleepless_ns
-        self._heard_ns = sleepless_ns()
+        self._sleepless_ns = boottime_ns
+        self._heard_ns = boottime_ns()
         self._began_ms = -1
         self._was_silent = False
         self._silent_ms = 0

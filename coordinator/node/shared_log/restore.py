@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from coordinator.replica.domain import Domain
-    from coordinator.sharedlog.ports import SharedLog, SnapshotPlace
+    from coordinator.sharedlog.ports import SharedLog, SnapshotManifest
 
 TIMEOUT_SECONDS: Final = 30.0
 """How long the log may be unreachable before the restore fails."""
@@ -71,7 +71,7 @@ async def restore_log(
     return Restored(status, cluster_id, machine.keyspace.revision, sessions_ended)
 
 
-def _require_empty(end: int, snapshot: SnapshotPlace | None = None) -> None:
+def _require_empty(end: int, snapshot: SnapshotManifest | None = None) -> None:
     if end or snapshot is not None:
         raise LogUnusable(
             "the shared log holds a cluster already: restore into an empty one, under another name "

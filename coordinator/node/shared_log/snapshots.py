@@ -13,7 +13,7 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Final
 
 from coordinator.node.shared_log import streams
-from coordinator.node.shared_log.courier import unusable
+from coordinator.node.shared_log.driver import unusable
 from coordinator.node.shared_log.retry import LogRetry
 from coordinator.sharedlog.order import trim_until
 from coordinator.sharedlog.ports import LogError, LogRefused, LogRewound
@@ -51,7 +51,7 @@ CONFIRM_SECONDS: Final = 30.0
 POLL_SECONDS: Final = 0.1
 
 
-class Snapshots:
+class SnapshotWriter:
     """Periodically writes the state into the shared log, and trims the log."""
 
     def __init__(self, booted: BootedReplica, host: GroupHost, comparison: Comparison) -> None:

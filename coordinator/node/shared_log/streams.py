@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from coordinator.sharedlog.batch import place_of
-from coordinator.sharedlog.ports import PIECE_BYTES_MAX, SnapshotPlace
+from coordinator.sharedlog.ports import PIECE_BYTES_MAX, SnapshotManifest
 from coordinator.storage.errors import ArchiveDamaged
 from coordinator.storage.stream import read_header
 
@@ -27,7 +27,7 @@ LENGTH_BYTES: Final = 4
 
 async def save(
     log: SharedLog, name: str, chunks: AsyncIterator[bytes], retry: LogRetry
-) -> tuple[SnapshotPlace, SnapshotHeader]:
+) -> tuple[SnapshotManifest, SnapshotHeader]:
     """Write the pieces of a snapshot, without publishing it.
 
     Args:
@@ -62,11 +62,11 @@ async def save(
         await write(bytes(buffer))
     assert header is not None, "a stream begins with its header"
     position = place_of({fact: header.fact(fact) for fact in header.facts}).position
-    return SnapshotPlace(name, position, pieces, nbytes, digest.digest()), header
+    return SnapshotManifest(name, position, pieces, nbytes, digest.digest()), header
 
 
 async def load(
-    log: SharedLog, place: SnapshotPlace, installer: SnapshotInstaller, retry: LogRetry
+    log: SharedLog, place: SnapshotManifest, installer: SnapshotInstaller, retry: LogRetry
 ) -> bool:
     """Download a snapshot next to the state database, and make it durable.
 

@@ -24,7 +24,7 @@ from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.rewind import rewind
 from coordinator.replica import membership
-from coordinator.replica.restore import begin_anew
+from coordinator.replica.restore import reset_for_restore
 from coordinator.storage.backup import BackupStatus, restore_backup
 from coordinator.storage.errors import REMEDY, ArchiveDamaged, DirectoryForeign, StateDamaged
 from coordinator.storage.files import DiskFiles, discard
@@ -216,7 +216,7 @@ async def prepare_new_cluster(
     machine = await load_machine(domains, store)
     if not machine.index:
         raise ArchiveDamaged("the backup holds no state")
-    return machine, begin_anew(machine, voters, members, changed=changed)
+    return machine, reset_for_restore(machine, voters, members, changed=changed)
 
 
 async def write_first_state(
@@ -283,7 +283,9 @@ async def force_new_cluster(
             _replay(machine, contents)
             own = machine.members.get(identity.member_id)
             members: list[Member] = [] if own is None else [own]
-            ended = begin_anew(machine, [identity.member_id], members, contents.hard_state.term)
+            ended = reset_for_restore(
+                machine, [identity.member_id], members, contents.hard_state.term
+            )
             directory.format = machine.format
             identity = await asyncio.to_thread(directory.change_cluster, draw(62) + 1)
             await write_first_state(store, machine, identity.cluster_id)

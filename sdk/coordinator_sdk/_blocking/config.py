@@ -8,7 +8,7 @@ from .. import config as _config
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
 from .with_blocks import OpenedWrapper
-from .wrappers import blocking, closing, explained_by
+from .wrappers import blocking, closing, documented_like
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator
@@ -30,7 +30,7 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
     reached = blocking(_config.LiveConfig.reached)
     _close = closing(_config.LiveConfig.close)
 
-    @explained_by(_config.LiveConfig.close)
+    @documented_like(_config.LiveConfig.close)
     def close(self) -> None:
         """See the asynchronous method."""
         if not self._portal.is_closed:  # closing the client has closed it
@@ -57,18 +57,18 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
         return self._inner.error
 
     @property
-    @explained_by(_config.LiveConfig.age)
+    @documented_like(_config.LiveConfig.age)
     def age(self) -> float:
         """See the asynchronous property."""
         return self._inner.age
 
     @property
-    @explained_by(_config.LiveConfig.source)
+    @documented_like(_config.LiveConfig.source)
     def source(self) -> Literal["live", "memory", "disk", "defaults"]:
         """See the asynchronous property."""
         return self._inner.source
 
-    @explained_by(_config.LiveConfig.changes)
+    @documented_like(_config.LiveConfig.changes)
     def changes(self) -> Iterator[T]:
         """See the asynchronous method."""
         values = self._inner.changes()

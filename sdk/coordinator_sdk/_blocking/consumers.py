@@ -8,7 +8,7 @@ from .. import consumers as _consumers
 from .._work import check_function, check_workers
 from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncIterator, WithBlock
-from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, explained_by, in_loop
+from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, documented_like, in_loop
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from ..protocol.topics import TopicGap
 
 
-@explained_by(_consumers.ReceivedMessage)
+@documented_like(_consumers.ReceivedMessage)
 class ReceivedMessage(EnteredWrapper[_consumers.ReceivedMessage]):
     """See `coordinator_sdk.consumers.ReceivedMessage`."""
 
@@ -40,7 +40,7 @@ class ReceivedMessage(EnteredWrapper[_consumers.ReceivedMessage]):
         return MessageBlock(self._portal.background(), self._inner)
 
 
-@explained_by(_consumers.Consumer)
+@documented_like(_consumers.Consumer)
 class Consumer(SyncIterator[ReceivedMessage]):
     """See `coordinator_sdk.consumers.Consumer`."""
 
@@ -51,7 +51,7 @@ class Consumer(SyncIterator[ReceivedMessage]):
         """The most recent ranges of messages that retention removed before they were handled."""
         return list(self._read("gaps"))
 
-    @explained_by(_consumers.Consumer.handle)
+    @documented_like(_consumers.Consumer.handle)
     def handle(self, function: Callable[[ReceivedMessage], object], *, workers: int = 1) -> None:
         """See the asynchronous method."""
         check_workers(workers)
@@ -71,6 +71,6 @@ class Consumer(SyncIterator[ReceivedMessage]):
         return ReceivedMessage(self._portal, item)
 
 
-@explained_by(_consumers.Consumers)
+@documented_like(_consumers.Consumers)
 class Consumers(SyncWrapper[_consumers.Consumers], covers=_consumers.Consumers):
     """See `coordinator_sdk.consumers.Consumers`."""

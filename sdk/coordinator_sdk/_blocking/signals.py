@@ -10,7 +10,7 @@ from .._work import check_function, check_workers
 from ..protocol.signals import TopicSignal
 from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncStream, WithBlock
-from .wrappers import Attribute, blocking, explained_by
+from .wrappers import Attribute, blocking, documented_like
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     from .._arguments import Bytes
 
 
-@explained_by(_signals.Listener)
+@documented_like(_signals.Listener)
 class Listener(SyncStream[TopicSignal]):
     """See `coordinator_sdk.signals.Listener`."""
 
     lost = Attribute(int)
 
 
-@explained_by(_signals.Question)
+@documented_like(_signals.Question)
 class Question(EnteredWrapper[_signals.Question]):
     """See `coordinator_sdk.signals.Question`."""
 
@@ -41,11 +41,11 @@ class Question(EnteredWrapper[_signals.Question]):
         return MessageBlock(self._portal.background(), self._inner)
 
 
-@explained_by(_signals.Questions)
+@documented_like(_signals.Questions)
 class Questions(SyncStream[Question]):
     """See `coordinator_sdk.signals.Questions`."""
 
-    @explained_by(_signals.Questions.handle)
+    @documented_like(_signals.Questions.handle)
     def handle(self, function: Callable[[Question], Bytes | None], *, workers: int = 1) -> None:
         """See the asynchronous method."""
         check_workers(workers)

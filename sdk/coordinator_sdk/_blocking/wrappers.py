@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar,
 
 from .._arguments import check_timeout
 from .._connection.process import PROCESS
-from .._unused import Unused, made_at
+from .._unused import WarnsIfUnused, set_creation_site
 from ..errors import ClientClosed
 
 if TYPE_CHECKING:
@@ -46,12 +46,12 @@ class SyncWrapper(Generic[InnerT]):
                     setattr(cls, name, blocking(method))
 
     def __init__(
-        self, portal: Portal, inner: InnerT, factory: Callable[[], InnerT] | None = None
+        self, portal: Portal, inner: InnerT, again: Callable[[], InnerT] | None = None
     ) -> None:
-        """Wrap ``inner``; ``factory`` creates its replacement in a forked child."""
+        """Wrap ``inner``; ``again`` creates its replacement in a forked child."""
         self._portal = portal
         self._wrapped = inner
-        self._factory = factory
+        self._factory = again
         self._generation = PROCESS.generation
         self._prepare()
 
@@ -73,8 +73,8 @@ class SyncWrapper(Generic[InnerT]):
                     "open one in each process"
                 )
             self._wrapped, self._generation = self._factory(), PROCESS.generation
-        if isinstance(self._wrapped, Unused):
-            self._wrapped._made_at = None
+        if isinstance(self._wrapped, WarnsIfUnused):
+            self._wrapped._creation_site = None
         return self._wrapped
 
     def _read(self, name: str) -> Any:
@@ -88,7 +88,7 @@ class SyncWrapper(Generic[InnerT]):
         return f"<sync {self._wrapped!r}>"
 
 
-def bare(value: Any) -> Any:
+def unwrap(value: Any) -> Any:
     """Return the asynchronous object behind a wrapper, and any other value unchanged."""
     return value._inner if isinstance(value, SyncWrapper) else value
 
@@ -98,7 +98,9 @@ def bind_call(
 ) -> partial[T]:
     """Bind the inner object's method of the same name to the unwrapped arguments."""
     own: Callable[..., T] = getattr(wrapper._inner, method.__name__)
-    return partial(own, *map(bare, args), **{name: bare(value) for name, value in kwargs.items()})
+    return partial(
+        own, *map(unwrap, args), **{name: unwrap(value) for name, value in kwargs.items()}
+    )
 
 
 def arguments_of(
@@ -152,7 +154,7 @@ def _mirrors(
     return decorate
 
 
-def explained_by(twin: object) -> Callable[[T], T]:
+def documented_like(twin: object) -> Callable[[T], T]:
     """Give a method or class the rewritten docstring of its asynchronous twin.
 
     If its own docstring has more than one line, that replaces the twin's text before ``Args``.
@@ -208,8 +210,8 @@ def creating(
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> WrapperT:
         make = partial(in_loop(method), self, *args, **kwargs)
         inner = make()
-        if isinstance(inner, Unused):
-            made_at(inner, sys._getframe(1), is_sync=True)
+        if isinstance(inner, WarnsIfUnused):
+            set_creation_site(inner, sys._getframe(1), is_sync=True)
         return wrapper(self._portal, inner, make)
 
     return call

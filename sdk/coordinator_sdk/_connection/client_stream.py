@@ -102,7 +102,7 @@ class ClientStream(Generic[T]):
         """Handle an encoded item."""
         raise NotImplementedError
 
-    def take_in(self, item: Any) -> None:
+    def deliver_decoded(self, item: Any) -> None:
         """Handle an item that `read` has decoded, and that other streams share."""
         raise NotImplementedError
 

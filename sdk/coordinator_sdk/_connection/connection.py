@@ -28,7 +28,7 @@ from .clock import now
 from .conversation import Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
 from .events import Journal, Outage
-from .failures import PASSING, connect_error
+from .failures import TRANSIENT_ERRORS, connect_error
 from .framing import frame
 from .leader_search import Leaderless, LeaderSearch
 from .loop_bound import LoopBound
@@ -167,7 +167,9 @@ class ClusterConnection(LoopBound):
         self.submit(PendingCall(body, body.decode_answer, BEAT, future, None, limit))
         return future
 
-    def firm_call(self, body: BaseRequest[T], limit: float | None = None) -> asyncio.Future[T]:
+    def call_uncancellable(
+        self, body: BaseRequest[T], limit: float | None = None
+    ) -> asyncio.Future[T]:
         """Like `call`, but send the request even if the caller is cancelled first."""
         future: asyncio.Future[T] = self.loop.create_future()
         answer, sink = body.decode_answer, UncancellableSink(future)
@@ -286,7 +288,7 @@ class ClusterConnection(LoopBound):
                 self._ticker.cancel()
             self._ticker = self._loop.call_later(delay, self.run_due)
 
-    def look_by(self, moment: float) -> None:
+    def schedule_check_by(self, moment: float) -> None:
         """Make sure that the timer fires by ``moment``; call this after adding a deadline.
 
         Unlike `run_due` it takes constant time, however many deadlines there are.
@@ -482,7 +484,7 @@ class ClusterConnection(LoopBound):
         if is_tls:  # A client that was connected before waits for the certificate to be fixed.
             return not self.conversation.client
         return isinstance(error, CoordinatorError) and not (
-            error.retryable or isinstance(error, PASSING)
+            error.retryable or isinstance(error, TRANSIENT_ERRORS)
         )
 
     async def _wait_for_demand(self) -> None:

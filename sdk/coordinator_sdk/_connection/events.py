@@ -128,7 +128,7 @@ class Journal:
         self._pending: deque[ClientEvent] = deque(maxlen=PENDING_EVENTS_MAX)
         self._callback_task: asyncio.Task[None] | None = None
 
-    def tell(self, kind: EventKind, message: str, **facts: Any) -> None:
+    def report(self, kind: EventKind, message: str, **facts: Any) -> None:
         """Log an event, and pass it on."""
         _log.log(LEVELS[kind], message, extra={"event": kind, **facts})
         event = ClientEvent(kind, message, facts)
@@ -222,7 +222,7 @@ class Outage:
         if is_long and not self._is_unreachable and self.last_errors.keys() >= set(urls):
             self._is_unreachable = self._report_connect = True
             answers = [f"{url}: {_text_of(self.last_errors[url])}" for url in urls]
-            self._journal.tell(
+            self._journal.report(
                 "unreachable",
                 f"no coordinator can be reached; trying on ({_listed(answers, '; ')})",
                 endpoints=[*urls],
@@ -237,7 +237,7 @@ class Outage:
         self._report_refusals()
         if self._report_connect:
             after = f" after {seconds:.1f} s" if self._since else ""
-            self._journal.tell(
+            self._journal.report(
                 "connected", f"connected to {url}{after}", endpoint=url, seconds=seconds
             )
         self.last_errors.clear()
@@ -248,16 +248,16 @@ class Outage:
         if self._reason:
             reason, self._reason, self._report_connect = self._reason, "", True
             text = f"the connection to {self._url} was lost: {reason}"
-            self._journal.tell("disconnected", text, endpoint=self._url, reason=reason)
+            self._journal.report("disconnected", text, endpoint=self._url, reason=reason)
 
     def _report_refusals(self) -> None:
         for url, text in self._refusals.items():
             if url not in self._refusals_reported:
                 self._refusals_reported.add(url)
-                self._journal.tell("refused", text, endpoint=url)
+                self._journal.report("refused", text, endpoint=url)
 
 
-def and_with_it(titles: Sequence[str]) -> str:
+def describe_also_lost(titles: Sequence[str]) -> str:
     """Return a clause that lists what was lost along with a session."""
     return f", and with it {_listed(titles, ', ')}" if titles else ""
 

@@ -47,7 +47,7 @@ UNCERTAIN = (
 )
 """Refusals that a member may send before it looks up the outcome of an earlier attempt."""
 
-PASSING = (Exhausted, OutcomeUnknown)
+TRANSIENT_ERRORS = (Exhausted, OutcomeUnknown)
 """Temporary failures of a greeting, under overload or during a leader change; it is retried."""
 
 

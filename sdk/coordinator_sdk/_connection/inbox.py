@@ -213,7 +213,7 @@ class Inbox:
                 else:
                     if read is not stream.read:  # A thousand watches of a key decode it once.
                         shared, read = stream.read(raw), stream.read
-                    stream.take_in(shared)
+                    stream.deliver_decoded(shared)
             except (ValueError, RecursionError) as error:
                 self.close(stream)
                 stream.set_exception(Internal(f"a stream item cannot be read: {error}"))

@@ -102,7 +102,7 @@ class LeaderSearch:
         self.pause()
         if self.rounds:
             url = self._rotation.current().url
-            self._journal.tell(
+            self._journal.report(
                 "leader_found", f"{url} has a leader: watches and changes go on", endpoint=url
             )
         self.rounds = 0
@@ -153,7 +153,7 @@ class LeaderSearch:
             self.rounds += 1
             if self.rounds == 1:
                 members = {current.url: NO_LEADER, **self._others}
-                self._journal.tell(
+                self._journal.report(
                     "leaderless",
                     f"no leader: {_listed(members)}. Watches stand still and changes wait; "
                     "reads with serializable=True are answered",

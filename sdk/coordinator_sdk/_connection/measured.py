@@ -42,8 +42,10 @@ class MeasuredConnection(ClusterConnection):
         answer.add_done_callback(partial(_answered, ends))
         return answer
 
-    def firm_call(self, body: BaseRequest[T], limit: float | None = None) -> asyncio.Future[T]:
-        answer = super().firm_call(body, limit)
+    def call_uncancellable(
+        self, body: BaseRequest[T], limit: float | None = None
+    ) -> asyncio.Future[T]:
+        answer = super().call_uncancellable(body, limit)
         answer.add_done_callback(partial(_answered, self._begin_operation(body)))
         return answer
 

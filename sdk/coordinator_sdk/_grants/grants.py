@@ -18,10 +18,10 @@ from .._arguments import to_milliseconds
 from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
-from .._pages import whole_list
+from .._pages import fetch_all_pages
 from .._part import ClientPart
 from .._timeouts import NO_TIMEOUT
-from .._unused import Unused
+from .._unused import WarnsIfUnused
 from ..errors import (
     AcquireTimeout,
     CoordinatorError,
@@ -38,7 +38,7 @@ from ..protocol.kv import Guard
 from ..protocol.locks import LockTicket
 from ..protocol.tickets import GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
 from ..sessions import LOST, session_or_ttl
-from .release_retry import ReleaseRetry, give_back
+from .release_retry import ReleaseRetry, send_release
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -157,7 +157,7 @@ class Held:
         )
 
 
-class Grant(Held, Unused):
+class Grant(Held, WarnsIfUnused):
     """Something that is waited for in a queue and then held, such as a lock or a leadership.
 
     One object is one owner: acquiring it again while it is held or awaited raises `WouldDeadlock`.
@@ -236,7 +236,7 @@ class Grant(Held, Unused):
 
     # ------------------------------------------------------------- acquiring
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         return f"{self._full_name} was never asked for: use it in `async with`"
 
     def _make_acquire(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
@@ -250,7 +250,7 @@ class Grant(Held, Unused):
             timeout: Maximum seconds to wait; None for this object's own timeout.
             caller: The task or thread that wants it; the current task by default.
         """
-        self._made_at = None
+        self._creation_site = None
         timeout = self._timeout if timeout is None else timeout
         self._check_deadlock(timeout, caller)
         if timeout is not None:
@@ -294,7 +294,7 @@ class Grant(Held, Unused):
             async with asyncio.timeout(
                 None if deadline is None else max(0.0, deadline - now()) + GRACE_SECONDS
             ):
-                while reason := await check.look():
+                while reason := await check.run():
                     if deadline is not None and now() >= deadline:
                         raise TimeoutError
                     await asyncio.sleep(check.every)
@@ -518,7 +518,7 @@ class Grant(Held, Unused):
         self.lost.set()
         if self._session.state != LOST:  # A lost session reports all its losses together.
             text = f"{self._title} was taken away: {reason}"
-            self._link.journal.tell("taken_away", text, lost=[self._title], reason=reason)
+            self._link.journal.report("taken_away", text, lost=[self._title], reason=reason)
         if self._task is not None:
             if self._task is asyncio.current_task():  # the body itself noticed the loss
                 self._link.loop.call_soon(self._cancel_body)
@@ -540,7 +540,7 @@ class Grant(Held, Unused):
 
     async def _release(self, *, wait: bool = True) -> bool:
         """Release the grant; return False if a confirmation was awaited and did not come."""
-        self._made_at = None
+        self._creation_site = None
         session = self._session
         if self._state != HELD or session is None:
             raise self._lost_error() if self.lost.is_set() else self._not_held_error()
@@ -553,10 +553,12 @@ class Grant(Held, Unused):
             return True
         self._state = _RELEASING
         try:
-            return await give_back(self._link, self._make_release(session), lambda: session.alive)
+            return await send_release(
+                self._link, self._make_release(session), lambda: session.alive
+            )
         except NotHeld as error:
             if self._is_token_in_doubt:
-                return await give_back(self._link, self._make_cancel(), lambda: session.alive)
+                return await send_release(self._link, self._make_cancel(), lambda: session.alive)
             self.reason_lost = self.reason_lost or str(error)
             self.lost.set()
             raise self._lost_error() from error
@@ -719,7 +721,7 @@ class Listing(ClientPart, Generic[InfoT]):
         """
         staleness_ms = to_milliseconds(max_staleness, "max_staleness")
         request = self._list_request(self._namespace, prefix, revision, serializable, staleness_ms)
-        return await whole_list(self._link, request, self._kind)
+        return await fetch_all_pages(self._link, request, self._kind)
 
 
 class Grants(Listing[InfoT]):

@@ -290,7 +290,7 @@ class GroupMember(Grant):
                 self._arrival_error, self._arrival = error, None
                 self._wake()
 
-        self._link.firm_call(arrival, NO_TIMEOUT).add_done_callback(answered)
+        self._link.call_uncancellable(arrival, NO_TIMEOUT).add_done_callback(answered)
 
     def _changed_error(self) -> GenerationChanged:
         return GenerationChanged(

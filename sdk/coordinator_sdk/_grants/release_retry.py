@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 RETRY_SECONDS = 0.5
 
 
-async def give_back(
+async def send_release(
     link: ClusterConnection, request: ChangeRequest[Any], is_wanted: Callable[[], bool]
 ) -> bool:
     """Send a release, and wait briefly for its answer.
@@ -32,7 +32,7 @@ async def give_back(
         CoordinatorError: The cluster refused it, and a retry would not help.
     """
     try:
-        await link.firm_call(request, LEAVE_SECONDS)
+        await link.call_uncancellable(request, LEAVE_SECONDS)
     except CoordinatorError as error:
         if not _is_transient(error):
             raise

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from .._arguments import check_seconds
-from .._work import start_function, text_of
+from .._work import error_text, start_function
 from ..errors import InvalidRequest
 
 CHECK_EVERY = 5.0
@@ -38,7 +38,7 @@ class HealthCheck:
         self._call: asyncio.Task[str] | None = None
         self._task: asyncio.Task[None] | None = None
 
-    async def look(self) -> str:
+    async def run(self) -> str:
         """Call the function once; return why it failed, or an empty string if it passed."""
         call = self._call
         if call is not None and not call.done():  # Still hanging: never run two at once.
@@ -61,7 +61,7 @@ class HealthCheck:
         try:
             answer = await self._call_function()
         except Exception as error:
-            return text_of(error).removesuffix(": ")
+            return error_text(error).removesuffix(": ")
         return "it returned False" if answer is False else ""
 
     async def _call_function(self) -> object:
@@ -87,7 +87,7 @@ class HealthCheck:
         clock = asyncio.get_running_loop().time
         while True:
             next_at = clock() + self.every
-            reason = await self.look()
+            reason = await self.run()
             self._failures = self._failures + 1 if reason else 0
             if not reason or self._failures >= self._failures_max:
                 await on_result(reason)

@@ -8,8 +8,8 @@ import random
 from typing import TYPE_CHECKING, Any, Self
 
 from .._connection.client_stream import ClientStream
-from .._grants.release_retry import give_back
-from .._unused import Unused
+from .._grants.release_retry import send_release
+from .._unused import WarnsIfUnused
 from ..errors import (
     ClientClosed,
     CoordinatorError,
@@ -68,7 +68,7 @@ def check_service(service: Any) -> None:
         raise InvalidRequest(f"service: expected a name, got {service!r}", field="service")
 
 
-class Registration(Unused):
+class Registration(WarnsIfUnused):
     """One registered instance; created by `Services.register`.
 
     It stays registered until it is deregistered: if its session is lost, it registers again as soon
@@ -112,7 +112,7 @@ class Registration(Unused):
         self._removal_task: asyncio.Task[None] | None = None
         self._stream: _InstanceStream | None = None
         self._health = check
-        self._trouble = ""
+        self._check_failure = ""
         """Why its health check fails; empty while it passes."""
         self._healthy_status = body.status
         """The status to restore once its health check passes again."""
@@ -150,7 +150,7 @@ class Registration(Unused):
         return f"{self.service}/{self.instance}"
 
     def _report(self, kind: EventKind, message: str, **facts: str) -> None:
-        self._link.journal.tell(
+        self._link.journal.report(
             kind, message, service=self.service, instance=self.instance, **facts
         )
 
@@ -228,18 +228,18 @@ class Registration(Unused):
         takes_traffic = self._listed_status in _HEALTHY
         if reason and takes_traffic:
             self._healthy_status = self._listed_status
-            if not self._trouble:
+            if not self._check_failure:
                 self._report_failing(reason)
-            self._trouble = reason
+            self._check_failure = reason
             with contextlib.suppress(CoordinatorError):  # The next check tries again.
                 await self.set_status(CRITICAL, reason)
-        elif self._trouble and not reason:
+        elif self._check_failure and not reason:
             if self._listed_status == CRITICAL:
                 try:
                     await self.set_status(self._healthy_status)
                 except CoordinatorError:
                     return
-            self._trouble = ""
+            self._check_failure = ""
             self._report("check_passed", f"the health check of {self._label} passes again")
 
     def _report_failing(self, reason: str) -> None:
@@ -270,7 +270,7 @@ class Registration(Unused):
         for body in former:  # it was registering again
             self._link.send_and_forget(body)
         with contextlib.suppress(NotFound, NotHeld):
-            await give_back(self._link, last, lambda: not self._link.closed)
+            await send_release(self._link, last, lambda: not self._link.closed)
 
     def _removals(self) -> list[ServiceDeregister]:
         """Return a deregistration for each session that the instance may be attached to."""
@@ -321,8 +321,8 @@ class Registration(Unused):
     async def _register(self) -> None:
         if not self._body.instance:  # chosen here, so that an unanswered registration can be undone
             self._body.instance = f"{random.getrandbits(64):016x}"
-        if self._trouble and self._body.status in _HEALTHY:
-            self._body.status, self._status_reason = CRITICAL, self._trouble
+        if self._check_failure and self._body.status in _HEALTHY:
+            self._body.status, self._status_reason = CRITICAL, self._check_failure
         session = await self._sessions.shared(self._ttl)
         self._body.session = session.id
         self._sessions_tried[session.id] = None
@@ -368,11 +368,11 @@ class Registration(Unused):
                 self._body.renews = holder  # an earlier attempt that got no answer
 
     async def _start(self) -> Self:
-        self._made_at = None
+        self._creation_site = None
         if self.state == NEW:
             try:
                 if self._health is not None:
-                    self._trouble = await self._health.look()
+                    self._check_failure = await self._health.run()
                 await self._register()
             except BaseException as error:
                 self._stop_checking()
@@ -382,8 +382,8 @@ class Registration(Unused):
                     self._sessions_tried.clear()
                 raise
             if self._health is not None:
-                if self._trouble:
-                    self._report_failing(self._trouble)
+                if self._check_failure:
+                    self._report_failing(self._check_failure)
                 self._health.start(self._on_check_result)
         return self
 
@@ -444,7 +444,7 @@ class Registration(Unused):
             if error is None:
                 raise
 
-    def _left_undone(self) -> str:
+    def _unused_warning(self) -> str:
         what = f"service {self.service!r} was never registered"
         return f"{what}: use register() in `async with`, or await it"
 

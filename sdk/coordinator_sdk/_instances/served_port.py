@@ -10,7 +10,7 @@ import random
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 
-from .._arguments import check_ttl, facts, texts
+from .._arguments import check_ttl, to_str_dict, to_str_list
 from ..errors import CoordinatorError, InvalidRequest
 from ..protocol.services import DRAINING, Instance, ServiceRegister, ServiceResult
 from ..sessions import DEFAULT_TTL
@@ -175,8 +175,8 @@ class ServedPort:
             instance,
             address,
             port,
-            texts(tags, "tags"),
-            facts(metadata, "metadata"),
+            to_str_list(tags, "tags"),
+            to_str_dict(metadata, "metadata"),
             zone,
             version,
             weight,

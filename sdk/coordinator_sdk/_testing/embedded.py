@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from .._arguments import lease_id, to_milliseconds
-from .._blocking.wrappers import bare
+from .._blocking.wrappers import unwrap
 from .._version import __version__
 from ..errors import ConnectFailed, InvalidRequest
 from . import own_clients
@@ -138,7 +138,7 @@ def session_id(holder: Any) -> int:
     Raises:
         InvalidRequest: ``holder`` has no session.
     """
-    inner = bare(holder)
+    inner = unwrap(holder)
     session = getattr(inner, "session", None) or getattr(inner, "_session", None) or inner
     if not isinstance(session, int) and not isinstance(getattr(session, "id", None), int):
         raise InvalidRequest(

@@ -7,7 +7,7 @@ import sys
 from typing import TYPE_CHECKING, Any, Self
 
 from .._blocking.background import Background
-from .._blocking.wrappers import bare
+from .._blocking.wrappers import unwrap
 from ..schedules import ScheduledRun
 from ..sessions import Session
 
@@ -51,7 +51,7 @@ class Holdings:
         Args:
             client: Only what this client holds; all clients by default.
         """
-        link = None if client is None else bare(client)._link
+        link = None if client is None else unwrap(client)._link
         held = {}
         for dependent, (session, call_site) in list(self._acquired.items()):
             title = dependent._title

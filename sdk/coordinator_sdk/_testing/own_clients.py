@@ -9,7 +9,7 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from .._blocking.wrappers import bare
+from .._blocking.wrappers import unwrap
 from .._connection.connection import ClusterConnection, now
 from .._connection.loop_bound import begun_connections
 from ..errors import ConnectionLost
@@ -72,7 +72,7 @@ def pass_time(urls: Collection[str], seconds: float) -> None:
 @contextlib.contextmanager
 def cut_off(client: Client | sync.Client) -> Iterator[None]:
     """Cut a client off for the duration of a ``with``, as if its network were down."""
-    inner: Client = bare(client)
+    inner: Client = unwrap(client)
     link = inner._link
     healed = asyncio.Event()
     attempt: Any = link._attempt

@@ -262,7 +262,7 @@ class RequestDecoder:
             self._decode_typed = self._from_json
             self._decode_untyped = msgspec.json.Decoder().decode
 
-    def decode_timed(self, data: Buffer | str) -> DecodedFrame:
+    def decode(self, data: Buffer | str) -> DecodedFrame:
         """Decode one frame.
 
         Args:

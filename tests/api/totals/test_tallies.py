@@ -126,7 +126,7 @@ async def test_what_is_never_done_holds_no_scrape_up(tmp_path: Path) -> None:
         domain = "topics"
         looks = 0
 
-        def look(self, view: View) -> bool:
+        def refine(self, view: View) -> bool:
             self.looks += 1
             return False
 

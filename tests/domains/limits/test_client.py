@@ -140,9 +140,9 @@ async def test_a_body_may_outlive_its_client(server: CoordinatorProcess) -> None
         budget = client.limits.rate("closed", 10, per=DAY)
         used = await budget.take(2).__aenter__()
         used.actual(3)
-    assert budget._kept is not None
+    assert budget._cached_pool is not None
     assert used._batch is not None
-    budget._kept._stop_spending(used._batch)
+    budget._cached_pool._stop_spending(used._batch)
     await used.__aexit__()
 
 

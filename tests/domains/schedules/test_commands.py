@@ -131,7 +131,9 @@ def test_a_clock_that_was_ahead_gives_no_second_turn():
     fleet.tell(92_000, 0, 2000)  # the right time again
     fleet.come(2)
     record = fleet.record
-    turns = {second: bool(record.turn_of(second * SECOND)) for second in (1, 2, 3, 90, 91, 92)}
+    turns = {
+        second: bool(record.handled_until(second * SECOND)) for second in (1, 2, 3, 90, 91, 92)
+    }
     assert turns == {1: True, 2: True, 3: False, 90: True, 91: True, 92: False}
     fleet.tell(3000, 90_000, 92_000)
     assert fleet.record.open == [2000], "what ran has no second run"
@@ -146,7 +148,7 @@ def test_spans_are_few():
         fleet.tell(planned_ms, run_ms, run_ms + 1000)
         planned_ms = run_ms + 1000
     assert len(fleet.record.spans) == model.SPANS_MAX
-    assert all(fleet.record.turn_of(number * 100_000) for number in range(1, 30))
+    assert all(fleet.record.handled_until(number * 100_000) for number in range(1, 30))
 
 
 def test_a_run_waits_for_a_worker():

@@ -151,7 +151,7 @@ async def test_an_operator_and_a_health_check(client: Client, other: Client) -> 
         await other.services.set_status("orders", "node-1", "maintenance", "new disk")
         await until("maintenance", "new disk")
         troubles.clear()
-        while registration._trouble:
+        while registration._check_failure:
             await client.cluster.ping()
         assert await found(other) == [(0, "maintenance")]
         await other.services.set_status("orders", "node-1", "passing")

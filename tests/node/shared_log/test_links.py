@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from coordinator.node.shared_log.letters import FRAME_BYTES_MAX, PART_BYTES, SILENT_MS, LogLinks
+from coordinator.node.shared_log.links import FRAME_BYTES_MAX, PART_BYTES, SILENT_MS, LogLinks
 from coordinator.sharedlog.batch import MESSAGE_BYTES_MAX
 
 

@@ -31,7 +31,9 @@ async def test_all_replicas_take_changes_and_agree(tmp_path: Path):
         await until(lambda: all(node.group.comparison.index > 3 for node in nodes))
         assert not any(node.group.comparison.differing for node in nodes)
         # Each knows the others, and how they stand.
-        assert sorted(nodes[0].group.reached()) == sorted(node.member_id for node in nodes[1:])
+        assert sorted(nodes[0].group.reachable_members()) == sorted(
+            node.member_id for node in nodes[1:]
+        )
         await until(lambda: nodes[0].status().behind == 0)
         status = nodes[0].status()
         assert (status.engine, status.role, status.behind) == ("memory", "replica", 0)
@@ -77,9 +79,9 @@ async def test_signals_reach_the_other_replica(tmp_path: Path):
         heard = {node: Heard() for node in (a, b)}
         for node, receiver in heard.items():
             node.group.relay.receivers["signals"] = receiver
-        await until(lambda: a.group.reached() == [b.member_id])
+        await until(lambda: a.group.reachable_members() == [b.member_id])
         for signal in signals:
-            assert a.group.relay.send(a.group.reached(), "signals", signal) == 0
+            assert a.group.relay.send(a.group.reachable_members(), "signals", signal) == 0
         await until(lambda: len(heard[b].data) == len(signals))
         assert heard[b].data == [(a.member_id, signal) for signal in signals]
         assert heard[a].data == []

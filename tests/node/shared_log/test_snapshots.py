@@ -30,7 +30,7 @@ async def write(node, first: int = 0) -> None:
 @pytest.fixture
 def small_window(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let logs be trimmed after a few batches."""
-    for module in ("ports", "order", "judging"):
+    for module in ("ports", "order", "validation"):
         path = f"coordinator.sharedlog.{module}.WINDOW"
         monkeypatch.setattr(path, 8, raising=False)
 
@@ -62,7 +62,7 @@ async def test_a_log_in_which_nothing_changes_stays_short(
     async def renew_until(node: Node, condition: Callable[[], bool]) -> None:
         while not condition():
             answer = asyncio.get_running_loop().create_future()
-            node.group.ask_leases([1], answer.set_result, only_look=False)
+            node.group.ask_leases([1], answer.set_result, ttl_only=False)
             assert await answer == [0]
 
     async with replica(tmp_path / "a", MemoryLog(system)) as node:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from coordinator.domains.groups.model import GroupRecord, Place, decode_group, decode_place
+from coordinator.domains.groups.model import GroupRecord, MemberTicket, decode_group, decode_place
 from coordinator.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.groups import GroupArrive
@@ -31,7 +31,7 @@ class _Members:
 
     group: GroupRecord | None = None
     ranks: dict[int, str] = field(default_factory=dict)
-    places: dict[str, Place] = field(default_factory=dict)
+    places: dict[str, MemberTicket] = field(default_factory=dict)
     owners: set[str] = field(default_factory=set)
 
 

@@ -225,7 +225,7 @@ DOMAIN = SimulatedDomain(
     mistakes={
         "publish before the time": (DueMessages, "_propose_due", hurry),
         "planned for two leaders": (planned_commands, "_publish", publish_twice),
-        "forget ids of messages": (message_ids, "published_before", forget_ids),
+        "forget ids of messages": (message_ids, "earlier_publish", forget_ids),
         "append behind anything": (commands, "_check_expected", append_behind_anything),
         "publish the rest": (batches, "_publish", publish_the_rest),
     },

@@ -97,11 +97,11 @@ def check_rewound_group(record: Record) -> list[str]:
     return violations
 
 
-def go_on_as_before(begun_anew: Any) -> Any:
+def go_on_as_before(rewound_group: Any) -> Any:
     """What the group had counts for what it begins anew."""
 
     def mutant(group: Any, *facts: Any) -> Any:
-        return replace(begun_anew(group, *facts), created_revision=group.created_revision)
+        return replace(rewound_group(group, *facts), created_revision=group.created_revision)
 
     return mutant
 
@@ -109,6 +109,6 @@ def go_on_as_before(begun_anew: Any) -> Any:
 DOMAIN = SimulatedDomain(
     use_rewound_group,
     check_rewound_group,
-    mistakes={"begin anew as before": (commands, "begun_anew", go_on_as_before)},
+    mistakes={"begin anew as before": (commands, "rewound_group", go_on_as_before)},
     share=0.05,
 )

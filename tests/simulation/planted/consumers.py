@@ -17,12 +17,12 @@ def settle_what_others_have(pop: Any) -> Any:
     ]
 
 
-def give_out_again_twice(take_again: Any) -> Any:
+def give_out_again_twice(take_redeliveries: Any) -> Any:
     """What comes again goes to two members."""
 
     def mutant(group: Any, limit: int) -> Any:
         stored = group.txn.scan(*group.all_of("again"), limit=1)
-        taken = take_again(group, limit)
+        taken = take_redeliveries(group, limit)
         if stored:
             group.txn.put(stored[0].key, stored[0].value)
         return taken

@@ -12,6 +12,6 @@ def count_every_arrival(has_arrived: Any) -> Any:
     return lambda records, namespace, name, party: False
 
 
-def forget_the_opening(made_anew: Any) -> Any:
+def forget_the_opening(after_reset: Any) -> Any:
     """A reset hides the opening from those who have not heard of it yet."""
     return lambda latch: LatchRecord()

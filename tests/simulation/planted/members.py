@@ -32,9 +32,9 @@ def deny_what_is_in_doubt(in_doubt: Any) -> Any:
 def renew_without_a_quorum(here: Any) -> Any:
     """A leader renews leases without asking whether it still is one."""
 
-    def mutant(self: Keepalive, leases: list[int], done: Any, *, only_look: bool) -> None:
+    def mutant(self: Keepalive, leases: list[int], done: Any, *, ttl_only: bool) -> None:
         clock, now_ms = self._replica.clock, self._replica.now_ms
-        tell = clock.remaining_ms if only_look else clock.renew
+        tell = clock.remaining_ms if ttl_only else clock.renew
         done([tell(lease, now_ms) for lease in leases])
 
     return mutant

@@ -8,12 +8,12 @@ from coordinator.domains.services.model import instance_key
 from coordinator_sdk.protocol.services import CRITICAL
 
 
-def overrule_whoever_drains(take_in_probe: Any) -> Any:
+def overrule_whoever_drains(apply_probe_result: Any) -> Any:
     """A probe that fails makes critical what somebody has taken out of traffic."""
 
     def mutant(instance: Any, reason: str) -> bool:
         if not reason or instance.status == CRITICAL:
-            return bool(take_in_probe(instance, reason))
+            return bool(apply_probe_result(instance, reason))
         instance.status_after_probe, instance.status = instance.status, CRITICAL
         instance.status_reason = reason
         return True

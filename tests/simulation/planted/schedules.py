@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 
-def forget_turns(turn_of: Any) -> Any:
+def forget_turns(handled_until: Any) -> Any:
     """Planned times that a clock which was ahead has told already come once more."""
     return lambda self, planned_ms: 0
 

@@ -6,18 +6,18 @@ from typing import Any
 
 import msgspec
 
-from coordinator.sharedlog.appending import AppendBatch, Appending
+from coordinator.sharedlog.appending import AppendBatch, BatchAppender
 from coordinator.sharedlog.batch import BatchContents, LogPlace
-from coordinator.sharedlog.judging import Judge
 from coordinator.sharedlog.order import SharedOrder
 from coordinator.sharedlog.outgoing import OnRenewed
 from coordinator.sharedlog.ports import Appended, LogError, LogFull, LoggedBatch
+from coordinator.sharedlog.validation import BatchValidator
 
 
 def take_everything_for_new(note: Any) -> Any:
     """Readers don't notice what lies in the log twice."""
 
-    def mutant(self: Judge, name: str, batch: BatchContents, position: int) -> None:
+    def mutant(self: BatchValidator, name: str, batch: BatchContents, position: int) -> None:
         note(self, "", batch, position)
 
     return mutant
@@ -26,7 +26,7 @@ def take_everything_for_new(note: Any) -> Any:
 def accept_what_comes_too_late(judge: Any) -> Any:
     """A try counts that comes when nobody remembers the first one any more."""
 
-    def mutant(self: Judge, logged: LoggedBatch, batch: BatchContents) -> Any:
+    def mutant(self: BatchValidator, logged: LoggedBatch, batch: BatchContents) -> Any:
         return judge(self, msgspec.structs.replace(logged, seen=logged.position - 1), batch)
 
     return mutant
@@ -35,7 +35,7 @@ def accept_what_comes_too_late(judge: Any) -> Any:
 def end_what_was_renewed(is_over: Any) -> Any:
     """Whoever finds a lease over may end it, whatever it has missed."""
 
-    def mutant(self: Judge, lease: int, batch: BatchContents) -> bool:
+    def mutant(self: BatchValidator, lease: int, batch: BatchContents) -> bool:
         return True
 
     return mutant
@@ -44,7 +44,7 @@ def end_what_was_renewed(is_over: Any) -> Any:
 def remember_nothing(begin: Any) -> Any:
     """Who starts judges by what it reads from then on."""
 
-    def mutant(self: Judge, place: LogPlace) -> None:
+    def mutant(self: BatchValidator, place: LogPlace) -> None:
         begin(self, place)
         self._remembered = place.position
 
@@ -54,7 +54,7 @@ def remember_nothing(begin: Any) -> Any:
 def write_anew_what_is_in_doubt(answer: Any) -> Any:
     """What got no answer is taken for what was not written."""
 
-    def mutant(self: Appending, request: AppendBatch, said: Appended | LogError) -> Any:
+    def mutant(self: BatchAppender, request: AppendBatch, said: Appended | LogError) -> Any:
         own = self._sending
         is_silent = isinstance(said, LogError) and not isinstance(said, LogFull)
         if own is not None and own.name == request.name and is_silent:
@@ -101,8 +101,8 @@ def keep_the_place_that_was_read(settle: Any) -> Any:
 def send_for_ever(give_up: Any) -> Any:
     """A batch is tried again until the log takes it, whatever its callers were told."""
 
-    def mutant(self: Appending, oldest_ms: int) -> None:
+    def mutant(self: BatchAppender, oldest_ms: int) -> None:
         for own in self._own.values():
-            self._outgoing.doubt_since(own, oldest_ms)
+            self._outgoing.time_out_in_flight(own, oldest_ms)
 
     return mutant

@@ -71,9 +71,9 @@ def revive_leases(renew: Any) -> Any:
     return mutant
 
 
-def keep_deadlines_of_the_last_leader(take_office: Any) -> Any:
+def keep_deadlines_of_the_last_leader(start_leading: Any) -> Any:
     def mutant(self: LeaderClock, now_ms: int) -> None:
-        take_office(self, now_ms)
+        start_leading(self, now_ms)
         for lease in self.machine.keyspace.leases.by_id.values():
             self._leases.set(lease.id, now_ms + lease.ttl_ms // 5)
 

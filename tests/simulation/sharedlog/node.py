@@ -26,7 +26,7 @@ from coordinator.sharedlog.ports import (
     LogError,
     LogTrimmed,
     LogUnreachable,
-    SnapshotPlace,
+    SnapshotManifest,
 )
 from coordinator.storage.stream import read_header, read_snapshot
 from tests.simulation.cluster import Environment
@@ -193,7 +193,7 @@ class SharedNode:
             await self.log.save_piece(name, number, piece)
         digest = hashlib.sha256(b"".join(pieces)).digest()
         size = sum(map(len, pieces))
-        new = SnapshotPlace(name, place.position, len(pieces), size, digest)
+        new = SnapshotManifest(name, place.position, len(pieces), size, digest)
         if not await self.log.publish_snapshot(new, former):
             return False
         if former is not None:

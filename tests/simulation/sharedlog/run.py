@@ -11,8 +11,8 @@ from typing import Any, cast
 from unittest.mock import patch
 
 from coordinator.replica.replica import Replica
-from coordinator.sharedlog import judging, order, ports
-from coordinator.sharedlog.appending import AppendBatch, Appending
+from coordinator.sharedlog import order, ports, validation
+from coordinator.sharedlog.appending import AppendBatch, BatchAppender
 from coordinator_sdk.protocol.kv import Put
 from tests.sharedlog.memory import MemorySystem
 from tests.simulation import checkers
@@ -189,18 +189,18 @@ class SharedRun:
     @contextlib.contextmanager
     def _small_scale(self) -> Iterator[None]:
         """Let a window be short, and look at what is sent."""
-        request_before = Appending.request
+        request_before = BatchAppender.request
 
-        def request(appending: Appending) -> AppendBatch:
+        def request(appending: BatchAppender) -> AppendBatch:
             assert appending._sending is not None
             self.workload.given_up.look(appending._sending.commands)
             return request_before(appending)
 
         with (
             patch.object(ports, "WINDOW", WINDOW),
-            patch.object(judging, "WINDOW", WINDOW),
+            patch.object(validation, "WINDOW", WINDOW),
             patch.object(order, "WINDOW", WINDOW),
-            patch.object(Appending, "request", request),
+            patch.object(BatchAppender, "request", request),
         ):
             yield
 

@@ -98,7 +98,7 @@ def _start_of(txn: DomainTxn, command: ConsumerGroupSet | ConsumerGroupRewind) -
     return LATEST if command.since_ms > txn.meta.clock_ms else command.start
 
 
-def begun_anew(
+def rewound_group(
     group: ConsumerGroupRecord, revision: int, start: str, since_ms: int
 ) -> ConsumerGroupRecord:
     """Return a group with the same settings and no progress."""
@@ -129,7 +129,7 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
             name=command.name,
         )
     start = _start_of(txn, command)
-    group.record = begun_anew(group.record, txn.revision - 1, start, command.since_ms)
+    group.record = rewound_group(group.record, txn.revision - 1, start, command.since_ms)
     group.save()
     _clear(txn, command.namespace, command.name, former)
     return ConsumerGroupResult(txn.revision, ack_within_ms=group.record.ack_within_ms)
@@ -184,7 +184,7 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken:
     group = OpenGroup(txn, command.namespace, command.name)
     session_record(txn, command.session)
     limit, gaps = command.limit, list[TopicGap]()
-    taken = group.take_again(limit)
+    taken = group.take_redeliveries(limit)
     last = group.record.looked_up_to
     for topic in command.topics or group.next_topics():
         room = limit - len(taken) - group.parked

@@ -72,7 +72,7 @@ class OpenGroup:
 
     # ------------------------------------------------------------- taking
 
-    def take_again(self, limit: int) -> list[Item]:
+    def take_redeliveries(self, limit: int) -> list[Item]:
         """Take messages for redelivery, in the order in which they came back."""
         txn, taken = self.txn, list[Item]()
         for stored in txn.scan(*self.all_of("again"), limit=limit):

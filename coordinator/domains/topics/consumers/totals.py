@@ -190,7 +190,7 @@ class ConsumerTally(NamedTally):
 
     # ------------------------------------------------------------- recounts
 
-    def look(self, view: View) -> bool:
+    def refine(self, view: View) -> bool:
         """Recount some of the changed pairs; return whether none are left."""
         self._view = view
         if self._steps is None:

@@ -81,7 +81,7 @@ class Exchange:
             draw=partial(secrets.randbits, 63),
         )
         self._relay.receivers[model.DOMAIN] = self
-        for member in self._group.reached():
+        for member in self._group.reachable_members():
             self.linked(member)
 
     # ------------------------------------------------------------- local clients
@@ -176,7 +176,7 @@ class Exchange:
     def _flush(self) -> None:
         self._is_flushing = False
         signals, self._signals = self._signals, {}
-        members = self._group.reached() if signals else ()
+        members = self._group.reachable_members() if signals else ()
         if members:
             batches = [
                 PassedSignals(namespace, batch)

@@ -4,10 +4,10 @@ import random
 
 import pytest
 
-from coordinator.sharedlog import judging
+from coordinator.sharedlog import validation
 from coordinator.sharedlog.batch import BatchContents, LogPlace
-from coordinator.sharedlog.judging import Judge
 from coordinator.sharedlog.ports import LoggedBatch
+from coordinator.sharedlog.validation import BatchValidator
 
 WINDOW = 8
 BATCHES = 80
@@ -38,10 +38,10 @@ def drawn_log(rng: random.Random) -> list[tuple[LoggedBatch, BatchContents]]:
 def test_who_begins_later_judges_alike(seed: int, monkeypatch: pytest.MonkeyPatch):
     """A replica that starts anywhere, and has looked back, says the same of each batch as one that
     has read all; the numbers of entries add up."""
-    monkeypatch.setattr(judging, "WINDOW", WINDOW)
+    monkeypatch.setattr(validation, "WINDOW", WINDOW)
     rng = random.Random(seed)
     log = drawn_log(rng)
-    judge = Judge(LogPlace())
+    judge = BatchValidator(LogPlace())
     verdicts = []
     for logged, batch in log:
         former = judge.place
@@ -51,7 +51,7 @@ def test_who_begins_later_judges_alike(seed: int, monkeypatch: pytest.MonkeyPatc
     assert {verdict.commands for verdict in verdicts} == {True, False}
     assert any(verdict.begins_term for verdict in verdicts)
     for start in rng.sample(range(1, BATCHES), 5):
-        newcomer = Judge(verdicts[start - 1].place)
+        newcomer = BatchValidator(verdicts[start - 1].place)
         while not newcomer.is_ready:
             newcomer.remember(*log[newcomer.next_position - 1])
         assert [newcomer.judge(*each) for each in log[start:]] == verdicts[start:]

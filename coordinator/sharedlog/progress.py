@@ -25,7 +25,7 @@ class GetEnd(Struct, frozen=True):
     read: int
 
 
-class EndQuestion:
+class EndQuery:
     """Queries the end of the log, with one query in flight for all waiting reads.
 
     A query is complete once the log has been read up to the end that it returned.

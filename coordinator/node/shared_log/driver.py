@@ -58,7 +58,7 @@ def require_cluster(cluster: int, expected: int) -> None:
         )
 
 
-class Courier:
+class LogDriver:
     """Feeds the log's batches to the order, and runs the order's requests against the log.
 
     Args:

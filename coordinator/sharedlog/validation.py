@@ -63,7 +63,7 @@ class BatchVerdict(Struct, frozen=True):
         return entries + [command for (_, command), is_valid in pairs if is_valid]
 
 
-class Judge:
+class BatchValidator:
     """Validates the batches of a log in order.
 
     Args:

@@ -25,7 +25,7 @@ PAUSE_MS: Final = 10_000
 """A longer gap between two checks means that this replica was not listening: all timers restart."""
 
 
-class Attendance:
+class ReplicaLiveness:
     """Records when each replica last wrote a batch.
 
     Args:
