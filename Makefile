@@ -43,21 +43,21 @@ dashboard-if-possible: $(RUN_STAMP)
 	@sh tools/dashboard.sh try
 
 # Takes a minute or two the first time, so it runs in the background.
-.PHONY: manual-beside
-manual-beside: $(RUN_STAMP)
+.PHONY: manual-in-background
+manual-in-background: $(RUN_STAMP)
 	@[ -f dashboards/manual/dist/index.html ] || { \
 		echo "building the manual meanwhile, for /manual/"; \
-		$(BIN)/python -m tools.manual.beside >/dev/null 2>&1 </dev/null & }
+		$(BIN)/python -m tools.manual.background >/dev/null 2>&1 </dev/null & }
 
 .PHONY: run
-run: preflight $(RUN_STAMP) dashboard-if-possible manual-beside ## Serve on this machine: PORT=2379 DATA=.data ENGINE=postgres
+run: preflight $(RUN_STAMP) dashboard-if-possible manual-in-background ## Serve on this machine: PORT=2379 DATA=.data ENGINE=postgres
 	@exec $(if $(filter postgres,$(ENGINE)),$(BIN)/python -m tools.postgres "$(DATA)/postgresql") \
 		$(BIN)/coordinator serve $(if $(ENGINE),--engine "$(ENGINE)") --data-dir "$(DATA)$(if $(filter-out raft,$(ENGINE)),/$(ENGINE))" \
 		--listen-client-urls "http://127.0.0.1:$(PORT)" \
 		--advertise-client-urls "http://127.0.0.1:$(PORT)"
 
 .PHONY: cluster
-cluster: preflight $(RUN_STAMP) dashboard-if-possible manual-beside ## Three members on this machine, their logs in one view: PORT= DATA=
+cluster: preflight $(RUN_STAMP) dashboard-if-possible manual-in-background ## Three members on this machine, their logs in one view: PORT= DATA=
 	@exec $(BIN)/python -m examples.cluster --port "$(PORT)" --data-dir "$(DATA)"
 
 .PHONY: demo

@@ -53,7 +53,7 @@ fi
 
 # Two terminals take turns; the second one finds it done.
 if [ -z "${HAS_FOLDER:-}" ]; then
-    exec .venv/bin/python tools/alone.py sh "$0" "$kind"
+    exec .venv/bin/python tools/with_folder_lock.py sh "$0" "$kind"
 fi
 
 : >"$log"

@@ -80,7 +80,7 @@ if [ -z "${HAS_FOLDER:-}" ]; then
     else
         python=$(find_python)
     fi
-    exec "$python" "$(dirname "$0")/alone.py" sh "$0" "$kind"
+    exec "$python" "$(dirname "$0")/with_folder_lock.py" sh "$0" "$kind"
 fi
 
 if ! usable; then

@@ -127,7 +127,7 @@ def test_a_former_value_is_compared_and_restored(tab: Tab, client: Client) -> No
     diff = tab.fact("diff")
     expect(diff).to_contain_text('"b": 2')
     expect(diff).to_contain_text('"b": 3')
-    expect(tab.content).to_contain_text(f"− revision {first}")
+    expect(tab.content).to_contain_text(f"− revision {first:,}")
     old.get_by_role("button", name="Restore").click()
     tab.page.get_by_role("dialog").get_by_role("button", name="Write").click()
     expect(tab.fact("mod-revision")).not_to_have_text(f"{last:,}")

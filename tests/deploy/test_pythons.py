@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 TESTS = (
     *("tests/wire", "tests/keyspace/test_watch.py", "tests/keyspace/test_operations.py"),
-    *("tests/sdk/test_codec.py", "tests/sdk/test_grants.py"),
+    *("tests/sdk/test_codec.py", "tests/sdk/grants/test_grants.py"),
 )
 """Some of each kind: what is pure, what stands on compiled packages, and a client with its loop."""
 HYPOTHESIS = "ignore:It looks like `register_random` was passed an object"

@@ -28,7 +28,7 @@ from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import public_names, write_sdk
 from tools.manual.settings_page import write_settings
 
-COPIED = ("__init__.py", "manual/__init__.py", "manual/beside.py", "manual/pages.py")
+COPIED = ("__init__.py", "manual/__init__.py", "manual/background.py", "manual/pages.py")
 """What `make run` starts beside a member."""
 
 
@@ -81,7 +81,7 @@ def test_it_is_built_once_beside_a_member(tmp_path: Path) -> None:
     for name in COPIED:
         shutil.copy(ROOT / "tools" / name, tmp_path / "tools" / name)
     (folder / "__main__.py").write_text("print('built')")
-    command = [sys.executable, "-m", "tools.manual.beside"]
+    command = [sys.executable, "-m", "tools.manual.background"]
     with log.open("w") as first:
         fcntl.flock(first, fcntl.LOCK_EX)
         subprocess.run(command, cwd=tmp_path, check=True)
@@ -95,11 +95,16 @@ def test_its_packages_wait_for_those_of_the_tests(tmp_path: Path) -> None:
     folder, log = tmp_path / "tools/manual", tmp_path / ".venv/.manual.log"
     folder.mkdir(parents=True)
     log.parent.mkdir()
-    for name in ("alone.py", *COPIED):
+    for name in ("with_folder_lock.py", *COPIED):
         shutil.copy(ROOT / "tools" / name, tmp_path / "tools" / name)
     other = os.open(tmp_path, os.O_RDONLY)
     fcntl.flock(other, fcntl.LOCK_EX)
-    command = [sys.executable, "-S", "-m", "tools.manual.beside"]  # -S: its generator isn't there
+    command = [
+        sys.executable,
+        "-S",
+        "-m",
+        "tools.manual.background",
+    ]  # -S: its generator isn't there
     with subprocess.Popen(command, cwd=tmp_path, start_new_session=True) as beside:
         try:
             until("it waits", lambda: log.exists() and "waiting for another" in log.read_text())

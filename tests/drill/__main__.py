@@ -25,7 +25,7 @@ from tests.drill.deploys import deploys
 from tests.drill.etcd_engine import etcd_engine
 from tests.drill.etcd_log import etcd_log
 from tests.drill.failover import failover
-from tests.drill.fuzz import fuzz
+from tests.drill.fuzz.scenario import fuzz
 from tests.drill.partition import partition
 from tests.drill.pauses import pauses
 from tests.drill.postgres_engine import postgres_engine

@@ -6,19 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.drill.attacks import (
+from tests.drill.deploys import deploys
+from tests.drill.disks import LoopDisk, open_disk
+from tests.drill.etcd_engine import etcd_engine
+from tests.drill.etcd_log import etcd_log
+from tests.drill.failover import failover
+from tests.drill.fuzz.attacks import (
     fragments,
     large_bodies,
     large_headers,
     smuggling,
     wrong_frames,
 )
-from tests.drill.deploys import deploys
-from tests.drill.disks import LoopDisk, open_disk
-from tests.drill.etcd_engine import etcd_engine
-from tests.drill.etcd_log import etcd_log
-from tests.drill.failover import failover
-from tests.drill.fuzz import GROWTH_MIB_MAX, fuzz
+from tests.drill.fuzz.scenario import GROWTH_MIB_MAX, fuzz
 from tests.drill.partition import partition
 from tests.drill.pauses import pauses
 from tests.drill.powercut import powercut

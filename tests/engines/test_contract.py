@@ -13,8 +13,8 @@ from tests.pglog.servers import RELEASES, programs
 CONTRACT = {
     "etcd": (
         *("tests/domains", "tests/sdk/test_cache.py", "tests/sdk/test_config.py"),
-        *("tests/sdk/test_grant_history.py", "tests/sdk/test_search.py"),
-        *("tests/sdk/test_snapshot.py", "tests/sdk/test_waits.py"),
+        *("tests/sdk/grants/test_grant_history.py", "tests/sdk/test_search.py"),
+        *("tests/sdk/test_snapshot.py", "tests/sdk/grants/test_waits.py"),
     ),
     "postgres": ("tests/api", "tests/etcd"),
 }
@@ -22,7 +22,7 @@ CONTRACT = {
 each of them passes all, which takes twice as long."""
 CHOICE = (
     "tests/etcd/test_leases.py",
-    "tests/api/test_session_quota.py",
+    "tests/api/limits/test_session_quota.py",
     "tests/api/test_retries.py",
 )
 

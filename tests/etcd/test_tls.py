@@ -9,8 +9,8 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.typing import Origin
 
+from tests.api.auth.test_tls import Authority
 from tests.api.member import Raw, running
-from tests.api.test_tls import Authority
 from tests.etcd.client import connected
 
 

@@ -13,7 +13,7 @@ from coordinator.storage import state
 from coordinator_sdk.protocol.kv import Compact, Put
 from tests.node.installing import MemoryEnvironment, Target
 from tests.node.running import running
-from tests.node.test_snapshots import put
+from tests.node.snapshots.test_snapshots import put
 from tests.replica.raw import order_of
 
 

@@ -11,7 +11,7 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import KeyPermission
 from coordinator_sdk.protocol.kv import Put, Watch
 from tests.access import people
-from tests.api import test_walk
+from tests.api.auth import test_walk
 from tests.api.member import running
 from tests.api.people import ROOT, Person, allow, propose
 from tests.api.users import KEYS, PASSWORD, guarded

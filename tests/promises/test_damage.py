@@ -16,8 +16,8 @@ from coordinator_sdk.errors import NoSpace, Unavailable
 from coordinator_sdk.protocol.kv import Delete, Put
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.topics import TopicPublish
+from tests.node.faults.test_comparison import compared, healed, spoil, write
 from tests.node.running import copied, running, value
-from tests.node.test_comparison import compared, healed, spoil, write
 from tests.node.virtual import Members, play
 from tests.replica.member import Member
 from tests.replica.test_commands import full

@@ -29,9 +29,10 @@ from coordinator_sdk.protocol.tickets import GRANTED, QUEUED
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.chaos import running as chaos
 from tests.replica.member import Member
-from tests.sdk import test_grants, test_interrupted
+from tests.sdk.blocking import test_interrupted
+from tests.sdk.blocking.test_sync import Background
+from tests.sdk.grants import test_grants
 from tests.sdk.server import fake_server
-from tests.sdk.test_sync import Background
 
 NAME = ("default", "job")
 TTL_MS = 4000

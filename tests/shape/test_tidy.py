@@ -95,7 +95,7 @@ def test_folders_tell_the_way() -> None:
     has to stay where it is, and does not count."""
     sizes = Counter(
         folder
-        for source in sources("coordinator/", "sdk/")
+        for source in sources("coordinator/", "sdk/", "tests/", "tools/")
         for folder, _, name in [source.path.rpartition("/")]
         if folder != "sdk/coordinator_sdk" or name.startswith("_")
     )

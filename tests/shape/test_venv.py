@@ -14,7 +14,7 @@ from tests.shape.source import ROOT
 
 PYTHON = """#!/bin/sh
 case "$*" in
-*tools/alone.py*) exec "$REAL_PYTHON" "$@" ;;
+*tools/with_folder_lock.py*) exec "$REAL_PYTHON" "$@" ;;
 *"pip install"*) echo "ERROR: $SAID" >&2; exit 1 ;;
 esac
 """

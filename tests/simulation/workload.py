@@ -46,18 +46,18 @@ from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import GRANTED, QUEUED, TicketState
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.simulation.client import Client, Refused, Session
-from tests.simulation.consuming import share_messages
+from tests.simulation.clients.consumers import share_messages
+from tests.simulation.clients.groups import work_in_groups
+from tests.simulation.clients.jobs import run_jobs
+from tests.simulation.clients.latches import use_latches
+from tests.simulation.clients.limits import use_limits
+from tests.simulation.clients.lock_sets import take_together
+from tests.simulation.clients.nested_locks import nest
+from tests.simulation.clients.probed_instances import be_probed
+from tests.simulation.clients.schedules import Worker
 from tests.simulation.doubt import GivenUp
-from tests.simulation.grouped import work_in_groups
-from tests.simulation.latched import use_latches
-from tests.simulation.limited import use_limits
-from tests.simulation.nesting import nest
 from tests.simulation.network import Broken
-from tests.simulation.probed import be_probed
 from tests.simulation.record import Record
-from tests.simulation.running_once import run_jobs
-from tests.simulation.scheduled import Worker
-from tests.simulation.together import take_together
 
 KEYS = [b"k%d" % number for number in range(12)]
 LOCKS = ["red", "green"]

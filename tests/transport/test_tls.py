@@ -13,7 +13,7 @@ from coordinator.tls.credentials import TlsCredentials
 from coordinator.tls.issuing import CLIENT
 from coordinator.tls.ports import TlsPort
 from coordinator.transport.errors import PeerUnreachable
-from tests.api.test_tls import Authority
+from tests.api.auth.test_tls import Authority
 from tests.tls.authority import Authority as SigningAuthority
 from tests.transport.member import Machine, connect
 

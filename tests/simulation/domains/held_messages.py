@@ -14,7 +14,7 @@ from coordinator_sdk.errors import TopicFull
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessageTake
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
 from tests.simulation.client import Client, Refused, Session
-from tests.simulation.consuming import settle
+from tests.simulation.clients.consumers import settle
 from tests.simulation.domains import SimulatedDomain
 from tests.simulation.sessions import turns
 

@@ -22,8 +22,8 @@ from coordinator_sdk.errors import InvalidRequest, Unauthenticated
 from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED, USER_EMPTY
 from coordinator_sdk.protocol.frames import Failure
+from tests.api.auth.test_permissions import body_of
 from tests.api.member import Raw
-from tests.api.test_permissions import body_of
 from tests.api.users import Guarded, guarded
 from tests.credentials.forgeries import forgeries
 from tests.credentials.keys import private_pem, rsa_key, written

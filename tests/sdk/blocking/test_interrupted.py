@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from coordinator_sdk import sync
+from tests.sdk.blocking.test_sync import Background
 from tests.sdk.interrupting import Interrupter, Interruption, interrupt_everywhere
 from tests.sdk.server import FakeServer
-from tests.sdk.test_sync import Background
 
 # An interruption may come between making something and using it.
 pytestmark = pytest.mark.filterwarnings("ignore:.* was never (asked for|opened):RuntimeWarning")

@@ -14,8 +14,8 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Put, Watch
+from tests.api.auth.test_tls import Authority
 from tests.api.member import Answer, Raw, Running, Socket, running
-from tests.api.test_tls import Authority
 from tests.api.users import COST, PASSWORD
 
 pytestmark = pytest.mark.asyncio

@@ -15,8 +15,8 @@ import pytest
 
 from coordinator_sdk import sync
 from coordinator_sdk.errors import ClientClosed, NotHeld
+from tests.sdk.blocking.test_sync import Background
 from tests.sdk.server import FakeServer
-from tests.sdk.test_sync import Background
 
 
 @pytest.fixture

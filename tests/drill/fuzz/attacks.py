@@ -9,7 +9,7 @@ import random
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from tests.drill.wire import ANSWER_SECONDS, Target, crowd, frame, upgrade
+from tests.drill.fuzz.wire import ANSWER_SECONDS, Target, crowd, frame, upgrade
 
 HOST = b"host: localhost\r\n"
 GET = b"GET /v1/kv/a HTTP/1.1\r\n" + HOST + b"\r\n"

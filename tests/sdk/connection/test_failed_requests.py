@@ -17,8 +17,8 @@ from coordinator_sdk.errors import (
 )
 from coordinator_sdk.protocol import kv
 from coordinator_sdk.protocol.cluster import Hello
+from tests.sdk.connection.test_conversation import Wire
 from tests.sdk.server import FakeServer
-from tests.sdk.test_conversation import Wire
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """Run a command under an exclusive lock on the current folder.
 
-``python tools/alone.py COMMAND...`` keeps two terminals from installing into one ``.venv`` at once.
-The command finds ``HAS_FOLDER`` in its environment.
+``python tools/with_folder_lock.py COMMAND...`` keeps two terminals from installing into one
+``.venv`` at once. The command finds ``HAS_FOLDER`` in its environment.
 """
 
 from __future__ import annotations

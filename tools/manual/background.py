@@ -19,7 +19,7 @@ from tools.manual.pages import ROOT
 LOG: Final = ROOT / ".venv/.manual.log"
 LOCK: Final = ROOT / "requirements-manual.lock"
 INSTALL: Final = (
-    *(sys.executable, "tools/alone.py"),  # `make test` may install as well
+    *(sys.executable, "tools/with_folder_lock.py"),  # `make test` may install as well
     *(sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"),
     *("--retries", "1", "--timeout", "20", "--require-hashes", "--requirement", str(LOCK)),
 )

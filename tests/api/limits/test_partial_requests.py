@@ -8,7 +8,7 @@ from coordinator.api.limits.large_changes import LargeChangeBudget
 from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator_sdk.errors import Exhausted
 from tests.api.member import few, running, until
-from tests.drill.wire import close_code, frame, upgrade
+from tests.drill.fuzz.wire import close_code, frame, upgrade
 
 
 class Part:

@@ -14,8 +14,8 @@ import psutil
 
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.drill.attacks import ATTACKS, LONGEST_SECONDS, Attack
-from tests.drill.wire import Target
+from tests.drill.fuzz.attacks import ATTACKS, LONGEST_SECONDS, Attack
+from tests.drill.fuzz.wire import Target
 
 SEED = 1
 GROWTH_MIB_MAX = 64

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from coordinator_sdk import AcquireTimeout, Client, InvalidRequest, WouldDeadlock, sync
+from tests.sdk.blocking.test_processes import in_child
+from tests.sdk.blocking.test_sync import Background
 from tests.sdk.server import FakeServer
-from tests.sdk.test_processes import in_child
-from tests.sdk.test_sync import Background
 
 
 @pytest.fixture

@@ -1,0 +1,1 @@
+"""Limits and quotas of connections, requests and sessions."""

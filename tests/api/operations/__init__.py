@@ -1,0 +1,1 @@
+"""Operations of the core: cluster, maintenance, grants, monitoring."""

@@ -1,0 +1,1 @@
+"""Malformed and excessive input over raw sockets."""

@@ -1,0 +1,1 @@
+"""A member that loses its leader, its disk or its state."""

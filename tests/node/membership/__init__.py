@@ -1,0 +1,1 @@
+"""Forming a cluster, and changing its members."""

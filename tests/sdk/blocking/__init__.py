@@ -1,0 +1,1 @@
+"""The client without await: threads, signals and forks."""

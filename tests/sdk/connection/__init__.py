@@ -1,0 +1,1 @@
+"""The client's connection: endpoints, retries, credentials, renewals."""

@@ -1,0 +1,1 @@
+"""Locks, permits, leaderships, jobs and shares."""

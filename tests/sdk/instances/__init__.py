@@ -1,0 +1,1 @@
+"""Registering instances, checking their health, and calling them."""

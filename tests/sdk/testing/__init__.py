@@ -1,0 +1,1 @@
+"""What the SDK offers to its users' tests."""

@@ -1,0 +1,1 @@
+"""Publishing, reading, consumer groups and signals."""

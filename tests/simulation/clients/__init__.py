@@ -1,0 +1,1 @@
+"""What the simulated clients of each domain do."""
