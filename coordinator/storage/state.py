@@ -524,7 +524,7 @@ def _decode_facts(rows: Iterable[tuple[str, bytes]]) -> dict[str, Any]:
         return {name: decode_meta(value) for name, value in rows if name != tables.DIGESTS_FACT}
     except (msgspec.DecodeError, UnicodeDecodeError, TypeError) as error:
         raise MetadataDamaged(
-            f"the state database is damaged: its single facts: {error}; {REMEDY}"
+            f"the state database is damaged: its metadata: {error}; {REMEDY}"
         ) from None
 
 

@@ -126,7 +126,7 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
     if _META in stored.tables:
         is_intact = await _table_digest(connection, _META) == stored.tables[_META]
         if is_intact != is_current or (_INDEX not in facts and stored.index):
-            raise MetadataDamaged(f"{path} is damaged: its single facts were altered; {REMEDY}")
+            raise MetadataDamaged(f"{path} is damaged: its metadata was altered; {REMEDY}")
     if not is_current:
         return
     damaged = []

@@ -43,7 +43,7 @@ def test_25_a_clock_that_was_ahead_leaves_no_trace(seed: int):
     """However far and often the leader's clock is ahead for some minutes, the cluster's time is
     right again with the next write after it is, and no history has been compacted early."""
     rng, member = random.Random(seed), upgraded()
-    chores = Housekeeping(
+    housekeeping = Housekeeping(
         member.machine, HistoryRetention(HOUR_MS, 0, 0), member.machine.quota_bytes
     )
     written: dict[int, int] = {}
@@ -52,7 +52,7 @@ def test_25_a_clock_that_was_ahead_leaves_no_trace(seed: int):
         for _ in range(ms // 20_000):
             keep_writing(member, 20_000, 20_000)
             written[member.machine.keyspace.revision] = member.now_ms
-            for body, _ in chores.due(member.now_ms):
+            for body, _ in housekeeping.due(member.now_ms):
                 if isinstance(body, Compact):
                     gone = [at for revision, at in written.items() if revision < body.revision]
                     assert max(gone, default=0) <= member.now_ms - HOUR_MS

@@ -95,19 +95,19 @@ def test_api_keys_live_as_long_as_they_were_meant_to():
 def test_history_is_not_compacted_for_a_moment_ahead():
     """Periodic compaction takes nothing early while a clock is ahead, and goes on afterwards."""
     member = upgraded()
-    chores = Housekeeping(
+    housekeeping = Housekeeping(
         member.machine, HistoryRetention(HOUR_MS, 0, 0), member.machine.quota_bytes
     )
 
     def compacted_to() -> int:
-        chores._next_ms = 0
-        bodies = [body for body, _ in chores.due(member.now_ms)]
+        housekeeping._next_ms = 0
+        bodies = [body for body, _ in housekeeping.due(member.now_ms)]
         return max([getattr(body, "revision", 0) for body in bodies], default=0)
 
     def work(ms: int) -> None:
         for _ in range(ms // 60_000):
             keep_writing(member, 60_000, 20_000)
-            chores.due(member.now_ms, is_leader=False)
+            housekeeping.due(member.now_ms, is_leader=False)
 
     work(HOUR_MS // 2)
     assert compacted_to() == 0

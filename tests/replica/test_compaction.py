@@ -120,18 +120,18 @@ def test_retention_by_age_bytes_and_count():
 def test_quota_is_set_by_an_entry():
     """The configured quota becomes the cluster's by an entry, once."""
     member = churned(1)
-    chores = Housekeeping(member.machine, HistoryRetention(0, 0, 0), 12_345)
-    (body, _cause), *rest = chores.due(member.now_ms)
+    housekeeping = Housekeeping(member.machine, HistoryRetention(0, 0, 0), 12_345)
+    (body, _cause), *rest = housekeeping.due(member.now_ms)
     assert (body, rest) == (QuotaSet(12_345), [])
     member.execute(body)
     assert member.machine.quota_bytes == 12_345
-    assert chores.due(member.now_ms + 100_000) == []
+    assert housekeeping.due(member.now_ms + 100_000) == []
 
 
 def test_full_keyspace_is_compacted():
     """At the quota housekeeping compacts, whatever the retention says."""
     member = churned(40)
     member.execute(QuotaSet(100))
-    chores = Housekeeping(member.machine, HistoryRetention(0, 0, 0), 100)
-    assert chores.target() > 0
+    housekeeping = Housekeeping(member.machine, HistoryRetention(0, 0, 0), 100)
+    assert housekeeping.target() > 0
     assert member.machine.keyspace.key_count(USER) == 7

@@ -25,7 +25,7 @@ def drawn_log(rng: random.Random) -> list[tuple[LoggedBatch, BatchContents]]:
         batch = BatchContents(rng.randrange(3), 0, [b"command"] * rng.randrange(3))
         batch.renewals = rng.sample(range(6), rng.randrange(3))
         batch.term = position // 10 + rng.randrange(2)
-        batch.duties = [b"chore"] * rng.randrange(2)
+        batch.duties = [b"duty!"] * rng.randrange(2)
         batch.duty_replica = rng.choice((0, 0, 0, 1, 2))
         batch.applied_position = max(0, position - rng.randrange(1, WINDOW + 3))
         batch.expiries = [(lease, b"end") for lease in rng.sample(range(6), rng.randrange(4))]

@@ -23,6 +23,7 @@ from coordinator.domains.schedules.model import ScheduleRecord
 from coordinator.domains.services import commands as service_commands
 from coordinator.domains.services import model as service_model
 from coordinator.domains.topics.consumers import commands as consumer_commands
+from coordinator.domains.topics.consumers import open_group
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.domains.topics.publish_runs import TopicEnd
 from coordinator.keyspace.watch import WatchHub
@@ -389,13 +390,13 @@ MUTANTS: dict[str, Mutant] = {
         profile=MESSAGES_FOR_ALL,
     ),
     "acknowledge and keep": Mutant(
-        consumer_commands.OpenBatch,
+        open_group.OpenBatch,
         "pop",
         consumers.settle_what_others_have,
         profile=MESSAGES_FOR_ALL,
     ),
     "a message for two": Mutant(
-        consumer_commands.OpenGroup,
+        open_group.OpenGroup,
         "take_redeliveries",
         consumers.give_out_again_twice,
         profile=MESSAGES_FOR_ALL,

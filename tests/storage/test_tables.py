@@ -1,4 +1,4 @@
-"""The digests of records and single facts: no altered bit is missed, no whole database refused."""
+"""The digests of records and metadata: no altered bit is missed, no whole database refused."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ async def test_every_altered_byte_is_told(tmp_path: Path):
 
 
 async def test_no_altered_fact_is_believed(tmp_path: Path):
-    """Whichever byte of the single facts a disk alters: it is told, unless they read as before."""
+    """Whichever byte of the metadata a disk alters: it is told, unless they read as before."""
     path = tmp_path / "state.db"
     store = await StateStore.open(path)
     await store.write(full(5))

@@ -42,7 +42,7 @@ class MemberFindings:
         lead = self._node.group.leader
         if lead and lead != self._leader:
             name = self.name(lead)
-            verb = "leads" if self._node.group.engine == "raft" else "does the chores"
+            verb = "leads" if self._node.group.engine == "raft" else "is on duty"
             happening = EventDescription(
                 "leader", INFO, name, f"{name} {verb} since term {self._node.term}"
             )

@@ -48,7 +48,7 @@ def add(command_set: CommandSet) -> None:
             "rewind", rewind, "<group>", "redeliver earlier messages, or skip the backlog"
         )
     )
-    group.command("replay", replay, "<group> [letter ...]", "have dead letters handled again")
+    group.command("replay", replay, "<group> [letter ...]", "redeliver dead letters")
     group.command("drop", drop, "<group> [letter ...]", "delete dead letters")
     group.command("rm", remove, "<group>", "remove a group; the messages stay")
 

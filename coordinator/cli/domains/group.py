@@ -22,9 +22,7 @@ def add(command_set: CommandSet) -> None:
     group = command_set.group("group", "groups: members, ranks and barriers")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the groups that have members"))
     reads(group.command("show", show, "<name>", "show the members, and who waits at the barrier"))
-    removing = group.command(
-        "remove", remove, "<name> <ticket> --reason <why>", "take a member out"
-    )
+    removing = group.command("remove", remove, "<name> <ticket> --reason <why>", "remove a member")
     removing.add_argument("--reason", default="", help="shown to the member, and recorded")
 
 

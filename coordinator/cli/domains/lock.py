@@ -40,7 +40,7 @@ def add(command_set: CommandSet) -> None:
     add_flag = parser.add_argument
     add_flag("--name", help="name of the lock; all arguments are then the command")
     add_flag("--ttl", type=seconds, default=10.0, help="how long it outlives this process")
-    add_flag("--timeout", type=seconds, help="how long to wait for it; for ever unless given")
+    add_flag("--timeout", type=seconds, help="how long to wait for it; forever by default")
     add_flag(
         "--shared",
         action="store_true",

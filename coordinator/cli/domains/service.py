@@ -38,7 +38,7 @@ def add(command_set: CommandSet) -> None:
     summary = "list the instances of a service, in any status"
     listing.tabular(group.command("show", show, "<name>", summary))
     for name, run, summary in (
-        ("drain", drain, "take an instance out of traffic before it goes away"),
+        ("drain", drain, "take an instance out of traffic before it stops"),
         ("maintenance", maintain, "take an instance out of traffic for a while"),
     ):
         parser = group.command(name, run, "<name> <instance>", summary)

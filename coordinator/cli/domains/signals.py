@@ -23,13 +23,13 @@ def add(group: CommandSet) -> None:
     ).add_argument
     listen_flag("--count", type=integer, default=0, help="exit after this many signals")
     listen_flag("--payload-only", action="store_true", help="print nothing but payloads")
-    summary = "print the answer of one who serves the topic"
+    summary = "send a request to a server of the topic, and print the answer"
     request_parser = group.command("request", request, "<topic> [payload]", summary, 1)
     messages.add_header_flag(request_parser)
     request_parser.add_argument(
         "--timeout", type=seconds, default=5.0, help="how long to wait for the answer [5s]"
     )
-    summary = "answer each request with what a command prints"
+    summary = "answer each request with the output of a command"
     serve_parser = group.command("serve", serve, "<pattern> -- <command> [arguments]", summary, 1)
     serve_parser.epilog = (
         "The command gets the payload on standard input, the topic in COORD_TOPIC, and a header "

@@ -99,7 +99,7 @@ async def test_an_altered_row_is_found_and_replaced(tmp_path: Path, kind: str):
 
 @pytest.mark.parametrize("fact", ["applied_index", "conf_state", "quota_bytes", "auth"])
 async def test_altered_facts_keep_a_member_out(tmp_path: Path, fact: str):
-    """A member of several whose single facts were altered does not even take part: with a wrong
+    """A member of several whose metadata was altered does not even take part: with a wrong
     applied index it would throw its log away, with other voters it could elect a second leader."""
     target, _ = await follower_of(tmp_path / "target", "disk")
     await target.stop()
@@ -107,7 +107,7 @@ async def test_altered_facts_keep_a_member_out(tmp_path: Path, fact: str):
         altered = "CAST(substr(value, 1, length(value) - 1) || x'01' AS BLOB)"
         database.execute(f"UPDATE meta SET value = {altered} WHERE name = '{fact}'")
     database.close()
-    with pytest.raises(MetadataDamaged, match="single facts"):
+    with pytest.raises(MetadataDamaged, match="metadata"):
         await target.start()
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.domains.topics.consumers import commands, holding
+from coordinator.domains.topics.consumers import holding, open_group
 from coordinator.domains.topics.consumers.records import decode_items
 from coordinator.domains.topics.model import decode_message
 from coordinator.keyspace.records import SYSTEM
@@ -133,6 +133,6 @@ DOMAIN = SimulatedDomain(
     check_held_messages,
     mistakes={
         "retention overlooks a group": (holding.HoldingGroup, "holds", hold_nothing),
-        "let go of what is taken": (commands.OpenGroup, "_hold", hold_what_is_new),
+        "let go of what is taken": (open_group.OpenGroup, "_hold", hold_what_is_new),
     },
 )

@@ -13,9 +13,7 @@ from msgspec.structs import replace
 
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import holding, records, rules
-from coordinator.domains.topics.consumers.open_group import OpenBatch as OpenBatch
-from coordinator.domains.topics.consumers.open_group import OpenGroup as OpenGroup
-from coordinator.domains.topics.consumers.open_group import delay_redelivery
+from coordinator.domains.topics.consumers.open_group import OpenBatch, OpenGroup, delay_redelivery
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
 from coordinator.replica.domain import DomainCommand, DomainTxn, session_record
 from coordinator.wire import systemkey

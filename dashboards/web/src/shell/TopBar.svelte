@@ -40,7 +40,7 @@
     </div>
     {#if cluster.sample}
       <div class="wide">
-        <dt>{logSystem(cluster.sample) ? "chores" : "leader"}</dt>
+        <dt>{logSystem(cluster.sample) ? "on duty" : "leader"}</dt>
         <dd class="name" data-fact="leader">
           {cluster.hasLeader ? cluster.memberName(cluster.sample.leader) : "none"}
         </dd>

@@ -80,7 +80,7 @@
                 <span><strong class="name">{named(member)}</strong> <span class="small dim mono">{member.member}</span></span>
               </td>
               <td data-label="Role">
-                {#if leads}<span class="accent"><span aria-hidden="true">◆</span> {system ? "does the chores" : "leader"}</span>
+                {#if leads}<span class="accent"><span aria-hidden="true">◆</span> {system ? "on duty" : "leader"}</span>
                 {:else if !member.is_started}not started yet
                 {:else if member.is_learner}learner{member.promote_when_ready ? ", voter when ready" : ""}
                 {:else}{system ? "replica" : "voter"}{/if}

@@ -51,7 +51,7 @@
         {#if leads && reached}
           <strong class="accent small">
             <span aria-hidden="true">◆</span>
-            {isShared ? "does the chores" : "leader"}
+            {isShared ? "on duty" : "leader"}
           </strong>
         {:else if !reached}
           <span class="bad small">
