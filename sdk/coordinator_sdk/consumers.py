@@ -13,7 +13,7 @@ from ._arguments import (
     to_str_list,
 )
 from ._consumer import Consumer
-from ._grants.grants import Grants
+from ._grants.queries import Grants
 from ._pages import fetch_all_pages
 from ._received import ReceivedMessage
 from .errors import (

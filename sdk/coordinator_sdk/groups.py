@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ._grants.grants import Grants
 from ._grants.member import GroupMember
+from ._grants.queries import Grants
 from ._unused import warn_if_unused
 from .errors import NotFound
 from .latches import Latch

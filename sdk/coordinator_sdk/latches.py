@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from ._arguments import check_timeout, to_str_list
 from ._callback_stream import wait_for_item
 from ._connection.process import process_facts
-from ._grants.grants import Grants
+from ._grants.queries import Grants
 from .errors import AcquireTimeout
 from .protocol.latches import (
     LatchArrive,

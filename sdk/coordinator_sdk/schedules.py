@@ -10,7 +10,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._arguments import check_ttl, to_milliseconds
-from ._grants.grants import Grant, Grants
+from ._grants.grants import Grant
+from ._grants.queries import Grants
 from ._part import ServingPart
 from ._work import Work, error_text
 from .errors import (

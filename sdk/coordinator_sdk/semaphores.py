@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ._grants.grants import Grants
+from ._grants.queries import Grants
 from .errors import NotFound
 from .protocol.semaphores import (
     SemaphoreCancel,

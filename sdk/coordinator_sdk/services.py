@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ._arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
-from ._grants.grants import Listing
+from ._grants.queries import Listing
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._instances.registration import Registration
 from ._pages import fetch_all_pages

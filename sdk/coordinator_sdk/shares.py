@@ -17,7 +17,7 @@ from .protocol.groups import part_owner
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from ._grants.grants import Grants
+    from ._grants.queries import Grants
     from .protocol.tickets import TicketState
 
 __all__ = ["OwnParts", "Share"]

@@ -16,7 +16,7 @@ from ._arguments import (
     to_str_dict,
 )
 from ._connection.client_stream import CREDIT_ITEMS
-from ._grants.grants import Grants
+from ._grants.queries import Grants
 from ._handlers import HandlerCalls
 from ._pages import fetch_all_pages
 from ._publishing import to_draft, to_drafts

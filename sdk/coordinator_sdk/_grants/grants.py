@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import random
 from itertools import count
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from msgspec.structs import replace
 
@@ -18,8 +18,6 @@ from .._arguments import to_milliseconds
 from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
-from .._pages import fetch_all_pages
-from .._part import ClientPart
 from .._timeouts import NO_TIMEOUT
 from .._unused import WarnsIfUnused
 from ..errors import (
@@ -49,8 +47,7 @@ if TYPE_CHECKING:
     from ..protocol.requests import BaseRequest, ChangeRequest, RepeatableRequest
     from ..sessions import OpenSession, Session
     from .handover import LeaveRequest
-
-InfoT = TypeVar("InfoT")
+    from .queries import Grants
 
 GRACE_SECONDS = 1.0
 """How long the client waits for an answer beyond the timeout that the cluster enforces."""
@@ -695,55 +692,3 @@ class TicketStream(ClientStream[TicketState]):
         elif ticket.state != QUEUED:
             self.closed = True
         self._grant._ticket_changed(ticket)
-
-
-class Listing(ClientPart, Generic[InfoT]):
-    """Provides ``list`` for `Client.locks`, `services`, `jobs` and the like."""
-
-    _kind: ClassVar[str]
-    _list_request: Callable[[str, str, int, bool, int], RepeatableRequest[Any]]
-
-    async def list(
-        self,
-        prefix: str = "",
-        *,
-        revision: int = 0,
-        serializable: bool = False,
-        max_staleness: float = 0,
-    ) -> list[InfoT]:
-        """List what currently exists: held locks, elections with a leader, services, and so on.
-
-        Args:
-            prefix: Only names with this prefix.
-            revision: Read as of this revision; 0 for the latest.
-            serializable: See `KV.get`.
-            max_staleness: See `KV.get`.
-        """
-        staleness_ms = to_milliseconds(max_staleness, "max_staleness")
-        request = self._list_request(self._namespace, prefix, revision, serializable, staleness_ms)
-        return await fetch_all_pages(self._link, request, self._kind)
-
-
-class Grants(Listing[InfoT]):
-    """Provides ``get`` and ``list`` for `Client.locks`, `elections`, `jobs` and the like."""
-
-    _get_request: Callable[[str, str, int, bool, int], RepeatableRequest[InfoT]]
-
-    async def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
-    ) -> InfoT:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
-
-        Args:
-            name: Name of the lock, semaphore, election, job or schedule.
-            revision: Read as of this revision; 0 for the latest.
-            serializable: See `KV.get`.
-            max_staleness: See `KV.get`.
-
-        Raises:
-            NotFound: There is no such schedule, or no run of the job.
-        """
-        staleness_ms = to_milliseconds(max_staleness, "max_staleness")
-        return await self._link.call(
-            self._get_request(self._namespace, name, revision, serializable, staleness_ms)
-        )

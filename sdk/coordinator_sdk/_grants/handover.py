@@ -6,7 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from .._arguments import to_milliseconds
-from .grants import Grant, Grants, InfoT
+from .grants import Grant
+from .queries import Grants, InfoT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
