@@ -13,7 +13,7 @@ from coordinator_sdk.reaching import Address
 
 
 def resolved(monkeypatch: pytest.MonkeyPatch, module: ModuleType, *places: tuple[str, int]) -> None:
-    """Have every name stand for these addresses, as far as a module is concerned."""
+    """Make every name resolve to these addresses within one module."""
 
     async def addresses_of(host: str, port: int) -> list[Address]:
         return [(socket.AF_INET, place) for place in places]
@@ -23,7 +23,7 @@ def resolved(monkeypatch: pytest.MonkeyPatch, module: ModuleType, *places: tuple
 
 @contextlib.contextmanager
 def silent() -> Iterator[tuple[str, int]]:
-    """Give an address that never answers: nobody accepts there, and its queue is full."""
+    """Provide an address that never answers: nobody accepts there, and its queue is full."""
     with contextlib.ExitStack() as stack:
         one = stack.enter_context(socket.socket())
         one.bind(("127.0.0.1", 0))

@@ -27,7 +27,7 @@ class Authority:
         self.ca.write_bytes(self._sign(self._subject, self._key, 1, None))
 
     def issue(self, name: str, *names: str, days: int = 1) -> tuple[Path, Path]:
-        """Write a certificate and its key; gives their files.
+        """Write a certificate and its key; return their files.
 
         Args:
             name: Its common name, and that of the files.

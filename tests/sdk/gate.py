@@ -19,19 +19,19 @@ from coordinator_sdk.protocol.auth import (
 )
 
 CLOCK_MS = 5_000
-"""The clock of the model's members stands in 1970: nobody may compare it with his own."""
+"""The clock of the model's members is in 1970: a client must not compare it with its own."""
 
 
 class Gate:
-    """Who may come in.
+    """The authentication state of the model cluster.
 
     Attributes:
-        is_on: Whether anybody has to say who he is.
-        passwords: Of the users.
-        tokens: Those that count, with their users.
+        is_on: Whether authentication is enabled.
+        passwords: The password of each user.
+        tokens: The valid tokens, with their users.
         life_ms: How long a token lives; 0 for ever.
         proofs: How often each kind of proof was tried.
-        refuse: May give an error to refuse a proof with.
+        refuse: May return an error to refuse a proof with.
     """
 
     def __init__(self) -> None:
@@ -43,7 +43,7 @@ class Gate:
         self.refuse: Callable[[Any], CoordinatorError | None] = lambda body: None
 
     def prove(self, body: Login | Reauthenticate) -> tuple[str, LoginResult | Identity]:
-        """Take a proof; gives the token from now on, and the answer."""
+        """Check a credential; return the connection's token and the answer."""
         self.proofs[type(body).__name__] += 1
         if (refused := self.refuse(body)) is not None:
             raise refused
@@ -62,6 +62,6 @@ class Gate:
         return body.token, Identity(user, expires_ms=expires_ms, clock_ms=CLOCK_MS)
 
     def check(self, token: str) -> None:
-        """Refuse whoever has not proved anything that counts."""
+        """Reject a connection without a valid token."""
         if self.is_on and token not in self.tokens:
             raise Unauthenticated(INVALID_TOKEN if token else USER_EMPTY)

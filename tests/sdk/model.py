@@ -216,7 +216,7 @@ class Cluster:
         return sessions.SessionOpenResult(body.session, 0)
 
     def expire(self, session: int) -> None:
-        """End a session and what hangs on it."""
+        """End a session and what is attached to it."""
         self.sessions.pop(session, None)
         for (kind, _), queue in self.queues.items():
             for place in [place for place in queue.places if place.session == session]:
@@ -546,7 +546,7 @@ class Member:
         return self.cluster.revision, result
 
     def _goes_on(self, ticket: tickets.TicketState, *, is_acquire: bool) -> bool:
-        """Whether a stream tells more after this state of its ticket."""
+        """Whether a stream continues after this state of its ticket."""
         tells_ends = not is_acquire or cluster.GRANTS in self.cluster.features
         return ticket.state == tickets.QUEUED or (tells_ends and ticket.state == tickets.GRANTED)
 
@@ -571,7 +571,7 @@ class Member:
         return None
 
     def pump(self) -> list[bytes]:
-        """What the open streams have to say now, as encoded items."""
+        """The pending items of the open streams, encoded."""
         items: list[bytes] = []
         for id, stream in list(self.streams.items()):
             for value in self._news(id, stream):

@@ -1,4 +1,4 @@
-"""Clients that can't connect, and what they say."""
+"""Clients that can't connect, and their errors."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ FAST = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
 
 
 async def refusal(text: str, url: str, **options: Any) -> str:
-    """Give what a client says that can't connect, with a text in it: it needs the time for one try.
+    """Return a client's connect error once it contains a text; that takes time for one attempt.
 
     Args:
-        text: What it says once it has been answered.
+        text: What the error contains once the server has answered.
         url: Where it is to connect.
         options: Those of the client.
     """

@@ -67,7 +67,7 @@ class FakeServer:
             self.changed.set()
 
     async def tell(self) -> None:
-        """Send every connection what its streams have to say."""
+        """Send every connection the pending items of its streams."""
         for socket, member in list(self.connections.items()):
             items = member.pump()
             if items:
@@ -82,7 +82,7 @@ class FakeServer:
             socket.transport.abort()
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait for the server's state to become so."""
+        """Wait until a condition on the server's state holds."""
         while not condition():  # noqa: ASYNC110 - any state may be waited for
             await asyncio.sleep(0)
 

@@ -1,4 +1,4 @@
-"""Arguments that are not what they should be."""
+"""Invalid arguments."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ MISTAKES: dict[str, Callable[[Any], Any]] = {
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
-async def test_a_mistake_is_named(client: Client, mistake: str) -> None:
-    """An argument of the wrong kind is refused at once, by its name."""
+async def test_a_wrong_argument_type_is_rejected_at_once(client: Client, mistake: str) -> None:
+    """An argument of the wrong type is rejected at once, by name."""
     name = mistake.split()[0]
     with pytest.raises(InvalidRequest, match=f"^{name}: ") as caught:
         MISTAKES[mistake](client)
@@ -55,14 +55,14 @@ WAITING: dict[str, Callable[[Client], Any]] = {
 
 
 @pytest.mark.parametrize("mistake", WAITING)
-async def test_a_mistake_is_named_where_it_is_awaited(client: Client, mistake: str) -> None:
-    """An argument of the wrong kind never leaves the client."""
+async def test_a_wrong_argument_type_is_rejected_when_awaited(client: Client, mistake: str) -> None:
+    """An argument of the wrong type is never sent."""
     name = mistake.split()[0]
     with pytest.raises(InvalidRequest, match=f"^{name}: "):
         await WAITING[mistake](client)
 
 
-async def test_a_client_says_how_it_connects() -> None:
+async def test_an_unconnected_client_says_how_to_connect() -> None:
     """A client that is not connected names the statement that connects it."""
     with pytest.raises(ClientClosed, match="`async with`"):
         await Client("http://127.0.0.1:1").kv.get("k")

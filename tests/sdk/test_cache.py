@@ -60,7 +60,7 @@ def serving(folder: Path, port: int) -> AbstractAsyncContextManager[Running]:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_a_copy_has_what_others_write(member: Running) -> None:
+async def test_a_copy_reflects_the_writes_of_other_clients(member: Running) -> None:
     """Keys and instances are read without waiting, and hold a write of another client once its
     revision is reached."""
     async with Client(url(member)) as other, Client(url(member)) as client:
@@ -92,8 +92,8 @@ async def test_a_copy_has_what_others_write(member: Running) -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_threads_read_a_copy(member: Running) -> None:
-    """The client without `await` has the same copy."""
+async def test_the_sync_client_reads_a_copy(member: Running) -> None:
+    """The synchronous client has the same copy."""
 
     def read() -> None:
         with sync.Client(url(member)) as client, client.cache("plain/", services=["web"]) as near:
@@ -116,8 +116,8 @@ def where(request: httpx.Request) -> httpx.Response:
 
 @pytest.mark.asyncio(loop_scope="module")
 async def test_services_are_called_by_name(member: Running) -> None:
-    """A name goes to an instance of the service, as soon as there is one, in both faces; other
-    hosts stay what they are."""
+    """A name resolves to an instance of the service as soon as there is one, in both clients; other
+    hosts are left alone."""
 
     def call() -> str:
         inner = httpx.MockTransport(where)
@@ -145,8 +145,8 @@ async def test_services_are_called_by_name(member: Running) -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_what_a_copy_has_not_is_refused(member: Running) -> None:
-    """Keys and services that it does not follow are refused rather than taken for absent, and so is
+async def test_a_copy_rejects_reads_outside_what_it_follows(member: Running) -> None:
+    """Keys and services that it does not follow are rejected rather than reported absent, and so is
     a copy of nothing."""
     async with Client(url(member)) as client:
         near = client.cache("config/", services=["payments"])
@@ -170,25 +170,26 @@ async def test_what_a_copy_has_not_is_refused(member: Running) -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_a_result_is_no_revision(member: Running) -> None:
-    """Whoever passes what a write returned hears which part of it is meant."""
+async def test_reached_rejects_a_write_result_with_advice(member: Running) -> None:
+    """Passing a write's result to `reached` gives an error that points to its revision."""
     async with Client(url(member)) as client, client.cache("config/") as near:
         written: Any = await client.kv.put("config/a", "1")
         with pytest.raises(InvalidRequest, match=r"written\.revision"):
             await near.reached(written)
 
 
-def test_a_copy_is_read_like_the_cluster() -> None:
-    """`KV.range` takes a text without a name for one key: here it is not taken for a prefix."""
+def test_range_takes_prefix_by_keyword_as_kv_does() -> None:
+    """`KV.range` reads a positional argument as one key, so the copy does not take it for a
+    prefix."""
     of_copy, of_cluster = (signature(each).parameters for each in (cache.Cache.range, KV.range))
     assert of_copy["prefix"].kind == of_cluster["prefix"].kind == Parameter.KEYWORD_ONLY
 
 
-async def test_a_copy_is_made_whole(
+async def test_a_copy_goes_stale_in_an_outage_and_resyncs(
     tmp_path: Path, unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """While the cluster is away a copy stays as it is, grows older, and is refused where it is too
-    old. It has everything again afterwards, although the history in between is gone."""
+    """While the cluster is unreachable a copy stays unchanged, ages, and is rejected where it is
+    too old. Afterwards it is complete again, although the history in between is compacted."""
     async with serving(tmp_path / "data", unused_tcp_port) as member:
         client = Client(url(member), retry=FAST)
         await client.connect()
@@ -219,10 +220,10 @@ async def test_a_copy_is_made_whole(
         await client.close()
 
 
-async def test_an_older_member_confirms_nothing(
+async def test_an_older_member_cannot_confirm_a_copy(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A member of an earlier release feeds a copy, but can't say that it lacks nothing."""
+    """A member of an earlier release feeds a copy, but can't confirm that it is current."""
     monkeypatch.setattr(cache, "CONFIRM_SECONDS", 0.01)
     async with fake_server() as server, Client(server.url) as client:
         async with client.cache("config/") as near:
@@ -233,11 +234,11 @@ async def test_an_older_member_confirms_nothing(
 
 
 @pytest.mark.slow
-async def test_a_copy_begins_anew_after_a_restore(
+async def test_a_copy_is_rebuilt_after_a_restore(
     tmp_path: Path, unused_tcp_port: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """When another cluster has taken the place of the former one, the copy is that of the new one,
-    and says so."""
+    """When another cluster has replaced the former one, the copy follows the new one, and says
+    so."""
     async with serving(tmp_path / "old", unused_tcp_port) as member:
         client = Client(url(member), retry=FAST)
         await client.connect()
@@ -259,7 +260,7 @@ async def test_a_copy_begins_anew_after_a_restore(
 
 
 @pytest.mark.slow
-async def test_a_lost_leader_empties_no_list(tmp_path: Path) -> None:
+async def test_a_copy_keeps_its_instances_without_a_leader(tmp_path: Path) -> None:
     """A copy at a member that is cut off keeps its instances, and so does a new one there, which
     does not know how old they are."""
     async with together(tmp_path, domains=apis()) as cluster, asyncio.timeout(40):
@@ -280,14 +281,14 @@ async def test_a_lost_leader_empties_no_list(tmp_path: Path) -> None:
             assert registration.state == "registered"
 
 
-async def test_a_process_begins_with_the_copy_on_disk(
+async def test_a_process_starts_from_the_copy_on_disk(
     tmp_path: Path,
     unused_tcp_port: int,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """A client that starts while the cluster is away has the copy that was left on disk, with its
-    age; without one it is told that nobody answers."""
+    """A client that starts while the cluster is unreachable has the copy from disk, with its age;
+    without one it gets an error that nobody answers."""
     disk = tmp_path / "copies"
     async with serving(tmp_path / "data", unused_tcp_port) as member:
         async with Client(url(member)) as client:
@@ -313,10 +314,10 @@ async def test_a_process_begins_with_the_copy_on_disk(
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_a_disk_that_fails_is_told_once(
+async def test_a_failing_disk_is_reported_once(
     member: Running, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A copy that can't be written goes on in memory."""
+    """A copy that can't be written keeps working in memory."""
     caplog.set_level(logging.WARNING)
     async with Client(url(member)) as client:
         near = client.cache("config/", disk=tmp_path / "file" / "below")

@@ -22,7 +22,7 @@ HEADER = Header(1, (1 << 63) - 1, 3, 4)
 pack = msgspec.msgpack.encode
 
 
-def test_the_contract_is_found() -> None:
+def test_the_round_trips_cover_every_struct() -> None:
     """The round trips below cover every struct that the operations and their answers use."""
     names = {kind.__name__ for kind in every_struct()}
     assert {"Put", "Txn", "KeyValue", "TicketState", "Instance", "HelloResult"} <= names
@@ -107,7 +107,7 @@ def test_ids_are_digits_in_json() -> None:
 @pytest.mark.parametrize(
     ("given", "wanted"), [('"ff"', 255), ("255", 255), ('"00000000000000FF"', 255), ("0", 0)]
 )
-def test_json_takes_ids_in_both_forms(given: str, wanted: int) -> None:
+def test_json_accepts_ids_as_digits_or_numbers(given: str, wanted: int) -> None:
     """In JSON an id may be given as digits or as a number that JSON keeps exactly."""
     _, [request], failures, _ = DECODERS[JSON.name].decode(
         f'[1, [[1, ["kv.put", "aw==", "", {given}]]]]'
@@ -152,15 +152,15 @@ def one_failure(decoder: RequestDecoder, frame: bytes | str) -> CoordinatorError
     ],
 )
 def test_a_bad_request_names_its_field(body: Any, field: str) -> None:
-    """One bad request gives one error that names the field; the others of its frame live."""
+    """One bad request gives one error that names the field; the rest of its frame is unaffected."""
     error = one_failure(DECODERS[MSGPACK.name], pack((1, [(1, ["cluster.status"]), (2, body)])))
     assert type(error) is InvalidRequest
     assert error.details == {"field": field}
     assert str(error).startswith((field, "the request"))
 
 
-def test_what_only_looks_like_too_large_a_number_is_decoded() -> None:
-    """Bytes that could begin a number of 2^63 or more refuse nothing by themselves."""
+def test_bytes_that_resemble_an_oversized_number_are_decoded() -> None:
+    """Bytes that could begin a number of 2^63 or more are not rejected for that alone."""
     value = b"\xcf" + b"\xff" * 8
     frame = pack((1, [(0x1CF, ["kv.put", b"k", b"v"]), (0x2CF, ["kv.put", value, value, 5])]))
     floor, requests, failures, _ = DECODERS[MSGPACK.name].decode(frame)
@@ -172,7 +172,7 @@ def test_what_only_looks_like_too_large_a_number_is_decoded() -> None:
 
 
 @pytest.mark.parametrize("frame", [((1 << 63), []), (1, [(1 << 63, ["kv.put", b"k", b"v"])])])
-def test_ids_are_signed_numbers(frame: Any) -> None:
+def test_ids_must_fit_a_signed_64_bit_number(frame: Any) -> None:
     """A floor or an id of 2^63 or more makes the frame malformed."""
     with pytest.raises(InvalidRequest):
         DECODERS[MSGPACK.name].decode(pack(frame))
@@ -206,7 +206,7 @@ def test_a_bad_request_in_json_names_its_field(body: str, field: str) -> None:
 
 
 @BOTH
-def test_an_unknown_operation_is_told(codec: Codec) -> None:
+def test_an_unknown_operation_is_reported(codec: Codec) -> None:
     """An operation that the server does not know is answered with UnknownOperation."""
     frame = (1, [(1, ["cluster.status"]), (2, ["locks.levitate", 1, 2])])
     data = pack(frame) if codec.binary else msgspec.json.encode(frame)
@@ -260,7 +260,7 @@ def test_deep_nesting_is_refused() -> None:
     ],
 )
 def test_a_malformed_frame_in_json_is_refused(data: Any) -> None:
-    """What is no frame is refused as a whole, with a plain error."""
+    """A malformed JSON frame is rejected as a whole, with a plain error."""
     with pytest.raises(InvalidRequest):
         DECODERS[JSON.name].decode(data)
 
@@ -269,7 +269,7 @@ def test_a_malformed_frame_in_json_is_refused(data: Any) -> None:
     "data", [b"", b"\xc1", b"\x91\x01", pack([1, [[1 << 63, []]]]), pack([1 << 63, []]), "text"]
 )
 def test_a_malformed_frame_is_refused(data: Any) -> None:
-    """What is no MessagePack frame is refused as a whole, with a plain error."""
+    """A malformed MessagePack frame is rejected as a whole, with a plain error."""
     with pytest.raises(InvalidRequest):
         DECODERS[MSGPACK.name].decode(data)
 
@@ -316,8 +316,8 @@ def test_the_decoders_survive_any_bytes(data: bytes | str) -> None:
 
 
 @given(st.data())
-def test_damage_to_a_frame_is_survived(data: st.DataObject) -> None:
-    """A frame with bytes changed is decoded or refused, in both codecs, and never breaks."""
+def test_a_corrupted_frame_is_decoded_or_rejected(data: st.DataObject) -> None:
+    """A frame with changed bytes is decoded or rejected, in both codecs, and never crashes them."""
     for codec in CODECS.values():
         kind = data.draw(st.sampled_from(REQUESTS))
         frame = bytearray(codec.encode_requests(1, [(1, data.draw(struct_values(kind)))]))

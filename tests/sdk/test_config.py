@@ -76,8 +76,8 @@ def url(member: Running) -> str:
 async def test_a_program_follows_a_document(
     member: Running, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The value is one of the program's type, first its defaults, then what anybody writes; each
-    newer one is told to the iterator and to the function."""
+    """The value has the program's type: first its defaults, then each written document, which is
+    delivered to the iterator and to the callback."""
     caplog.set_level(logging.INFO)
     told: list[Checkout] = []
     told_twice: list[Checkout] = []
@@ -114,7 +114,9 @@ async def test_a_program_follows_a_document(
 
 @anew
 @pytest.mark.parametrize("model", [Checkout, Plain, Strict, dict])
-async def test_types_of_every_kind(member: Running, model: type[Any]) -> None:
+async def test_models_dataclasses_structs_and_dicts_round_trip(
+    member: Running, model: type[Any]
+) -> None:
     """Pydantic models, dataclasses, structs and plain dicts are written and read."""
     async with Client(url(member)) as client:
         value = model(max_items=7)
@@ -124,7 +126,7 @@ async def test_types_of_every_kind(member: Running, model: type[Any]) -> None:
 
 
 @anew
-async def test_a_dict_of_any_kind_is_a_document(member: Running) -> None:
+async def test_dict_subclasses_are_accepted_as_documents(member: Running) -> None:
     """Files are often read into dicts that keep an order or have defaults."""
     async with Client(url(member)) as client:
         for value in (OrderedDict(a=1), defaultdict(int, a=1)):
@@ -132,8 +134,9 @@ async def test_a_dict_of_any_kind_is_a_document(member: Running) -> None:
 
 
 @anew
-async def test_paths_and_addresses_are_text(member: Running) -> None:
-    """Dataclasses have them as they have dates; what is none of these is refused by its name."""
+async def test_paths_and_addresses_are_stored_as_text(member: Running) -> None:
+    """Dataclasses may hold paths and addresses as they hold dates; an unsupported type is rejected
+    by name."""
     value = Places(Path("/srv/shop"), IPv4Address("10.0.0.9"))
     async with Client(url(member)) as client:
         written = await client.config.put("places", value)
@@ -189,7 +192,7 @@ class Model(pydantic.BaseModel, arbitrary_types_allowed=True):
 
 
 @anew
-async def test_values_may_compare_as_arrays_do(member: Running) -> None:
+async def test_values_with_array_like_equality_are_supported(member: Running) -> None:
     """Types with arrays in them are written, read, and followed."""
     async with Client(url(member)) as client:
         await client.config.put("arrays", Model(weights=[1.0]))  # type: ignore[arg-type]
@@ -200,10 +203,10 @@ async def test_values_may_compare_as_arrays_do(member: Running) -> None:
 
 
 @anew
-async def test_a_folder_that_can_not_be_looked_at_harms_nobody(
+async def test_an_inaccessible_copy_folder_is_not_fatal(
     member: Running, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A program goes on without a copy on disk, and is told why."""
+    """A program continues without a copy on disk, and the reason is reported."""
     async with Client(url(member)) as client:
         async with client.config.follow("no-disk", Checkout, disk="a" * 300) as config:
             assert config.source == "defaults"
@@ -211,8 +214,8 @@ async def test_a_folder_that_can_not_be_looked_at_harms_nobody(
 
 
 @anew
-async def test_a_start_reads_no_endless_history(member: Running) -> None:
-    """Of a document that has long been none, only the last hundred versions are looked at."""
+async def test_a_start_searches_at_most_100_versions(member: Running) -> None:
+    """Only the last hundred versions are searched for a valid document."""
     async with Client(url(member)) as client:
         await client.config.put("long", Checkout())
         key = "config/default/long"
@@ -228,8 +231,8 @@ async def test_a_start_reads_no_endless_history(member: Running) -> None:
 
 @anew
 async def test_documents_are_plain_json_in_plain_keys(member: Running) -> None:
-    """Whoever reads keys finds the document alone, whatever is said of it; whoever writes keys
-    writes documents, in UTF-16 and with line ends of Windows too."""
+    """The key holds the document alone, without its metadata; writing the key writes the document,
+    in UTF-16 and with CRLF too."""
     async with Client(url(member), namespace="shop/eu") as client:
         await client.config.put("plain", Checkout(), reason="why not")
         await client.config.put("plain", Checkout(new_flow=True), share=10)
@@ -247,9 +250,11 @@ async def test_documents_are_plain_json_in_plain_keys(member: Running) -> None:
 
 
 @anew
-async def test_the_last_good_value_stays(member: Running, caplog: pytest.LogCaptureFixture) -> None:
-    """What does not fit the type is refused and told, without the value in it; what is removed
-    stays, and a program that starts then finds the last document that fits."""
+async def test_the_last_valid_value_is_kept(
+    member: Running, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A document that does not fit the type is rejected and reported, without its value; a deleted
+    one stays in effect, and a program that starts then finds the last one that fits."""
     caplog.set_level(logging.INFO)
     events: list[ClientEvent] = []
     async with Client(url(member), on_event=events.append) as client:
@@ -286,8 +291,8 @@ async def test_the_last_good_value_stays(member: Running, caplog: pytest.LogCapt
 
 
 @anew
-async def test_a_writer_refuses_what_does_not_fit(member: Running) -> None:
-    """What could not be read again is not written, and the error names the field."""
+async def test_an_invalid_document_is_not_written(member: Running) -> None:
+    """A document that could not be read back is not written, and the error names the field."""
     hidden = type("Hidden", (pydantic.BaseModel,), {"__annotations__": {"key": pydantic.SecretStr}})
     wrong: list[tuple[Any, str]] = [
         (Plain(max_items="many"), "max_items: expected `int`"),  # type: ignore[arg-type]
@@ -328,9 +333,9 @@ async def test_a_writer_refuses_what_does_not_fit(member: Running) -> None:
 
 
 @anew
-async def test_a_share_of_the_instances_comes_first(member: Running) -> None:
-    """The instances of a share have the document on trial, the same ones when they start again and
-    when the share grows; the others have it once it is promoted, or nobody after a roll-back."""
+async def test_a_trial_reaches_a_stable_share_of_the_instances(member: Running) -> None:
+    """A share of the instances gets the document on trial, the same ones after a restart and when
+    the share grows; the others get it once it is promoted, and nobody after a rollback."""
     names = [f"web-{number}" for number in range(40)]
     old, new = Checkout(), Checkout(new_flow=True)
     async with Client(url(member)) as client:
@@ -366,9 +371,9 @@ async def test_a_share_of_the_instances_comes_first(member: Running) -> None:
 
 
 @anew
-async def test_history_tells_who_and_why(member: Running) -> None:
-    """Each version tells when it was written, from where and why; one goes back to any of them,
-    also after the document was deleted."""
+async def test_history_records_when_where_and_why(member: Running) -> None:
+    """Each version records when it was written, from where and why; any of them can be restored,
+    even after the document was deleted."""
     async with Client(url(member)) as client:
         first = await client.config.put("told", {"a": 1}, reason="begin")
         await client.config.put("told", {"a": 2}, share=50, reason="try")
@@ -395,9 +400,8 @@ async def test_history_tells_who_and_why(member: Running) -> None:
 
 
 @anew
-async def test_no_change_is_lost(member: Running) -> None:
-    """A change that rests on an older revision is refused; changes at the same time come one after
-    the other."""
+async def test_concurrent_changes_are_not_lost(member: Running) -> None:
+    """A change based on an older revision is rejected; concurrent changes are applied in turn."""
     async with Client(url(member)) as client:
         seen = await client.config.put("guarded", {"a": 1}, if_revision=0)
         await client.config.put("guarded", {"a": 2}, if_revision=seen.revision)
@@ -414,8 +418,8 @@ async def test_no_change_is_lost(member: Running) -> None:
 async def test_a_program_starts_without_the_cluster(
     tmp_path: Path, unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It has the last document that fits from disk, or else its defaults if they may count, and
-    follows the cluster's once that answers."""
+    """It uses the last valid document from disk, or else its defaults if allowed, and follows the
+    cluster's once that answers."""
     disk, endpoint = tmp_path / "copies", f"http://127.0.0.1:{unused_tcp_port}"
     monkeypatch.setattr(cache, "CONFIRM_SECONDS", 0.01)
     async with serving(tmp_path / "data", unused_tcp_port), Client(endpoint) as client:
@@ -447,7 +451,7 @@ async def test_a_program_starts_without_the_cluster(
 
 @anew
 async def test_threads_follow_documents(member: Running) -> None:
-    """The client without `await` has the same."""
+    """The synchronous client follows documents too."""
 
     def follow() -> None:
         with sync.Client(url(member)) as client:
@@ -470,8 +474,8 @@ async def test_threads_follow_documents(member: Running) -> None:
 
 @anew
 async def test_threads_follow_until_the_client_is_closed(member: Running) -> None:
-    """A function hears of changes though nobody keeps what `follow` gave; once the client is
-    closed, iterators end, values stay, and it does no harm to close what follows."""
+    """A callback gets changes even if the result of `follow` is dropped; once the client is closed,
+    iterators end, values stay, and closing a follower is harmless."""
 
     def follow() -> None:
         told = SimpleQueue[Checkout]()

@@ -73,9 +73,9 @@ def state(copy: LocalCopy) -> object:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_the_copy_is_of_one_revision(seed: int) -> None:
-    """However the watches are ahead of each other, the copy is as everything was at its revision,
-    and never goes back; when all have told their progress, it is at the last one."""
+def test_the_copy_is_consistent_at_one_revision(seed: int) -> None:
+    """However far one watch is ahead of another, the copy shows the state at its revision, and
+    never goes back; once all have reported progress, it is at the last one."""
     chance = random.Random(seed)
     history = History(chance, 60)
     copy = LocalCopy()
@@ -103,8 +103,8 @@ def test_the_copy_is_of_one_revision(seed: int) -> None:
 
 
 def test_threads_see_instances_before_or_after_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever chooses instances looks at them anew when there is another mapping, and does so
-    without the lock: a mapping that is still being changed would be remembered half made."""
+    """A picker re-reads the instances, without the lock, when the mapping is replaced; one that is
+    still being changed would be cached half built."""
     copy = LocalCopy()
     copy.replace(1, [], {"web": [instance("web", "a", 1)]})
     copy.streams = streams = CopyScope((), "default", ("web",)).streams(1)
@@ -136,8 +136,8 @@ def stored(**changes: object) -> StoredCopy:
     return msgspec.structs.replace(whole, **changes)
 
 
-def test_a_file_gives_back_what_was_written(tmp_path: Path) -> None:
-    """A copy comes back whole; one of something else, or of another cluster, has another file."""
+def test_a_copy_round_trips_through_its_file(tmp_path: Path) -> None:
+    """A copy is read back whole; a copy of other data, or of another cluster, has another file."""
     file = CopyFile(tmp_path / "new" / "folder", SCOPE, ["http://a", "http://b"])
     assert file.read() is None
     file.write(stored())
@@ -155,8 +155,8 @@ def test_a_file_gives_back_what_was_written(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", ["a bit", "its end", "its head", "all of it"])
-def test_damage_is_refused_and_replaced(tmp_path: Path, damage: str) -> None:
-    """A file of which anything is wrong is refused, and the next copy takes its place."""
+def test_a_damaged_file_is_rejected_and_replaced(tmp_path: Path, damage: str) -> None:
+    """A file with any damage is rejected, and the next copy replaces it."""
     file = CopyFile(tmp_path, SCOPE, [])
     file.write(stored())
     content = file.path.read_bytes()
@@ -175,7 +175,7 @@ def test_damage_is_refused_and_replaced(tmp_path: Path, damage: str) -> None:
 
 
 def test_processes_share_a_file(tmp_path: Path) -> None:
-    """Whoever reads while others write gets a whole copy."""
+    """A reader gets a complete copy while other processes write."""
     files = [CopyFile(tmp_path, SCOPE, []) for _ in range(3)]
     files[0].write(stored())
 
@@ -191,8 +191,8 @@ def test_processes_share_a_file(tmp_path: Path) -> None:
             future.result()
 
 
-def test_a_large_copy_is_not_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What is over the limit is refused, and the file of before stays."""
+def test_an_oversized_copy_is_not_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A copy over the limit is rejected, and the previous file stays."""
     file = CopyFile(tmp_path, SCOPE, [])
     file.write(stored())
     monkeypatch.setattr(_copy_file, "COPY_BYTES_MAX", 2 << 20)
@@ -201,9 +201,9 @@ def test_a_large_copy_is_not_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert file.read() is not None
 
 
-def test_the_age_of_a_file_is_never_too_small() -> None:
-    """It is counted by the clock of the machine's boot, by the time of day after another boot, and
-    not known where that went back."""
+def test_the_age_of_a_file_is_never_underestimated() -> None:
+    """Age is measured by the boot clock, by the wall clock after a reboot, and is unknown if that
+    went backwards."""
     copy = stored(boot="this", confirmed_at=100.0, confirmed_time=5000.0)
     assert copy.age("this", 130.0, 4000.0) == 30
     assert copy.age("other", 3.0, 5060.0) == 60
@@ -211,8 +211,8 @@ def test_the_age_of_a_file_is_never_too_small() -> None:
     assert copy.age("other", 130.0, 4999.0) == float("inf")
 
 
-def test_what_a_killed_process_left_is_removed(tmp_path: Path) -> None:
-    """Half written files go once they are old; fresh ones may be another process's."""
+def test_old_half_written_files_are_removed(tmp_path: Path) -> None:
+    """Half-written files are removed once they are old; fresh ones may be another process's."""
     file = CopyFile(tmp_path, SCOPE, [])
     file.write(stored())
     old, fresh = file.path.with_suffix(".1a2b"), file.path.with_suffix(".3c4d")

@@ -1,4 +1,4 @@
-"""Text and PEM as editors and shells save them, read in one place."""
+"""Reading text and PEM files as editors and shells save them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,8 @@ SAVED: dict[str, Callable[[str], bytes]] = {
 
 @pytest.mark.parametrize("save", SAVED.values(), ids=SAVED)
 def test_text_is_the_same_however_it_was_saved(save: Callable[[str], bytes]) -> None:
-    """Marks, UTF-16 and CRLF are no part of a text, whether read at once or line by line."""
+    """Byte order marks, UTF-16 and CRLF do not change a text, whether read at once or line by
+    line."""
     text = "größe = 1\n\nzwei\n"
     assert text_of(save(text)).splitlines() == text.splitlines()
     assert list(lines_of(io.BytesIO(save(text)))) == ["größe = 1", "", "zwei"]
@@ -39,14 +40,15 @@ def test_text_is_the_same_however_it_was_saved(save: Callable[[str], bytes]) -> 
     assert text_of(first[:end]).rstrip("\r\n") == "größe = 1"
 
 
-def test_what_is_no_text_is_named_by_its_line() -> None:
+def test_undecodable_text_is_rejected_with_its_line() -> None:
     """A file in an old code page is refused with the line, not guessed."""
     with pytest.raises(ValueError, match=r"line 2 is not UTF-8: save it as UTF-8"):
         text_of(b"a\ngr\xf6\xdfe\n")
 
 
-def test_a_secret_ends_before_its_line_does(tmp_path: Path) -> None:
-    """Neither the mark nor the line end of a file is part of the secret; an empty one is none."""
+def test_a_secret_excludes_the_bom_and_the_line_end(tmp_path: Path) -> None:
+    """Neither a file's byte order mark nor its line end is part of the secret; an empty one is no
+    secret."""
     file = tmp_path / "secret"
     file.write_bytes("S3cret \r\n".encode("utf-16"))
     assert read_secret(file) == "S3cret "
@@ -81,10 +83,10 @@ async def test_pem_is_read_however_it_was_saved(
             await client.kv.put("a")
 
 
-async def test_an_authority_of_openssl_is_trusted_by_every_python(
+async def test_a_ca_without_key_usage_is_trusted_on_every_python(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An authority without a key usage counts, though Python 3.13 refuses it by default."""
+    """A CA without a key usage is trusted, though Python 3.13 rejects it by default."""
     usual = ssl.create_default_context
 
     def of_3_13(*args: object, **named: object) -> ssl.SSLContext:
@@ -100,8 +102,8 @@ async def test_an_authority_of_openssl_is_trusted_by_every_python(
     assert not dialling_context().verify_flags & ssl.VERIFY_X509_STRICT
 
 
-async def test_a_locked_key_is_named(tmp_path: Path) -> None:
-    """A private key with a password is told as that, by its own name."""
+async def test_an_encrypted_key_is_reported(tmp_path: Path) -> None:
+    """A password-protected private key is reported as such, by its own name."""
     authority = Authority(tmp_path)
     cert, key = authority.issue("client")
     lock = serialization.BestAvailableEncryption(b"planted")

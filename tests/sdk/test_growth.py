@@ -1,4 +1,4 @@
-"""What a client does for one thing costs no more beside many others."""
+"""The cost of one client operation does not grow with the number of sessions or instances."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from coordinator_sdk.sessions import Session
 from tests.steps import steps_of
 
 
-async def test_a_session_is_opened_without_a_look_at_the_others(client: Client) -> None:
+async def test_opening_a_session_takes_constant_time(client: Client) -> None:
     """Registering and closing a session takes as many steps among many sessions as among few."""
     sessions, steps = client.sessions, []
 
@@ -41,7 +41,7 @@ def instance(number: int, status: str = PASSING, weight: int = 1) -> Instance:
     return Instance("default", "web", f"{number:06d}", 1, weight=weight, status=status)
 
 
-def test_a_followed_service_stays_in_order() -> None:
+def test_a_service_watch_stays_cheap_and_sorted() -> None:
     """A change takes hardly more steps among thousands of instances; each list is complete, sorted,
     filtered by status, and yielded only if it differs."""
     steps = []
@@ -70,7 +70,7 @@ def test_a_followed_service_stays_in_order() -> None:
     assert steps[1] < 2 * steps[0]
 
 
-async def test_very_many_sessions_are_renewed(
+async def test_renewals_are_split_to_fit_the_members_limit(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However many leases a client has, no renewal names more than a member accepts."""

@@ -1,4 +1,4 @@
-"""Lists are asked for page by page, and are whole."""
+"""Lists are fetched page by page, and are complete."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def names_in(listed: list[Any]) -> list[str]:
     return [next(getattr(it, name) for name in fields if hasattr(it, name)) for it in listed]
 
 
-def test_every_list_is_followed_to_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_list_is_paged_to_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
     """A list of any kind that does not fit on a page arrives complete and in order."""
     monkeypatch.setattr(_pages, "PAGE_ITEMS", 2)
     with embedded() as server, Client(server.url) as client, ExitStack() as stack:

@@ -48,7 +48,7 @@ def test_every_module_can_be_imported_alone(name: str) -> None:
     assert importlib.import_module(name).__doc__
 
 
-def test_importing_does_nothing() -> None:
+def test_importing_has_no_side_effects() -> None:
     """Importing the client starts no thread, opens no socket and loads no server."""
     code = (
         "import sys, threading, coordinator_sdk, coordinator_sdk.sync;"
@@ -58,7 +58,7 @@ def test_importing_does_nothing() -> None:
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
-def test_a_client_loads_what_it_uses() -> None:
+def test_a_client_imports_only_what_it_uses() -> None:
     """A program that reads keys does not pay for locks, topics and the rest."""
     code = (
         "import sys; from coordinator_sdk import Client; client = Client(); client.kv;"
@@ -69,8 +69,8 @@ def test_a_client_loads_what_it_uses() -> None:
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
-def test_a_part_of_a_client_is_made_once() -> None:
-    """Whichever thread uses it first, all get the same."""
+def test_a_lazy_client_attribute_is_created_once() -> None:
+    """Whichever thread uses it first, all get the same object."""
     client = Client()
     with ThreadPoolExecutor(8) as threads:
         parts = list(threads.map(lambda _: client.limits, range(8)))
@@ -110,7 +110,7 @@ def test_everything_public_is_documented() -> None:
     ],
     ids=lambda credential: type(credential).__name__,
 )
-def test_secrets_stand_in_no_repr(credential: Any) -> None:
+def test_no_repr_shows_a_secret(credential: Any) -> None:
     """Neither credentials nor a client that has them show the secret."""
     keyword = "tls" if isinstance(credential, TLS) else "auth"
     plain = Client("https://db1", **{keyword: credential})

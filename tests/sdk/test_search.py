@@ -1,4 +1,4 @@
-"""Names of everything there is are found by a part of them."""
+"""Searching the names of everything in a cluster by substring."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def test_the_best_match_comes_first(near: Client) -> None:
     ]
 
 
-def test_what_was_held_before_is_found(near: Client) -> None:
+def test_a_released_lock_is_found(near: Client) -> None:
     """A lock that is free now is still found, as it has a history."""
     with near.locks.lock("bygone"):
         pass
@@ -96,7 +96,7 @@ def test_one_service_with_very_many_instances_hides_no_other(near: Client) -> No
         assert found(near, "many-1") == [("services", "many")]
 
 
-def test_a_search_for_nothing_is_refused(near: Client) -> None:
+def test_an_empty_search_is_rejected(near: Client) -> None:
     """The error names the field and the rule."""
     for text in ("", " ", "x" * 201):
         with pytest.raises(InvalidRequest, match="text: from 1 to 200"):

@@ -120,7 +120,7 @@ async def test_a_pipe_gets_the_backup(client: Client, tmp_path: Path) -> None:
     assert link.is_symlink()
 
 
-def test_a_pipe_that_nobody_reads_holds_nobody_up(tmp_path: Path) -> None:
+def test_a_backup_into_a_blocked_pipe_can_be_cancelled(tmp_path: Path) -> None:
     """A backup into a pipe without a reader, or with a slow one, can be cancelled."""
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(GivenUp), opened(tmp_path / "pipe", lambda: True):
@@ -142,7 +142,7 @@ async def test_a_link_stays_and_its_file_is_replaced(client: Client, tmp_path: P
         assert link.is_symlink()
 
 
-async def test_one_backup_at_a_time(
+async def test_a_second_concurrent_backup_is_rejected(
     client: Client, member: Running, monkeypatch: pytest.MonkeyPatch
 ):
     """A second backup while one is in progress is refused with that reason, and can be retried."""
@@ -164,7 +164,7 @@ async def test_one_backup_at_a_time(
     await client.cluster.snapshot(io.BytesIO())
 
 
-async def test_refusals_come_through(
+async def test_each_backup_failure_raises_its_own_error(
     client: Client, member: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     """A full disk, another cluster and a file that can't be written each raise their own error."""

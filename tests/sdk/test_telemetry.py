@@ -1,4 +1,4 @@
-"""What a client does, as OpenTelemetry and Prometheus see it."""
+"""The client's OpenTelemetry spans and Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ async def test_each_operation_is_a_span_of_its_caller(server: FakeServer) -> Non
 
 
 async def test_prometheus_counts_operations_and_events(server: FakeServer) -> None:
-    """Two clients share the metrics of a registry, one of them for threads."""
+    """Two clients, one of them synchronous, share the metrics of a registry."""
     registry = CollectorRegistry()
     async with Client(server.url, telemetry=[Prometheus(registry)]) as client:
         await use(client)
@@ -98,10 +98,11 @@ class Faulty:
 
 
 @pytest.mark.parametrize("is_begun", [False, True])
-async def test_faults_of_telemetry_are_its_own(
+async def test_telemetry_errors_do_not_fail_operations(
     server: FakeServer, caplog: pytest.LogCaptureFixture, is_begun: bool
 ) -> None:
-    """They are logged; operations go on, and what comes behind it in the list measures them."""
+    """Telemetry errors are logged; operations continue, and later entries of the list measure
+    them."""
     registry = CollectorRegistry()
     async with Client(server.url, telemetry=[Faulty(is_begun), Prometheus(registry)]) as client:
         await use(client)
@@ -110,13 +111,13 @@ async def test_faults_of_telemetry_are_its_own(
     assert "telemetry has failed" in caplog.text
 
 
-async def test_without_telemetry_nothing_is_in_the_way() -> None:
+async def test_without_telemetry_the_connection_is_not_wrapped() -> None:
     """A client that is not measured has the plain connection."""
     assert type(Client()._link) is ClusterConnection
 
 
-def test_telemetry_is_a_list() -> None:
-    """One object instead of a list, and anything else in it, is refused."""
+def test_telemetry_must_be_a_list() -> None:
+    """A single object instead of a list, or a list with anything else in it, is rejected."""
     for wrong in (Prometheus(CollectorRegistry()), ["prometheus"], None):
         with pytest.raises(InvalidRequest, match="telemetry: expected a list"):
             Client(telemetry=wrong)  # type: ignore[arg-type]

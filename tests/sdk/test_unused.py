@@ -1,4 +1,4 @@
-"""Warnings of what was made to be awaited or entered, and was not."""
+"""Warnings about objects that were never awaited or entered."""
 
 from __future__ import annotations
 
@@ -44,15 +44,15 @@ def warned(code: str, client: object) -> str:
 
 
 @pytest.mark.parametrize("what", [*MADE, *AWAITED])
-def test_what_nobody_awaits_warns_where_it_was_made(what: str) -> None:
-    """A line that makes something and does not await or enter it is named."""
+def test_an_unawaited_object_warns_where_it_was_created(what: str) -> None:
+    """The warning names the line that creates an object and neither awaits nor enters it."""
     text = warned((MADE | AWAITED)[what], Client())
     assert text.startswith(f"{what} was never ")
     assert "`async " in text
 
 
 @pytest.mark.parametrize("what", AWAITED)
-def test_what_can_only_be_awaited_warns_later_too(what: str) -> None:
+def test_a_kept_awaitable_warns_later(what: str) -> None:
     """An object that was kept and never awaited is reported at the line that created it."""
     assert warned(f"kept = {AWAITED[what]}\n\nkept = None", Client()).startswith(what)
 
@@ -65,7 +65,7 @@ def test_the_synchronous_client_warns_too(what: str) -> None:
     assert "async" not in text
 
 
-def test_a_decorator_is_used() -> None:
+def test_a_decorator_counts_as_used() -> None:
     """A lock or a limit that decorates a function counts as used."""
     with warnings.catch_warnings():
         warnings.simplefilter("error")
@@ -78,7 +78,7 @@ def test_a_decorator_is_used() -> None:
                 exec(f"@client.{maker}\n{keyword}def work(): ...", {"client": client})
 
 
-async def test_what_was_awaited_or_kept_does_not_warn() -> None:
+async def test_used_or_kept_objects_do_not_warn() -> None:
     """No warning is given for what was entered, awaited, or kept for a case that did not arise."""
     async with fake_server() as fake, Client(fake.url) as client:
         with warnings.catch_warnings():

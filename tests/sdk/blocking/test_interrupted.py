@@ -1,4 +1,4 @@
-"""What is left of a `with` when an exception came out of a signal handler."""
+"""Cleanup of a `with` that an exception from a signal handler interrupts."""
 
 from __future__ import annotations
 
@@ -59,7 +59,9 @@ def check_nothing_is_left(server: FakeServer, client: sync.Client) -> None:
     assert left(server) == []
 
 
-def test_no_instruction_leaves_a_lock(server: FakeServer, client: sync.Client) -> None:
+def test_an_interrupt_at_any_instruction_leaves_no_lock(
+    server: FakeServer, client: sync.Client
+) -> None:
     """A lock is free after its `with`, whatever instruction of the SDK was interrupted."""
     lock = client.locks.lock("l")
 
@@ -103,7 +105,7 @@ def test_an_interrupted_with_leaves_nothing(
 def test_a_signal_during_a_wait_leaves_nothing(
     server: FakeServer, client: sync.Client, kind: str
 ) -> None:
-    """What the cluster did for a thread that was interrupted meanwhile is undone."""
+    """What the cluster granted to a thread that was interrupted meanwhile is undone."""
     client.cluster.ping()
     loop = next(iter(server.connections)).loop
     main = threading.get_ident()
@@ -161,17 +163,19 @@ TAKINGS: dict[str, Callable[[sync.Client], Any]] = {
 
 
 @pytest.mark.parametrize("name", TAKINGS)
-def test_an_interrupted_call_takes_nothing(
+def test_an_interrupted_call_acquires_nothing(
     server: FakeServer, client: sync.Client, name: str
 ) -> None:
-    """A call that was interrupted has not taken anything."""
+    """An interrupted call holds nothing afterwards."""
     steps = itertools.count(1)
     while Interrupter(at := next(steps), every=False).run(lambda: TAKINGS[name](client)):
         check_nothing_is_left(server, client)
     assert at > 10
 
 
-def test_an_interrupted_release_goes_on(server: FakeServer, client: sync.Client) -> None:
+def test_an_interrupted_release_completes_or_can_be_repeated(
+    server: FakeServer, client: sync.Client
+) -> None:
     """An interrupted release completes without its thread, or can be repeated."""
     released = []
     for step in itertools.count(1):
@@ -187,8 +191,8 @@ def test_an_interrupted_release_goes_on(server: FakeServer, client: sync.Client)
     assert any(released)
 
 
-def test_an_exit_stack_leaves_too(server: FakeServer, client: sync.Client) -> None:
-    """`contextlib.ExitStack` enters and leaves everything as `with` does."""
+def test_an_exit_stack_behaves_like_with(server: FakeServer, client: sync.Client) -> None:
+    """`contextlib.ExitStack` enters and exits everything as `with` does."""
     with ExitStack() as stack:
         for opening in OPENINGS.values():
             stack.enter_context(opening(client))
@@ -197,7 +201,7 @@ def test_an_exit_stack_leaves_too(server: FakeServer, client: sync.Client) -> No
     check_nothing_is_left(server, client)
 
 
-def test_an_interrupted_step_loses_no_message(server: FakeServer, client: sync.Client) -> None:
+def test_an_interrupted_iteration_loses_no_message(server: FakeServer, client: sync.Client) -> None:
     """An item that an interrupted thread did not get is returned by its next call."""
     client.topics.publish("orders.created", b"0")
     with client.topics.subscribe("orders.>", start="earliest") as messages:
@@ -210,7 +214,7 @@ def test_an_interrupted_step_loses_no_message(server: FakeServer, client: sync.C
     assert got == [str(index).encode() for index in range(len(got))]
 
 
-def test_a_with_that_ended_without_a_word_is_noticed(
+def test_an_interrupted_exit_is_cleaned_up_in_the_background(
     server: FakeServer, client: sync.Client
 ) -> None:
     """What an interrupted `__exit__` left behind is cleaned up without another call of the
@@ -226,7 +230,7 @@ def test_a_with_that_ended_without_a_word_is_noticed(
 
 
 @pytest.mark.parametrize("kind", OPENINGS)
-def test_looking_at_a_thing_does_not_end_it(
+def test_inspecting_a_context_manager_does_not_exit_it(
     server: FakeServer, client: sync.Client, kind: str
 ) -> None:
     """Reading every attribute, as a debugger does, changes nothing; calling `__exit__` directly
@@ -241,7 +245,7 @@ def test_looking_at_a_thing_does_not_end_it(
     check_nothing_is_left(server, client)
 
 
-def test_an_idle_client_sleeps(client: sync.Client) -> None:
+def test_an_idle_client_runs_no_sweeper(client: sync.Client) -> None:
     """A client with nothing to clean up runs no sweeper."""
     inside: Any = client
     background = inside._portal.background()

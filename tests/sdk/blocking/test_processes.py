@@ -1,4 +1,4 @@
-"""The sync client in forked processes, at their end, and when it is forgotten."""
+"""The sync client in forked processes, at process exit, and when it is never closed."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def in_child(work: Callable[[], Any]) -> int:
 
 
 def test_a_document_is_followed_in_a_forked_child(client: sync.Client) -> None:
-    """What a server followed before it forked its workers is followed by each of them."""
+    """A document that a server followed before it forked is followed by each of its workers."""
     config = client.config.follow("checkout", dict)
     put = client.kv.put("config/default/checkout", '{"a": 1}')
     config.reached(put.revision)
@@ -66,7 +66,7 @@ def test_a_document_is_followed_in_a_forked_child(client: sync.Client) -> None:
 
 
 def test_a_client_imports_nothing_in_its_thread(server: FakeServer) -> None:
-    """A child that is forked while another thread imports a module waits for that for ever."""
+    """A child forked while another thread imports a module would wait for that import forever."""
     program = """
 import sys, threading
 from pydantic import BaseModel
@@ -93,7 +93,7 @@ for url in sys.argv[1:]:
 
 
 def test_a_client_works_in_a_forked_child(server: FakeServer, client: sync.Client) -> None:
-    """What was made before a fork works in the child, over a connection of the child's own."""
+    """Objects created before a fork work in the child, over the child's own connection."""
     lock, watch = client.locks.lock("l"), client.kv.watch(prefix="k")
 
     def work() -> None:
@@ -117,8 +117,8 @@ def test_a_client_works_in_a_forked_child(server: FakeServer, client: sync.Clien
         assert lock.held
 
 
-def test_a_client_without_a_connection_is_forked(server: FakeServer) -> None:
-    """What nobody has used before the fork connects in the child that uses it, there alone."""
+def test_an_unused_client_connects_only_in_the_forked_child(server: FakeServer) -> None:
+    """A client that was not used before the fork connects only in the child that uses it."""
     client = sync.Client(server.url)
     assert in_child(lambda: client.kv.put("k", "child")) == 0
     assert not client.connected
@@ -157,15 +157,16 @@ sys.exit(ended)
 """Python itself can't go on in a child that C code forks while a thread waits for its turn."""
 
 
-def test_a_server_forks_without_a_word_to_python(server: FakeServer) -> None:
-    """A client works in a child that C code has forked, as uWSGI does, as that one's own."""
+def test_a_client_works_after_a_fork_by_c_code(server: FakeServer) -> None:
+    """A client works in a child that C code has forked, as uWSGI does, and belongs to that
+    child."""
     ended = subprocess.run([sys.executable, "-c", FORKED_BY_C, server.url], timeout=30, check=False)
     assert ended.returncode == 0
     assert len(server.cluster.clients) == 2
 
 
 def test_a_child_looks_services_up_for_itself(client: sync.Client) -> None:
-    """What calls services by name does not go by what its parent knew."""
+    """A child that calls services by name does not rely on its parent's list of instances."""
 
     def where(request: httpx.Request) -> httpx.Response:
         return httpx.Response(200, text=request.url.host)
@@ -182,8 +183,10 @@ def test_a_child_looks_services_up_for_itself(client: sync.Client) -> None:
         assert in_child(work) == 0
 
 
-def test_a_child_leaves_what_its_parent_holds(server: FakeServer, client: sync.Client) -> None:
-    """A child that leaves a `with` of its parent gives nothing back, and ends as it wants."""
+def test_a_child_does_not_release_what_its_parent_holds(
+    server: FakeServer, client: sync.Client
+) -> None:
+    """A child that exits its parent's `with` releases nothing, and ends as it chooses."""
     with (
         client.locks.lock("l") as lock,
         client.services.register("web"),
@@ -207,8 +210,8 @@ def test_a_child_leaves_what_its_parent_holds(server: FakeServer, client: sync.C
         assert session.alive
 
 
-def test_a_child_of_multiprocessing_gives_back(server: FakeServer, client: sync.Client) -> None:
-    """What a worker of `multiprocessing` takes and does not give back is free at its end."""
+def test_a_multiprocessing_worker_releases_at_exit(server: FakeServer, client: sync.Client) -> None:
+    """What a `multiprocessing` worker acquires and does not release is free when it exits."""
     taken = multiprocessing.get_context("fork").Process(target=client.locks.lock("l").acquire)
     taken.start()
     taken.join()
@@ -228,7 +231,7 @@ def fork_inside(client: sync.Client) -> None:
 
 
 def test_a_dropped_client_is_freed(server: FakeServer) -> None:
-    """A client that is forgotten says so, ends its thread, and gives back what it held."""
+    """A client that is dropped unclosed warns, ends its thread, and releases what it held."""
     before = threading.active_count()
     client = sync.Client(server.url).connect()
     lock = client.locks.lock("l").acquire()
@@ -275,13 +278,13 @@ ENDS = {
 
 
 @pytest.mark.parametrize("end", ENDS)
-def test_a_process_ends(server: FakeServer, end: str) -> None:
-    """However a program gives back what it has, or does not: it ends, and nothing stays held."""
+def test_a_process_exits_and_leaves_nothing_held(server: FakeServer, end: str) -> None:
+    """Whether or not a program releases what it holds, it exits, and nothing stays held."""
     assert held_after(server, ENDS[end]) == []
 
 
-def test_a_process_ends_beside_its_threads(server: FakeServer) -> None:
-    """What a daemon thread holds while the process ends is not given away before its TTL."""
+def test_a_daemon_threads_grant_lasts_until_its_ttl(server: FakeServer) -> None:
+    """What a daemon thread holds at process exit is not granted to others before its TTL."""
     assert "daemon" in held_after(server, "start()")
 
 

@@ -1,4 +1,4 @@
-"""The client without await."""
+"""The synchronous client."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ def test_threads_have_health_checks(client: sync.Client, monkeypatch: pytest.Mon
         lock.lost.wait()
 
 
-def test_iterators_are_plain(client: sync.Client) -> None:
+def test_watches_are_plain_iterators(client: sync.Client) -> None:
     """Watches are plain iterators and context managers."""
     with client.kv.watch(prefix="k") as watch:
         client.kv.put("k1")
@@ -124,7 +124,7 @@ def test_iterators_are_plain(client: sync.Client) -> None:
 
 
 def test_leases_and_sessions_are_plain(client: sync.Client) -> None:
-    """Leases and sessions are handed from one call to the other as they are."""
+    """Leases and sessions are passed from one call to another as they are."""
     with client.leases.grant(5) as lease:
         client.kv.put("k", lease=lease)
         found = client.kv.get("k")
@@ -139,7 +139,7 @@ def test_leases_and_sessions_are_plain(client: sync.Client) -> None:
         assert not session.lost.is_set()
 
 
-def test_a_loss_is_seen_at_the_next_look(server: FakeServer, client: sync.Client) -> None:
+def test_a_thread_sees_the_loss_of_its_lock(server: FakeServer, client: sync.Client) -> None:
     """A thread sees the loss of its lock by `lost`, by `check`, and at the end of `with`."""
 
     def body() -> None:
@@ -199,7 +199,7 @@ def test_a_thread_does_not_wait_for_itself(client: sync.Client) -> None:
 
 
 def test_a_mock_has_the_attributes() -> None:
-    """A mock made after a class has its attributes, too, as `help` shows them."""
+    """A mock specced from a class has its attributes too, as `help` shows them."""
     lock = create_autospec(sync.Lock, instance=True)
     assert {"token", "lost", "held"} <= set(dir(lock))
 
@@ -233,8 +233,8 @@ def test_a_client_leaves_no_thread(server: FakeServer) -> None:
     assert client.closed
 
 
-def test_closing_tells_those_who_wait(server: FakeServer) -> None:
-    """Threads that wait when another one closes the client get an error of ours."""
+def test_closing_fails_the_calls_of_waiting_threads(server: FakeServer) -> None:
+    """Threads that wait while another one closes the client get an SDK error."""
     client = sync.Client(server.url).connect()
     client.locks.lock("l", owner="first").acquire()
     told: list[BaseException] = []
@@ -330,7 +330,7 @@ FACES = [
 
 
 @pytest.mark.parametrize("name", FACES)
-def test_both_faces_have_the_same_names(name: str) -> None:
+def test_sync_and_async_clients_have_the_same_methods(name: str) -> None:
     """Every public method exists in both clients, with the same parameters."""
     plain, waiting = getattr(sync.Client(), name), getattr(coordinator_sdk.Client(), name)
     for attribute, method in inspect.getmembers(type(waiting), inspect.isfunction):
@@ -349,7 +349,7 @@ TWINS = ["Cache", "Lock", "Leadership", "Session", "Lease", "Registration", "Sch
 
 
 @pytest.mark.parametrize("name", TWINS)
-def test_both_kinds_of_objects_have_the_same_names(name: str) -> None:
+def test_sync_and_async_objects_have_the_same_members(name: str) -> None:
     """The public members of a lock, a session and the like exist in both clients."""
     hidden = {"guard", "session", "attach", "detach", "session_lost", "keep", "release_renewal"}
     waiting = getattr(coordinator_sdk, name)

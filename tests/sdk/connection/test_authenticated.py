@@ -1,4 +1,4 @@
-"""The client at a real coordinator that wants to know who asks: short tokens, keys, revocation."""
+"""The client against a real coordinator with authentication: short tokens, keys, revocation."""
 
 from __future__ import annotations
 
@@ -78,8 +78,10 @@ class Tokens:
         return len(self.seen) > number
 
 
-async def test_renewed_tokens_are_not_noticed(server: CoordinatorProcess, root: Client) -> None:
-    """With tokens that live for a second, a lock and a watch live on, on one connection."""
+async def test_token_renewal_disturbs_no_lock_or_watch(
+    server: CoordinatorProcess, root: Client
+) -> None:
+    """With tokens that last a second, a lock and a watch survive on one connection."""
     await make(root, "ada", SECRET)
     async with Client(server.url, auth=Password("ada", SECRET)) as client:
         tokens, hello = Tokens(client), client._link.hello
@@ -98,7 +100,7 @@ def patient() -> Iterator[CoordinatorProcess]:
 
 @pytest.mark.slow
 async def test_five_second_tokens_hold_for_a_minute(patient: CoordinatorProcess) -> None:
-    """An SDK with 5-second tokens holds a lock and a watch for 60 s without a gap over it."""
+    """A client with 5-second tokens holds a lock and a watch for 60 s without a gap."""
     loop = asyncio.get_running_loop()
     async with Client(patient.url, auth=ROOT) as client:
         tokens, end = Tokens(client), loop.time() + 60
@@ -116,8 +118,8 @@ async def ends(client: Client, key: str) -> None:
 
 
 @pytest.mark.slow
-async def test_a_function_may_give_the_tokens(patient: CoordinatorProcess) -> None:
-    """Tokens of elsewhere, fetched again before they expire, keep a lock and a watch as well."""
+async def test_a_function_may_supply_the_tokens(patient: CoordinatorProcess) -> None:
+    """External tokens, fetched again before they expire, keep a lock and a watch alive too."""
     async with Client(patient.url, auth=ROOT) as root:
         await make(root, "bot", SECRET)
 
@@ -135,7 +137,7 @@ async def test_a_function_may_give_the_tokens(patient: CoordinatorProcess) -> No
             await ends(client, "bot/k")
 
 
-async def test_a_wrong_password_is_told(server: CoordinatorProcess) -> None:
+async def test_a_wrong_password_is_reported(server: CoordinatorProcess) -> None:
     """Unknown users and wrong passwords get the same clear error, without the password."""
     told = set()
     for user in ("root", "nobody"):
@@ -148,10 +150,10 @@ async def test_a_wrong_password_is_told(server: CoordinatorProcess) -> None:
     assert SECRET not in server.log.read_text()
 
 
-async def test_a_changed_password_ends_what_rested_on_it(
+async def test_a_changed_password_fails_calls_with_the_old_one(
     server: CoordinatorProcess, root: Client
 ) -> None:
-    """After a password was changed, calls say so; a client with the new one goes on."""
+    """After a password change calls fail and say so; a client with the new password works."""
     await make(root, "eve", SECRET)
     async with Client(server.url, auth=Password("eve", SECRET)) as client:
         await client.kv.put("eve/k")
@@ -164,7 +166,7 @@ async def test_a_changed_password_ends_what_rested_on_it(
 
 @pytest.mark.slow
 async def test_api_keys_expire_and_are_revoked(server: CoordinatorProcess, root: Client) -> None:
-    """A key works until its time is over or it is revoked; then open watches end."""
+    """A key works until it expires or is revoked; then open watches end."""
     await make(root, "key")
     for ttl in (60.0, 5.0):
         made = await root.auth.create_key("key", ttl=ttl)
@@ -195,8 +197,9 @@ async def test_a_revoked_role_ends_streams(server: CoordinatorProcess, root: Cli
 
 
 @pytest.mark.slow
-async def test_authentication_is_turned_on_under_its_clients() -> None:
-    """A client that has a credential from the start goes on when authentication is turned on."""
+async def test_a_client_survives_enabling_authentication() -> None:
+    """A client that has a credential from the start keeps working when authentication is
+    enabled."""
     with running(options=["--password-cost", "10"]) as process:
         async with Client(process.url) as admin, Client(process.url, auth=ROOT) as client:
             async with client.kv.watch("k") as watch:
@@ -210,8 +213,8 @@ async def test_authentication_is_turned_on_under_its_clients() -> None:
 
 
 @pytest.mark.slow
-async def test_another_member_believes_the_same_token() -> None:
-    """A client whose member is killed goes on at another one, with its lock, watch and token."""
+async def test_another_member_accepts_the_same_token() -> None:
+    """A client whose member is killed continues at another one, with its lock, watch and token."""
     options = ["--password-cost", "10"]
     with running_cluster(options=options) as cluster:
         async with Client(cluster.url) as client:
@@ -228,8 +231,8 @@ async def test_another_member_believes_the_same_token() -> None:
             assert await client.auth.token() == token
 
 
-async def test_everything_about_users_without_await(server: CoordinatorProcess) -> None:
-    """The face without await manages users, roles and keys as well."""
+async def test_the_sync_client_manages_users_roles_and_keys(server: CoordinatorProcess) -> None:
+    """The synchronous client manages users, roles and keys too."""
 
     def work() -> None:
         with sync.Client(server.url, auth=ROOT) as client:
@@ -260,7 +263,7 @@ async def test_everything_about_users_without_await(server: CoordinatorProcess) 
 
 
 async def test_a_backup_is_taken_with_a_login(root: Client, tmp_path: Any) -> None:
-    """What travels over plain HTTP carries the token of the login."""
+    """Plain HTTP requests carry the token of the login."""
     info = await root.cluster.snapshot(tmp_path / "backup.db")
     assert info.size_bytes == (tmp_path / "backup.db").stat().st_size
 
@@ -268,8 +271,8 @@ async def test_a_backup_is_taken_with_a_login(root: Client, tmp_path: Any) -> No
 async def test_permissions_of_a_document_are_those_of_its_keys(
     server: CoordinatorProcess, root: Client
 ) -> None:
-    """Whoever may read the two keys of a document follows it, with its history but not who wrote
-    it, and can't change it."""
+    """A user who may read a document's two keys can follow it and read its history, but not its
+    authors, and cannot change it."""
     await root.config.put("checkout", {"a": 1}, reason="begin")
     await make(root, "shop", SECRET)
     async with Client(server.url, auth=Password("shop", SECRET)) as client:

@@ -1,4 +1,4 @@
-"""The clock by which the client trusts its leases."""
+"""The clock by which the client times its leases."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ def system(slept: float, **clocks: int) -> Any:
         {"CLOCK_MONOTONIC": MONOTONIC},  # as on macOS
     ],
 )
-def test_sleep_counts(clocks: dict[str, int]) -> None:
+def test_system_sleep_counts_against_leases(clocks: dict[str, int]) -> None:
     """A machine that slept for an hour has lost an hour of its leases."""
     assert clock.suspend_aware_clock(system(3600, **clocks))() == 3700
 
 
-def test_a_system_without_other_clocks_has_one() -> None:
+def test_the_clock_falls_back_to_monotonic() -> None:
     """Where there is nothing but `time.monotonic`, as on Windows, that is the clock."""
     assert clock.suspend_aware_clock(SimpleNamespace(monotonic=lambda: 5.0))() == 5
     assert clock.now() <= clock.now()

@@ -1,4 +1,4 @@
-"""The shell, against a server made of the model cluster: real sockets, faults on demand."""
+"""The client's I/O layer against the model cluster: real sockets, faults on demand."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
 
 
-async def test_a_greeting_in_doubt_goes_again() -> None:
-    """A client that comes while a leader is being replaced connects a moment later."""
+async def test_a_greeting_in_doubt_is_retried() -> None:
+    """A client that arrives while a leader is being replaced connects a moment later."""
     async with fake_server() as fake:
         lost = MSGPACK.encode_failure(1, OutcomeUnknown("request timed out"))
         fake.garbage = MSGPACK.join_frame(Header(1, 1, 1, 1), [lost])
@@ -88,10 +88,10 @@ async def test_requests_of_one_turn_share_a_frame(server: FakeServer, client: Cl
         ({"key": "\ud800"}, "key"),
     ],
 )
-async def test_bad_keys_never_leave(
+async def test_invalid_keys_are_rejected_before_sending(
     server: FakeServer, client: Client, arguments: dict[str, Any], field: str
 ) -> None:
-    """A key that cannot be right is refused by name before anything is sent."""
+    """An invalid key is rejected by name before anything is sent."""
     before = server.frames
     with pytest.raises(InvalidRequest) as caught:
         await client.kv.range(**arguments)
@@ -99,8 +99,8 @@ async def test_bad_keys_never_leave(
     assert server.frames == before
 
 
-async def test_a_request_beyond_the_limit_is_refused_here(client: Client) -> None:
-    """A request above the server's limit fails by name; its neighbours are sent."""
+async def test_an_oversized_request_fails_alone(client: Client) -> None:
+    """A request above the server's limit fails by name; the others of its frame are sent."""
     large = client.kv.put("large", b"x" * 2_000_000)
     results = await asyncio.gather(
         client.kv.put("a"), large, client.kv.put("b"), return_exceptions=True
@@ -112,7 +112,7 @@ async def test_a_request_beyond_the_limit_is_refused_here(client: Client) -> Non
 
 @pytest.mark.parametrize("topic", ["\udcff", "x" * 10 + "\ud800"])
 async def test_a_request_that_cannot_be_encoded_fails_alone(client: Client, topic: str) -> None:
-    """A name that is no text fails its own call by name; its neighbours are sent."""
+    """A name that is not text fails its own call by name; the others of its frame are sent."""
     results = await asyncio.gather(
         client.kv.put("a"),
         client.topics.publish(topic, b""),
@@ -128,8 +128,8 @@ async def test_a_request_that_cannot_be_encoded_fails_alone(client: Client, topi
     assert "kv.txn" in str(results[3])
 
 
-async def test_large_frames_travel(client: Client) -> None:
-    """Answers of many megabytes arrive whole, however the network cuts them."""
+async def test_large_frames_arrive_whole(client: Client) -> None:
+    """Answers of many megabytes arrive whole, however the network splits them."""
     value = random.Random(1).randbytes(1_000_000)
     await asyncio.gather(*(client.kv.put(f"k{number}", value) for number in range(8)))
     found = await client.kv.range(prefix="k")
@@ -137,7 +137,7 @@ async def test_large_frames_travel(client: Client) -> None:
 
 
 async def test_calls_survive_a_broken_connection(server: FakeServer, client: Client) -> None:
-    """Changes under way when the connection breaks are applied once and answered."""
+    """Writes in flight when the connection breaks are applied once and answered."""
     server.hold.clear()
     calls = [asyncio.ensure_future(client.kv.put(f"k{number}")) for number in range(50)]
     await server.until(lambda: len(server.cluster.keys) == 50)
@@ -149,8 +149,8 @@ async def test_calls_survive_a_broken_connection(server: FakeServer, client: Cli
     assert len(server.members) == 2
 
 
-async def test_a_client_comes_back_in_time_for_its_sessions(server: FakeServer) -> None:
-    """A client whose pauses would last for hours is back before its lock is lost."""
+async def test_a_client_reconnects_in_time_for_its_sessions(server: FakeServer) -> None:
+    """A client whose backoff would last for hours reconnects before its lock is lost."""
     policy = RetryPolicy(base=10_000.0, cap=10_000.0, jitter=False)
     async with Client(server.url, retry=policy) as client, asyncio.timeout(10):
         async with client.locks.lock("job", ttl=2.0) as lock:
@@ -159,7 +159,7 @@ async def test_a_client_comes_back_in_time_for_its_sessions(server: FakeServer) 
 
 
 async def test_another_endpoint_takes_over(server: FakeServer) -> None:
-    """When an endpoint goes, the client goes on at another, as the same client."""
+    """When an endpoint fails, the client continues at another, as the same client."""
     async with fake_server(server.cluster) as other:
         async with Client(server.url, other.url, retry=FAST) as client:
             await client.kv.put("a")
@@ -177,7 +177,7 @@ async def test_the_first_endpoint_may_be_down(server: FakeServer) -> None:
 
 
 async def test_a_client_waits_for_its_server(unused_tcp_port: int) -> None:
-    """A client connects again for ever; calls made meanwhile are served afterwards."""
+    """A client reconnects indefinitely; calls made meanwhile are served afterwards."""
     state = Cluster()
     async with fake_server(state, unused_tcp_port) as first:
         client = await Client(first.url, retry=FAST).connect()
@@ -188,7 +188,7 @@ async def test_a_client_waits_for_its_server(unused_tcp_port: int) -> None:
 
 
 async def test_another_cluster_is_refused(unused_tcp_port: int) -> None:
-    """A client whose endpoint belongs to another cluster now says so to its callers."""
+    """If its endpoint now belongs to another cluster, the client reports that to its callers."""
     async with fake_server(port=unused_tcp_port) as first:
         client = await Client(first.url, retry=FAST).connect()
     async with fake_server(Cluster(88), unused_tcp_port):
@@ -205,14 +205,14 @@ async def test_another_cluster_is_refused(unused_tcp_port: int) -> None:
 async def test_garbage_ends_the_connection_only(
     server: FakeServer, client: Client, garbage: Any
 ) -> None:
-    """A server that sends garbage is left; the call is made again and answered."""
+    """A connection that delivers garbage is dropped; the call is retried and answered."""
     server.garbage = garbage
     assert (await client.kv.put("a")).revision == 2
     assert set(server.cluster.applied.values()) == {1}
 
 
-async def test_a_fragmented_message_is_read(server: FakeServer, client: Client) -> None:
-    """A message in several frames, with a ping between, is put together."""
+async def test_a_fragmented_message_is_reassembled(server: FakeServer, client: Client) -> None:
+    """A message in several frames, with a ping between them, is reassembled."""
     state = server.cluster
 
     def fragment(member: Any, data: bytes) -> None:
@@ -228,19 +228,19 @@ async def test_a_fragmented_message_is_read(server: FakeServer, client: Client) 
     assert state.revision == 2
 
 
-async def test_a_silent_server_is_left(server: FakeServer) -> None:
-    """A server that accepts and says nothing does not hold a client: it tries another."""
+async def test_a_silent_server_is_skipped(server: FakeServer) -> None:
+    """If a server accepts the connection and stays silent, the client tries another."""
     async with fake_server() as silent:
         silent.mute = True
         async with Client(silent.url, server.url, connect_timeout=2, retry=FAST) as client:
             assert client.endpoint == server.url
 
 
-async def test_a_member_without_the_cluster_is_left(
+async def test_a_client_leaves_a_member_cut_off_from_the_cluster(
     server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A member that lives but gets no answers from the cluster is left for another one, and the
-    call is answered there, once."""
+    """A client leaves a live member that gets no answers from the cluster, and its call is answered
+    by another one, once."""
     monkeypatch.setattr("coordinator_sdk._connection.conversation.STUCK_SECONDS", 0.1)
     async with fake_server(server.cluster) as other:
         async with Client(server.url, other.url) as client:
@@ -252,7 +252,7 @@ async def test_a_member_without_the_cluster_is_left(
             assert (record.mod_revision, record.version) == (result.revision, 1)
 
 
-async def test_no_server_is_named(unused_tcp_port: int) -> None:
+async def test_an_unreachable_server_is_named_in_the_error(unused_tcp_port: int) -> None:
     """With the server down the error names its URL and how to start one."""
     url = f"http://127.0.0.1:{unused_tcp_port}"
     client = Client(url, connect_timeout=0.2, retry=FAST)
@@ -264,9 +264,9 @@ async def test_no_server_is_named(unused_tcp_port: int) -> None:
     assert client.closed
 
 
-async def test_a_client_can_begin_without_the_cluster(unused_tcp_port: int) -> None:
-    """With a timeout of 0 a client begins where nobody listens, and its call is answered as soon as
-    somebody does."""
+async def test_a_client_can_start_without_the_cluster(unused_tcp_port: int) -> None:
+    """With a timeout of 0 a client starts with no server listening, and its call is answered as
+    soon as one does."""
     url = f"http://127.0.0.1:{unused_tcp_port}"
     async with Client(url, connect_timeout=0, retry=FAST) as client:
         await client.connect()
@@ -276,8 +276,8 @@ async def test_a_client_can_begin_without_the_cluster(unused_tcp_port: int) -> N
             assert (await writing).revision == 2
 
 
-async def test_something_else_on_the_port_is_told() -> None:
-    """A port where something else listens gives an error that says what it answered."""
+async def test_another_program_on_the_port_is_reported() -> None:
+    """If another program listens on the port, the error says what it answered."""
 
     class Other(asyncio.Protocol):
         def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -295,8 +295,8 @@ async def test_something_else_on_the_port_is_told() -> None:
         assert re.search("another program .*404 not here.* port is right", said)
 
 
-def test_the_default_address_can_be_changed() -> None:
-    """Who is not answered at the default address is told how to name another one; others have."""
+def test_only_the_default_endpoint_gets_the_environment_hint() -> None:
+    """The connect error mentions COORDINATOR_ENDPOINTS only for the default endpoint."""
     assert "COORDINATOR_ENDPOINTS" in str(connect_error([DEFAULT_ENDPOINT], {}))
     assert "COORDINATOR_ENDPOINTS" not in str(connect_error(["http://127.0.0.1:2389"], {}))
 
@@ -355,7 +355,7 @@ async def test_a_watch_survives_cuts(server: FakeServer, client: Client) -> None
 
 
 async def test_a_watch_is_closed_when_dropped(server: FakeServer, client: Client) -> None:
-    """A watch whose iteration is left is closed at the server too."""
+    """A watch whose iteration is abandoned is closed at the server too."""
     await client.kv.put("k")
     async for event in client.kv.watch("k", start_revision=1):
         assert event.is_put
@@ -365,7 +365,7 @@ async def test_a_watch_is_closed_when_dropped(server: FakeServer, client: Client
 
 
 async def test_a_watch_has_one_reader(client: Client) -> None:
-    """Two tasks cannot read one watch: the second is told."""
+    """Two tasks cannot read one watch: the second gets an error."""
     watch = client.kv.watch("k")
     first = asyncio.ensure_future(anext(watch))
     await asyncio.sleep(0)
@@ -374,7 +374,7 @@ async def test_a_watch_has_one_reader(client: Client) -> None:
     first.cancel()
 
 
-async def test_compaction_is_told(server: FakeServer, client: Client) -> None:
+async def test_a_compacted_watch_raises_compacted(server: FakeServer, client: Client) -> None:
     """A watch whose history is gone raises Compacted with the revision that is left."""
     for _ in range(5):
         await client.kv.put("k")
@@ -384,8 +384,10 @@ async def test_compaction_is_told(server: FakeServer, client: Client) -> None:
     assert caught.value.details == {"compact_revision": 4}
 
 
-async def test_a_resync_leads_to_the_state_now(server: FakeServer, client: Client) -> None:
-    """With resync a watch jumps over lost history by synthetic events, and goes on."""
+async def test_a_resync_catches_up_with_the_current_state(
+    server: FakeServer, client: Client
+) -> None:
+    """With resync a watch bridges compacted history with synthetic events, and continues."""
     for key in ("a", "b", "c"):
         await client.kv.put("k/" + key, "old")
     state = {record.key: record.value for record in (await client.kv.range(prefix="k/")).kvs}
@@ -414,7 +416,7 @@ async def test_a_resync_leads_to_the_state_now(server: FakeServer, client: Clien
 
 
 async def test_a_stale_guard_is_refused(client: Client) -> None:
-    """A write with the guard of a lock that was given back is refused by the cluster."""
+    """The cluster rejects a write with the guard of a released lock."""
     async with client.locks.lock("l") as lock:
         guard = lock.guard()
         await client.kv.put("k", guard=lock)
@@ -447,7 +449,7 @@ async def test_a_client_must_be_connected(server: FakeServer) -> None:
 
 
 async def test_closing_ends_sessions(server: FakeServer) -> None:
-    """A client that is closed gives back at once what it held."""
+    """Closing a client releases what it held at once."""
     async with Client(server.url) as client:
         await client.locks.lock("l").acquire()
         assert len(server.cluster.sessions) == 1
@@ -492,7 +494,7 @@ async def test_a_failed_connect_leaves_nothing(unused_tcp_port: int) -> None:
     assert leftovers() == []
 
 
-async def test_connecting_twice_waits_once(server: FakeServer) -> None:
+async def test_concurrent_connects_share_one_connection(server: FakeServer) -> None:
     """Tasks that connect one client at the same time share the connection."""
     client = Client(server.url)
     await asyncio.gather(client.connect(), client.connect(), client.connect())
@@ -549,7 +551,7 @@ def certificate(folder: Path) -> tuple[Path, Path]:
 
 
 async def test_https_endpoints_speak_tls(tmp_path: Path) -> None:
-    """An https endpoint is spoken to over TLS, and only if its certificate is trusted."""
+    """An https endpoint is reached over TLS, and only if its certificate is trusted."""
     cert, key = certificate(tmp_path)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(cert, key)
@@ -564,8 +566,8 @@ async def test_https_endpoints_speak_tls(tmp_path: Path) -> None:
             await Client(url, connect_timeout=50, retry=FAST).connect()
 
 
-async def test_a_dropped_client_says_so(server: FakeServer) -> None:
-    """Who forgets to close a client gets a ResourceWarning; nobody else does."""
+async def test_an_unclosed_client_warns(server: FakeServer) -> None:
+    """Only a client that is dropped without being closed gives a ResourceWarning."""
     client = await Client(server.url).connect()
     link = client._link
     with pytest.warns(ResourceWarning, match="unclosed <Client 'http"):

@@ -1,4 +1,4 @@
-"""The conversation across connections, without loop, socket or clock."""
+"""The client's protocol state across connections, without loop, socket or clock."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ def test_requests_of_one_turn_leave_in_one_frame(wire: Wire) -> None:
 
 
 def test_an_answer_reaches_its_call_in_any_order(wire: Wire) -> None:
-    """Answers find their calls by id, whatever their order; strangers are ignored."""
+    """Answers are matched to calls by id, in any order; unknown ids are ignored."""
     first, second = wire.get(b"a"), wire.get(b"b")
     taken = wire.session.take(wire.now)
     assert taken is not None
@@ -172,8 +172,9 @@ def test_an_answer_reaches_its_call_in_any_order(wire: Wire) -> None:
     assert wire.session.revision == 5
 
 
-def test_the_window_holds_changes_back(wire: Wire) -> None:
-    """At most 256 changes leave since the oldest unanswered one; reads pass, order is kept."""
+def test_the_window_limits_writes_in_flight(wire: Wire) -> None:
+    """At most 256 writes are sent after the oldest unanswered one; reads pass, and order is
+    kept."""
     puts = [wire.put(b"%d" % number) for number in range(600)]
     read = wire.get()
     taken = wire.session.take(wire.now)
@@ -206,8 +207,8 @@ def test_a_frame_has_a_limit(wire: Wire) -> None:
 
 
 def test_large_requests_wait_for_frames_of_their_own(wire: Wire) -> None:
-    """What is too large for one frame leaves in order, piece by piece, and is in doubt only once it
-    has left; reads, and what keeps leases alive, need not wait behind it. So with retries."""
+    """Requests too large for one frame are sent in order, piece by piece, and are in doubt only
+    once sent; reads and keepalives need not wait behind them. The same holds for retries."""
     puts = [wire.put(b"%d" % number, bytes(400)) for number in range(300)]
     beat = Answer()
 
@@ -238,7 +239,7 @@ def test_large_requests_wait_for_frames_of_their_own(wire: Wire) -> None:
 
 
 def test_a_cancelled_call_is_not_sent(wire: Wire) -> None:
-    """A call that is cancelled before it leaves is never applied."""
+    """A call that is cancelled before it is sent is never applied."""
     answer = wire.put()
     answer.is_cancelled = True
     assert wire.session.take(wire.now) is None
@@ -272,7 +273,7 @@ def test_a_forgotten_client_learns_that_the_outcome_is_unknown(wire: Wire) -> No
     assert set(wire.cluster.applied.values()) == {1}
 
 
-def test_a_refused_change_is_tried_again(wire: Wire) -> None:
+def test_a_refused_change_is_retried(wire: Wire) -> None:
     """A change that the cluster cannot serve now is sent again under its id, after a pause."""
     wire.cluster.refuse = lambda body: NoLeader("electing")
     answer = wire.put()
@@ -302,8 +303,8 @@ def test_a_change_refused_and_forgotten_is_sent_as_new(wire: Wire) -> None:
     assert answer.value.revision == 2
 
 
-def test_a_refused_change_is_no_retry_on_another_connection() -> None:
-    """There it has a new id, so that its refusal can be told as it is; its deadline stays."""
+def test_a_refused_change_gets_a_new_id_on_another_connection() -> None:
+    """The new id lets its refusal be reported as certain; its deadline stays the same."""
     wire = Wire(RetryPolicy(deadline=30.0))
     wire.connect()
     refusal = Unavailable("unhealthy")
@@ -338,7 +339,7 @@ def test_a_change_refused_after_doubt_stays_in_doubt(wire: Wire) -> None:
     assert isinstance(answer.error, OutcomeUnknown)
 
 
-def test_overdue_calls_fail_by_what_is_known() -> None:
+def test_an_overdue_call_reports_what_is_known_of_it() -> None:
     """After the deadline a call says whether it was sent, may have been applied, or was refused."""
     wire = Wire(RetryPolicy(deadline=30.0))
     unsent = wire.put()
@@ -362,8 +363,8 @@ def test_overdue_calls_fail_by_what_is_known() -> None:
     assert not wire.session.busy()
 
 
-def test_beats_fail_with_their_connection(wire: Wire) -> None:
-    """Keepalives are not repeated by the session: a late one would tell the wrong time."""
+def test_keepalives_fail_with_their_connection(wire: Wire) -> None:
+    """Keepalives are not resent on a new connection: a late one would give a wrong deadline."""
     answer = Answer()
     wire.session.submit(PendingCall(cluster.Ping(), decode_nothing, BEAT, answer))
     wire.send()
@@ -372,7 +373,7 @@ def test_beats_fail_with_their_connection(wire: Wire) -> None:
 
 
 def test_another_cluster_is_refused(wire: Wire) -> None:
-    """A client does not go on with another cluster than the one it knows."""
+    """A client does not continue with a cluster other than the one it knows."""
     wire.disconnect()
     wire.cluster = Cluster(cluster_id=88)
     with pytest.raises(ClusterMismatch):
@@ -380,7 +381,7 @@ def test_another_cluster_is_refused(wire: Wire) -> None:
 
 
 def test_an_unreadable_answer_fails_its_call_only(wire: Wire) -> None:
-    """An answer of the wrong shape fails one call with Internal; the others live."""
+    """An answer of the wrong shape fails one call with Internal; the others are unaffected."""
     bad, good = wire.put(), wire.get()
     taken = wire.session.take(wire.now)
     assert taken is not None
@@ -419,7 +420,7 @@ def drain(stream: ClientStream[Any]) -> list[Any]:
 
 
 def test_a_watch_resumes_where_it_was(wire: Wire) -> None:
-    """After a broken connection a watch goes on with the first revision not received."""
+    """After a broken connection a watch resumes at the first revision not received."""
     stream = EventStream(kv.Watch(b"k"))
     wire.session.open(stream)
     wire.settle()
@@ -496,7 +497,7 @@ def test_progress_moves_the_resume_point(wire: Wire) -> None:
 
 
 def test_the_server_never_sends_beyond_the_credit(wire: Wire) -> None:
-    """A reader that does not read holds the server back; reading lets it go on."""
+    """A reader that does not read holds the server back; reading lets it continue."""
     stream = EventStream(kv.Watch(b"k"), credit=4)
     wire.session.open(stream)
     wire.settle()
@@ -514,8 +515,8 @@ def test_the_server_never_sends_beyond_the_credit(wire: Wire) -> None:
     assert seen == list(range(2, 22))
 
 
-def test_a_closed_stream_is_told_and_forgotten(wire: Wire) -> None:
-    """Closing a stream tells the server, and nothing more arrives."""
+def test_closing_a_stream_notifies_the_server(wire: Wire) -> None:
+    """Closing a stream notifies the server, and nothing more arrives."""
     stream = EventStream(kv.Watch(b"k"))
     wire.session.open(stream)
     wire.settle()
@@ -529,7 +530,8 @@ def test_a_closed_stream_is_told_and_forgotten(wire: Wire) -> None:
 
 
 def test_watches_of_the_same_key_share_an_event(wire: Wire) -> None:
-    """What a member sends to several watches at once is read once, and each has it for itself."""
+    """An event that a member sends to several watches at once is decoded once, and queued for
+    each."""
     first, second = EventStream(kv.Watch(b"k")), EventStream(kv.Watch(b"k"))
     for stream in (first, second):
         wire.session.open(stream)
@@ -566,7 +568,7 @@ def test_a_refused_stream_is_opened_again(wire: Wire) -> None:
     assert stream.ready
 
 
-def test_a_stream_that_cannot_be_ends(wire: Wire) -> None:
+def test_a_permanently_refused_stream_ends_with_the_error(wire: Wire) -> None:
     """A stream that is refused for good ends with that error."""
     wire.cluster.refuse = lambda body: NotFound("no such thing")
     stream = EventStream(kv.Watch(b"k"))
@@ -577,7 +579,7 @@ def test_a_stream_that_cannot_be_ends(wire: Wire) -> None:
 
 
 def test_a_subscription_from_now_resumes_without_gap(wire: Wire) -> None:
-    """A subscription from now on, once it stands, misses nothing across connections."""
+    """Once established, a subscription from now on misses nothing across connections."""
     stream = MessageStream(topics.TopicSubscribe("default", "a.>"))
     publish = wire.cluster.apply_TopicPublish
     publish(topics.TopicPublish("default", "a.b", b"before"))
@@ -593,8 +595,8 @@ def test_a_subscription_from_now_resumes_without_gap(wire: Wire) -> None:
     assert [message.payload for message in drain(stream)] == [b"1", b"2", b"3"]
 
 
-def test_a_service_watch_tells_only_differences_after_a_break(wire: Wire) -> None:
-    """After a broken connection the list of instances is told again only if it differs."""
+def test_a_resumed_service_watch_yields_only_changes(wire: Wire) -> None:
+    """After a broken connection the list of instances is yielded again only if it differs."""
     stream = InstancesStream("default", "web")
     wire.session.open(stream)
     wire.settle()
@@ -615,7 +617,7 @@ def test_a_service_watch_tells_only_differences_after_a_break(wire: Wire) -> Non
     assert lists == [["one"], []]
 
 
-def test_an_observer_falls_back_to_the_state_now(wire: Wire) -> None:
+def test_an_observer_falls_back_to_the_current_state(wire: Wire) -> None:
     """An observer whose history is gone begins again with the current state."""
     stream = LeaderStream("default", "boss", start_revision=7)
     assert stream.survives(Compacted("gone"))
@@ -719,8 +721,8 @@ def test_nothing_is_lost_or_doubled(seed: int, evicts: bool) -> None:
         ]
 
 
-def test_a_member_that_leaves_calls_unanswered_is_told() -> None:
-    """A call that a living member does not answer for long is stuck; at the next member it has
+def test_an_unanswered_call_counts_as_stuck() -> None:
+    """A call that a live member leaves unanswered for long is stuck; at the next member it has
     twice the time, counted from that member's greeting."""
     wire = Wire()
     wire.connect()

@@ -1,4 +1,4 @@
-"""Who the client is: said first on every connection, renewed in time, and shown to nobody."""
+"""Credentials: sent first on every connection, renewed in time, and never revealed."""
 
 from __future__ import annotations
 
@@ -59,8 +59,8 @@ async def refused(server: FakeServer, credential: Credential | None) -> Unauthen
     return caught.value
 
 
-async def test_a_password_goes_first_and_its_token_later(guarded: FakeServer) -> None:
-    """Login and hello share the first frame; a new connection shows the token of that login."""
+async def test_a_reconnect_uses_the_token_of_the_login(guarded: FakeServer) -> None:
+    """Login and hello share the first frame; a new connection presents the token of that login."""
     async with Client(guarded.url, auth=ADA, retry=FAST) as client:
         assert [type(body) for body in guarded.members[0].seen] == [auth.Login, cluster.Hello]
         assert guarded.frames == 1
@@ -74,8 +74,8 @@ async def test_a_password_goes_first_and_its_token_later(guarded: FakeServer) ->
     assert gate_of(guarded).proofs == {"Login": 1, "Reauthenticate": 1}
 
 
-async def test_another_member_is_told_as_well(guarded: FakeServer) -> None:
-    """At another member the token of the first one goes before everything else."""
+async def test_the_token_is_sent_first_to_another_member(guarded: FakeServer) -> None:
+    """At another member the token from the first one is sent before everything else."""
     async with fake_server(guarded.cluster) as other:
         async with Client(guarded.url, other.url, auth=ADA, retry=FAST) as client:
             guarded.drop()
@@ -84,8 +84,9 @@ async def test_another_member_is_told_as_well(guarded: FakeServer) -> None:
             assert isinstance(other.members[0].seen[0], auth.Reauthenticate)
 
 
-async def test_a_lapsed_token_is_replaced_by_a_login(guarded: FakeServer) -> None:
-    """If the token of an earlier login counts no more, the password does; no call notices."""
+async def test_an_expired_token_is_replaced_by_a_login(guarded: FakeServer) -> None:
+    """If the token of an earlier login is no longer valid, the password is used; no call
+    notices."""
     async with Client(guarded.url, auth=ADA, retry=FAST) as client:
         gate_of(guarded).tokens.clear()
         guarded.drop()
@@ -93,7 +94,7 @@ async def test_a_lapsed_token_is_replaced_by_a_login(guarded: FakeServer) -> Non
         assert gate_of(guarded).proofs == {"Login": 2, "Reauthenticate": 1}
 
 
-async def test_calls_refused_for_want_of_a_proof_are_made_after_it(guarded: FakeServer) -> None:
+async def test_unauthenticated_calls_are_retried_with_a_new_token(guarded: FakeServer) -> None:
     """When a token ends early, calls wait for a new one and are applied once; streams too."""
     async with Client(guarded.url, auth=ADA, retry=FAST) as client:
         gate_of(guarded).tokens.clear()
@@ -110,7 +111,7 @@ async def test_calls_refused_for_want_of_a_proof_are_made_after_it(guarded: Fake
     assert gate_of(guarded).proofs["Login"] == 3
 
 
-async def test_renewals_go_unnoticed(guarded: FakeServer) -> None:
+async def test_token_renewal_disturbs_no_lock_or_watch(guarded: FakeServer) -> None:
     """A held lock and an open watch live through many tokens on one connection, without a gap."""
     gate = gate_of(guarded)
     gate.life_ms = 60
@@ -127,7 +128,7 @@ async def test_renewals_go_unnoticed(guarded: FakeServer) -> None:
     assert "Reauthenticate" not in gate.proofs
 
 
-def test_renewal_is_early_and_spread() -> None:
+def test_token_renewal_is_early_and_jittered() -> None:
     """A token is renewed after half to three quarters of its life, by the member's clock."""
     for random, wanted in ((0.0, 150.0), (1.0, 225.0)):
         prover = Prover(ADA, lambda random=random: random)  # type: ignore[misc]
@@ -143,7 +144,7 @@ def crowded(gate: Gate, until: int) -> Any:
     return lambda body: Exhausted("too many logins") if gate.proofs["Login"] < until else None
 
 
-async def test_a_failed_renewal_is_tried_again(guarded: FakeServer) -> None:
+async def test_a_failed_token_renewal_is_retried(guarded: FakeServer) -> None:
     """A member that can't renew at the moment is asked again; nothing breaks meanwhile."""
     gate = gate_of(guarded)
     gate.life_ms = 60
@@ -156,8 +157,8 @@ async def test_a_failed_renewal_is_tried_again(guarded: FakeServer) -> None:
     assert len(guarded.members) == 1
 
 
-async def test_a_proof_that_is_asked_for_may_take_some_tries(guarded: FakeServer) -> None:
-    """Calls that wait for a proof go on waiting while there are too many logins."""
+async def test_calls_wait_while_logins_are_throttled(guarded: FakeServer) -> None:
+    """Calls that wait for authentication keep waiting while there are too many logins."""
     gate = gate_of(guarded)
     async with Client(guarded.url, auth=ADA, retry=FAST) as client:
         gate.refuse = crowded(gate, 4)
@@ -167,8 +168,8 @@ async def test_a_proof_that_is_asked_for_may_take_some_tries(guarded: FakeServer
     assert len(guarded.members) == 1
 
 
-async def test_a_crowded_member_is_waited_for(guarded: FakeServer) -> None:
-    """While there are too many logins, a client that connects tries again."""
+async def test_connect_retries_while_logins_are_throttled(guarded: FakeServer) -> None:
+    """While there are too many logins, a connecting client retries."""
     gate = gate_of(guarded)
     gate.refuse = crowded(gate, 4)
     async with Client(guarded.url, auth=ADA, retry=FAST) as client:
@@ -177,7 +178,7 @@ async def test_a_crowded_member_is_waited_for(guarded: FakeServer) -> None:
 
 
 async def test_tokens_come_from_a_function(guarded: FakeServer) -> None:
-    """A function gives tokens, async or not; it is asked again before they expire."""
+    """A function, async or not, supplies tokens; it is called again before they expire."""
     gate = gate_of(guarded)
     gate.life_ms = 60
     asked: list[str] = []
@@ -199,8 +200,8 @@ async def test_tokens_come_from_a_function(guarded: FakeServer) -> None:
     assert "Login" not in gate.proofs
 
 
-async def test_a_function_that_fails_is_asked_again(guarded: FakeServer) -> None:
-    """A token function may fail for a while; its own words are never repeated."""
+async def test_a_failing_token_function_is_retried(guarded: FakeServer) -> None:
+    """A token function may fail for a while; its error message is never repeated."""
     gate_of(guarded).tokens["jwt"] = "ada"
     failures = [OSError(SECRET), OSError(SECRET)]
 
@@ -220,7 +221,7 @@ async def test_a_function_that_fails_is_asked_again(guarded: FakeServer) -> None
 
 
 async def test_an_api_key_is_enough(guarded: FakeServer) -> None:
-    """A key is shown on every connection and needs no renewal."""
+    """A key is sent on every connection and needs no renewal."""
     gate_of(guarded).tokens["ck_1_s"] = "ada"
     async with Client(guarded.url, auth=ApiKey(" ck_1_s\n"), retry=FAST) as client:
         await client.kv.put("a")
@@ -239,7 +240,7 @@ async def test_an_api_key_is_enough(guarded: FakeServer) -> None:
     ],
     ids=lambda value: type(value).__name__ if not isinstance(value, str) else "",
 )
-async def test_a_refused_credential_is_told_at_once(
+async def test_a_rejected_credential_fails_connect_at_once(
     guarded: FakeServer, credential: Credential | None, advice: str
 ) -> None:
     """A credential that is refused fails connect() after one try and says what to do."""
@@ -249,10 +250,10 @@ async def test_a_refused_credential_is_told_at_once(
     assert sum(gate_of(guarded).proofs.values()) == (credential is not None)
 
 
-async def test_a_credential_that_is_refused_later_is_not_tried_for_ever(
+async def test_a_credential_rejected_later_is_not_retried_forever(
     guarded: FakeServer,
 ) -> None:
-    """After a changed password calls fail clearly, one login each; it may be mended later."""
+    """After a password change calls fail clearly, at one login each; it can be repaired later."""
     gate = gate_of(guarded)
     slow = RetryPolicy(deadline=20.0, base=0.05, cap=0.05)
     async with Client(guarded.url, auth=ADA, retry=slow) as client:
@@ -273,7 +274,8 @@ async def test_a_credential_that_is_refused_later_is_not_tried_for_ever(
 
 
 async def test_authentication_may_be_turned_on_later(guarded: FakeServer) -> None:
-    """A client with a credential is welcome while nobody asks for it, and proves it when asked."""
+    """A client with a credential connects while authentication is off, and logs in once
+    required."""
     gate = gate_of(guarded)
     gate.is_on = False
     async with Client(guarded.url, auth=ADA, retry=FAST) as client:
@@ -294,7 +296,7 @@ async def test_authentication_may_be_turned_on_later(guarded: FakeServer) -> Non
 
 @pytest.mark.parametrize("credential", [ADA, Token(SECRET), ApiKey(SECRET), TLS(password=SECRET)])
 def test_secrets_are_not_pickled(credential: Any) -> None:
-    """A credential can be copied with the settings around it, and is never written down."""
+    """A credential can be copied with the settings around it, but never serialized."""
     with pytest.raises(TypeError, match="holds a secret") as caught:
         pickle.dumps({"settings": credential})
     assert SECRET not in str(caught.value)
@@ -305,7 +307,7 @@ def test_secrets_are_not_pickled(credential: Any) -> None:
 async def test_secrets_are_not_logged(
     guarded: FakeServer, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """Neither a log at its most talkative nor a traceback shows a password."""
+    """Neither the most verbose log nor a traceback shows a password."""
     asyncio.get_running_loop().set_debug(True)
     with caplog.at_level(logging.DEBUG):
         async with Client(guarded.url, auth=ADA, retry=FAST) as client:
@@ -326,14 +328,14 @@ async def test_secrets_are_not_logged(
         ({"COORDINATOR_USER": "ada\n", "COORDINATOR_PASSWORD": "b \r\n"}, Password("ada", "b ")),
     ],
 )
-def test_the_environment_may_say_who_it_is(
+def test_credentials_come_from_the_environment(
     environment: dict[str, str], wanted: Credential | None
 ) -> None:
     """Without auth=, the environment's key, token or user counts, in this order."""
     assert credential_of(environment) == wanted
 
 
-def test_a_token_in_a_file_is_read_whenever_it_is_needed(tmp_path: Path) -> None:
+def test_a_token_file_is_reread_when_needed(tmp_path: Path) -> None:
     """COORDINATOR_TOKEN_FILE names a file whose token others replace in time."""
     file = tmp_path / "token"
     file.write_text("first\n")
@@ -346,14 +348,14 @@ def test_a_token_in_a_file_is_read_whenever_it_is_needed(tmp_path: Path) -> None
         credential_of({"COORDINATOR_API_KEY_FILE": "none"})
 
 
-def test_the_environment_may_say_whom_to_trust() -> None:
+def test_tls_files_come_from_the_environment() -> None:
     """Without tls=, the environment names the files."""
     assert tls_of({}) is None
     given = {"COORDINATOR_CACERT": "ca", "COORDINATOR_CERT": "c", "COORDINATOR_KEY": "k"}
     assert tls_of(given) == TLS("ca", "c", "k")
 
 
-async def test_a_client_takes_what_the_environment_says(
+async def test_a_client_without_arguments_uses_the_environment(
     guarded: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A client made without arguments connects with the environment's endpoint and user."""
@@ -378,8 +380,8 @@ async def test_a_client_takes_what_the_environment_says(
         (lambda: Client(auth=SECRET), "auth"),  # type: ignore[arg-type]
     ],
 )
-def test_credentials_that_can_never_be_right(make: Any, field: str) -> None:
-    """What is no credential is refused by name where it is made, and not repeated."""
+def test_invalid_credentials_are_rejected_at_construction(make: Any, field: str) -> None:
+    """An invalid credential is rejected by name when it is created, and not echoed."""
     with pytest.raises(InvalidRequest) as caught:
         make()
     assert caught.value.details == {"field": field}

@@ -1,4 +1,4 @@
-"""Addresses, their order, and the pauses between attempts."""
+"""Endpoints, their order, and the backoff between attempts."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from coordinator_sdk._connection.endpoints import Rotation, parse_endpoint
         ("http://[::1]:5", "http://[::1]:5"),
     ],
 )
-def test_endpoints_are_read(given: str, wanted: str) -> None:
+def test_endpoints_are_parsed(given: str, wanted: str) -> None:
     """An endpoint is a URL or host and port; the port defaults to 2379."""
     assert parse_endpoint(given).url == wanted
 
@@ -28,8 +28,8 @@ def test_endpoints_are_read(given: str, wanted: str) -> None:
     "given",
     ["", "ftp://db1", "http://", "http://db1:x", "http://db1/path", "http://db1?x=1", "http://:1"],
 )
-def test_other_things_are_no_endpoints(given: str) -> None:
-    """What is no endpoint is refused with an example of one."""
+def test_invalid_endpoints_are_rejected(given: str) -> None:
+    """An invalid endpoint is rejected with an example of a valid one."""
     with pytest.raises(ValueError, match=r"looks like http://127\.0\.0\.1:2379"):
         parse_endpoint(given)
 
@@ -51,8 +51,8 @@ def test_endpoints_come_from_the_environment(monkeypatch: pytest.MonkeyPatch) ->
     assert repr(Client("http://c:3")) == "<Client 'http://c:3' not connected>"
 
 
-def test_endpoints_take_turns() -> None:
-    """Endpoints are tried in order; the end of each round is told."""
+def test_endpoints_are_tried_in_order() -> None:
+    """Endpoints are tried in order; the end of each round is signalled."""
     rotation = Rotation([parse_endpoint(f"http://db{number}") for number in (1, 2)])
     seen = []
     for _ in range(4):
@@ -60,7 +60,7 @@ def test_endpoints_take_turns() -> None:
     assert seen == [("db1", False), ("db2", True), ("db1", False), ("db2", True)]
 
 
-def test_what_the_cluster_tells_comes_last() -> None:
+def test_learned_endpoints_come_last() -> None:
     """Endpoints learned from the cluster are tried after the given ones."""
     rotation = Rotation([parse_endpoint("http://db1")])
     rotation.learn(["http://db2:2379", "http://db1:2379", "nonsense://x", "https://db3"])
@@ -68,8 +68,8 @@ def test_what_the_cluster_tells_comes_last() -> None:
     assert rotation.current().host == "db1"
 
 
-def test_the_endpoint_in_use_stays() -> None:
-    """What the cluster does not tell of any more is forgotten, but not while it is in use."""
+def test_the_endpoint_in_use_is_not_forgotten() -> None:
+    """An endpoint that the cluster no longer lists is forgotten, but not while it is in use."""
     rotation = Rotation([parse_endpoint("http://db1")])
     rotation.learn(["http://db2", "http://db3"])
     rotation.advance()
@@ -81,14 +81,14 @@ def test_the_endpoint_in_use_stays() -> None:
     assert [endpoint.host for endpoint in rotation.all] == ["db1", "db4"]
 
 
-def test_tls_is_never_given_up() -> None:
+def test_an_https_client_learns_no_plain_endpoints() -> None:
     """A client that was given https endpoints learns no others."""
     rotation = Rotation([parse_endpoint("https://db1")])
     rotation.learn(["http://db2", "https://db3"])
     assert [endpoint.host for endpoint in rotation.all] == ["db1", "db3"]
 
 
-def test_pauses_grow_to_the_cap() -> None:
+def test_backoff_doubles_up_to_the_cap() -> None:
     """Pauses double from the base to the cap; jitter draws from zero to the pause."""
     plain = RetryPolicy(base=0.05, cap=5.0, jitter=False)
     pauses = [plain.pause(attempt, lambda: 0.5) for attempt in (1, 2, 3, 7, 8, 1000)]
@@ -97,8 +97,8 @@ def test_pauses_grow_to_the_cap() -> None:
 
 
 @pytest.mark.parametrize("arguments", [{"connect_timeout": -1}, {"timeout": 0}])
-def test_numbers_are_checked(arguments: dict[str, float]) -> None:
-    """Timeouts that can't be are refused by name."""
+def test_invalid_timeouts_are_rejected(arguments: dict[str, float]) -> None:
+    """Invalid timeouts are rejected by name."""
     with pytest.raises(InvalidRequest) as caught:
         Client(**arguments)  # type: ignore[arg-type]
     assert caught.value.details == {"field": next(iter(arguments))}

@@ -1,4 +1,4 @@
-"""What a client tells of itself: log lines, and the same as events for the program."""
+"""What a client reports about itself, as log lines and as events for the program."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ def log(caplog: pytest.LogCaptureFixture) -> Callable[[], list[tuple[str, str]]]
     return lambda: [(record.levelname, record.getMessage()) for record in caplog.records]
 
 
-def test_an_outage_is_a_handful_of_lines(log: Callable[[], list[tuple[str, str]]]) -> None:
-    """Five minutes without the cluster: that, why and for how long, and not one line per try."""
+def test_an_outage_logs_only_a_few_lines(log: Callable[[], list[tuple[str, str]]]) -> None:
+    """A five-minute outage is logged with its cause and duration, not with one line per attempt."""
     outage = Outage(Journal())
     outage.end(URLS[0], 10.0)
     outage.begin(ConnectionResetError("reset"), 20.0, is_move=False)
@@ -71,8 +71,8 @@ def test_an_outage_is_a_handful_of_lines(log: Callable[[], list[tuple[str, str]]
     ]
 
 
-def test_a_move_to_another_member_is_no_news(log: Callable[[], list[tuple[str, str]]]) -> None:
-    """A client that goes on elsewhere says nothing of it, unless nobody answers there."""
+def test_a_move_to_another_member_is_not_logged(log: Callable[[], list[tuple[str, str]]]) -> None:
+    """A move to another member is logged only if that member does not answer."""
     outage = Outage(Journal())
     outage.end(URLS[0], 10.0)
     outage.begin(ConnectionResetError("it has no leader"), 20.0, is_move=True)
@@ -85,9 +85,9 @@ def test_a_move_to_another_member_is_no_news(log: Callable[[], list[tuple[str, s
     ]
 
 
-def test_who_refuses_a_client_is_named_once(log: Callable[[], list[tuple[str, str]]]) -> None:
-    """A bad certificate is told once for each outage of its endpoint, also if another one serves;
-    a program that waits for the first connection hears of it by its error alone."""
+def test_a_refusing_endpoint_is_logged_once(log: Callable[[], list[tuple[str, str]]]) -> None:
+    """A bad certificate is logged once per outage of its endpoint, even if another one serves; a
+    program that waits for the first connection gets only the error."""
     outage = Outage(Journal())
     outage.is_awaited = True
     expired = ConnectionError("http://a:1 shows a certificate that has expired")
@@ -100,11 +100,11 @@ def test_who_refuses_a_client_is_named_once(log: Callable[[], list[tuple[str, st
     assert [text for _, text in log()].count(str(expired)) == 1
 
 
-async def test_a_program_hears_what_becomes_of_its_client(
+async def test_on_event_receives_events_in_order(
     server: FakeServer, fast: RetryPolicy, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A lost connection, a lost session with what hung on it, and the registration made again are
-    told in the order in which they happened, as they are logged."""
+    """A lost connection, a lost session with what was attached to it, and the new registration are
+    reported in the order in which they happened, as they are logged."""
     caplog.set_level(logging.INFO, "coordinator_sdk")
     told = Told()
     async with Client(server.url, retry=fast, on_event=told) as client:
@@ -148,10 +148,11 @@ async def test_a_program_hears_what_becomes_of_its_client(
 
 
 @pytest.mark.parametrize("kind", ["ordinary", "asynchronous", "lambda"])
-async def test_a_function_that_hangs_or_raises_harms_nobody(
+async def test_a_listener_that_hangs_or_raises_is_harmless(
     server: FakeServer, fast: RetryPolicy, caplog: pytest.LogCaptureFixture, kind: str
 ) -> None:
-    """The client works on while its listener hangs, and tells the rest once it has raised."""
+    """The client keeps working while its listener hangs, and delivers the rest once it has
+    raised."""
     go_on, is_called = threading.Event(), asyncio.Event()
     loop, kinds = asyncio.get_running_loop(), list[str]()
 
@@ -183,8 +184,10 @@ async def test_a_function_that_hangs_or_raises_harms_nobody(
     assert kinds == ["connected", "disconnected", "connected"]
 
 
-async def test_threads_hear_the_same(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The client without `await` calls an ordinary function, also for what is told at the end."""
+async def test_the_sync_client_delivers_events(
+    server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The synchronous client calls an ordinary function, for the final events too."""
     monkeypatch.setattr("coordinator_sdk._connection.events.LAST_EVENTS_SECONDS", 60)
     told = Told()
 
@@ -196,7 +199,7 @@ async def test_threads_hear_the_same(server: FakeServer, monkeypatch: pytest.Mon
     assert told.kinds == ["connected"]
 
 
-def test_warnings_are_seen_without_any_setting() -> None:
+def test_warnings_show_without_logging_setup() -> None:
     """A program that has not set up logging shows the warnings, and only these."""
     program = (
         "from coordinator_sdk._connection.events import Journal; "
@@ -207,7 +210,7 @@ def test_warnings_are_seen_without_any_setting() -> None:
     assert (done.returncode, done.stderr) == (0, "it is gone\n")
 
 
-def test_what_is_no_function_is_refused() -> None:
+def test_on_event_must_be_callable() -> None:
     """`on_event` has to be callable."""
     with pytest.raises(InvalidRequest, match="on_event: expected a function"):
         Client(on_event="print")  # type: ignore[arg-type]

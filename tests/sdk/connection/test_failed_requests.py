@@ -1,4 +1,4 @@
-"""What callers are told when a change fails is true of every try of it."""
+"""The error of a failed change is true of every attempt at it."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def wire() -> Wire:
 def test_a_refused_retry_says_nothing_of_the_first_try(
     wire: Wire, refusal: CoordinatorError
 ) -> None:
-    """A change whose answer was lost may have been applied, though its retry is refused before
-    anybody looked for its outcome; one that was never in doubt was not."""
+    """A change whose answer was lost may have been applied, even if its retry is refused before its
+    outcome is looked up; one that was never in doubt was not applied."""
     lost = wire.put()
     wire.send()
     wire.disconnect()
@@ -48,8 +48,8 @@ def test_a_refused_retry_says_nothing_of_the_first_try(
     assert type(certain.error) is type(refusal)
 
 
-def test_what_the_log_refused_is_certain(wire: Wire) -> None:
-    """A retry that is refused by the state, which knows every try, is told as it is."""
+def test_a_refusal_by_the_state_machine_is_certain(wire: Wire) -> None:
+    """A retry refused by the state machine, which knows every attempt, is reported as it is."""
     lost = wire.put()
     wire.send()
     wire.disconnect()
@@ -59,8 +59,8 @@ def test_what_the_log_refused_is_certain(wire: Wire) -> None:
     assert isinstance(lost.error, GuardFailed)
 
 
-def test_endpoints_that_refuse_the_client_say_nothing_of_a_change(wire: Wire) -> None:
-    """If no endpoint will have the client any more, a change in doubt stays in doubt."""
+def test_a_change_stays_in_doubt_if_all_endpoints_refuse(wire: Wire) -> None:
+    """If every endpoint refuses the client, a change in doubt stays in doubt."""
     lost = wire.put()
     wire.send()
     wire.disconnect()
@@ -70,7 +70,7 @@ def test_endpoints_that_refuse_the_client_say_nothing_of_a_change(wire: Wire) ->
     assert isinstance(unsent.error, NotApplied)
 
 
-async def test_a_forgotten_client_is_greeted_anew(server: FakeServer, fast: RetryPolicy) -> None:
+async def test_a_forgotten_client_gets_a_new_id(server: FakeServer, fast: RetryPolicy) -> None:
     """A client that the cluster forgot while it was connected gets a new id by itself: its new
     writes are applied, once and in order."""
     async with Client(server.url, retry=fast) as client, asyncio.timeout(10):
@@ -86,9 +86,7 @@ async def test_a_forgotten_client_is_greeted_anew(server: FakeServer, fast: Retr
         assert [greeting.client for greeting in greetings] == [0, 0]
 
 
-async def test_a_forgotten_client_gives_its_lock_back(
-    server: FakeServer, fast: RetryPolicy
-) -> None:
+async def test_a_forgotten_client_releases_its_lock(server: FakeServer, fast: RetryPolicy) -> None:
     """Once `release` has returned, a client that the cluster had forgotten holds no lock."""
     async with Client(server.url, retry=fast) as client, asyncio.timeout(10):
         lock = await client.locks.lock("job").acquire()
@@ -97,7 +95,7 @@ async def test_a_forgotten_client_gives_its_lock_back(
         assert server.cluster.queue("locks", "job").places == []
 
 
-def test_what_was_in_doubt_when_the_client_was_forgotten_stays_so(wire: Wire) -> None:
+def test_a_change_stays_in_doubt_when_the_client_is_forgotten(wire: Wire) -> None:
     """A change that was sent before the client was forgotten may have been applied."""
     lost = wire.put()
     wire.send()

@@ -1,4 +1,5 @@
-"""Without a leader: a client reads on, is told the truth, and finds a leader when there is one."""
+"""Without a leader a client still reads, gets accurate errors, and finds a leader once there is
+one."""
 
 from __future__ import annotations
 
@@ -39,11 +40,11 @@ async def put(client: Client, key: str, value: str) -> None:
             return
 
 
-async def test_a_client_reads_on_without_a_leader(
+async def test_a_client_still_reads_without_a_leader(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A connected client and a new one are answered by a member without a leader, and told how old
-    that is; a change that cannot be made says who was asked; watches stand still and go on."""
+    """A member without a leader answers connected and new clients, with the age of its data; a
+    change that fails says who was asked; watches pause and resume."""
     caplog.set_level(logging.INFO, "coordinator_sdk")
     async with together(tmp_path, apis()) as cluster, asyncio.timeout(30):
         urls = [cluster.url(name) for name in NAMES]
@@ -81,7 +82,7 @@ async def test_a_client_reads_on_without_a_leader(
 
 
 async def test_a_client_prefers_a_member_with_a_leader(tmp_path: Path) -> None:
-    """A new client that meets a member without a leader first goes on to one that has one."""
+    """A new client that first meets a member without a leader moves to one that has one."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         cluster.cut_off(name)
@@ -92,9 +93,9 @@ async def test_a_client_prefers_a_member_with_a_leader(tmp_path: Path) -> None:
             assert client.leaderless is None
 
 
-async def test_a_member_greets_before_it_is_sure(tmp_path: Path) -> None:
-    """Who can't reach its leader greets a new client at once, which reads; its first change is made
-    as soon as there is a leader."""
+async def test_a_member_cut_off_from_its_leader_greets_at_once(tmp_path: Path) -> None:
+    """A member that can't reach its leader greets a new client at once, which can read; its first
+    change is made as soon as there is a leader."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         group = cluster.members[name].node.group
@@ -126,9 +127,9 @@ async def until_all_know(cluster: ClusterProcess, service: str) -> None:
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(180)
-async def test_discovery_outlives_two_of_three_members(tmp_path: Path) -> None:
-    """Two of three processes are killed: discovery is answered through a client that was connected,
-    through a new one, and through one for ordinary threads."""
+async def test_discovery_survives_the_loss_of_two_of_three_members(tmp_path: Path) -> None:
+    """With two of three members killed, discovery is answered through a connected client, a new
+    one, and a synchronous one."""
     cluster = ClusterProcess(tmp_path, 3)
     try:
         await asyncio.to_thread(cluster.start)
@@ -158,9 +159,9 @@ async def test_discovery_outlives_two_of_three_members(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(180)
-async def test_a_member_that_comes_back_alone_answers(tmp_path: Path) -> None:
-    """A member that is started while the others are away serves what it has, and takes part as soon
-    as there is a majority."""
+async def test_a_member_restarted_alone_serves_reads(tmp_path: Path) -> None:
+    """A member started while the others are down serves what it has, and takes part as soon as
+    there is a quorum."""
     cluster = ClusterProcess(tmp_path, 3)
     try:
         await asyncio.to_thread(cluster.start)

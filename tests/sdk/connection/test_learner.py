@@ -1,4 +1,4 @@
-"""A learner carries clients like any other member: it only does not vote."""
+"""A learner serves clients like any other member; it only does not vote."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 QUICK = ("--heartbeat-interval", "20", "--election-timeout", "200")
 
 
-async def test_a_learner_carries_streams_and_reads(tmp_path: Path) -> None:
-    """Watches, subscriptions, lists of services and writes go through it; without any voter it
-    still answers `serializable` reads, and its streams go on where they were once there is one."""
+async def test_a_learner_serves_streams_and_reads(tmp_path: Path) -> None:
+    """Watches, subscriptions, lists of services and writes go through a learner; without any voter
+    it still answers `serializable` reads, and its streams resume once there is one."""
     cluster = ClusterProcess(tmp_path, 1, options=QUICK)
     voter = cluster.members[0]
     try:

@@ -20,8 +20,11 @@ def knows(client: Client, server: FakeServer) -> bool:
     return any(endpoint.url == server.url for endpoint in client._link._rotation.all)
 
 
-async def test_members_that_changed_are_asked_for(server: FakeServer, client: Client) -> None:
-    """When frames tell of other members, the client asks once, and goes to them later."""
+async def test_a_membership_change_refreshes_the_endpoints(
+    server: FakeServer, client: Client
+) -> None:
+    """When frames signal a membership change, the client fetches the members once, and uses them
+    later."""
     await client.kv.put("a", "1")
     assert asked(server) == 0
     async with fake_server(server.cluster) as other:
@@ -37,8 +40,10 @@ async def test_members_that_changed_are_asked_for(server: FakeServer, client: Cl
         assert asked(other) == 0
 
 
-async def test_a_greeting_is_no_news(server: FakeServer, fast: RetryPolicy) -> None:
-    """The members that the greeting tells of are not asked for again."""
+async def test_members_in_the_greeting_are_not_fetched_again(
+    server: FakeServer, fast: RetryPolicy
+) -> None:
+    """The members that the greeting lists are not fetched again."""
     server.cluster.members_version = 5
     async with Client(server.url, retry=fast) as client:
         await client.kv.put("a", "1")
@@ -46,8 +51,8 @@ async def test_a_greeting_is_no_news(server: FakeServer, fast: RetryPolicy) -> N
     assert asked(server) == 0
 
 
-async def test_a_member_that_goes_tells_of_the_others(server: FakeServer, client: Client) -> None:
-    """The notice that a connection is about to be closed says where to go on."""
+async def test_a_closing_member_names_the_others(server: FakeServer, client: Client) -> None:
+    """The notice that a connection is about to be closed says where to reconnect."""
     await client.kv.put("a", "1")
     async with fake_server(server.cluster) as other:
         [socket] = server.connections

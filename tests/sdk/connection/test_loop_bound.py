@@ -51,8 +51,8 @@ def in_a_child(work: Callable[[], object]) -> int:
 async def test_a_child_forked_in_a_coroutine_leaves_the_parent_alone(
     coordinator: CoordinatorProcess,
 ) -> None:
-    """A child that leaves through the parent's `async with` releases nothing, and the parent's
-    connection stands; in an event loop of its own the child uses the same client."""
+    """A child that exits the parent's `async with` releases nothing, and the parent stays
+    connected; the child uses the same client in its own event loop."""
     async with Client(coordinator.url) as client, asyncio.timeout(20):
         async with client.locks.lock("job", ttl=30) as lock, client.kv.watch("seen") as watch:
             held = client._link.conversation.client
@@ -81,8 +81,8 @@ async def test_a_child_forked_in_a_coroutine_leaves_the_parent_alone(
 
 
 def test_a_client_made_before_a_fork_works_after_it(coordinator: CoordinatorProcess) -> None:
-    """A client that a parent connected, as servers do that load a program before they fork, is used
-    by every child without being connected again."""
+    """Every child can use a client that its parent connected, as in servers that preload a program,
+    without calling connect again."""
     client = Client(coordinator.url)
 
     async def read() -> None:
@@ -99,7 +99,7 @@ def test_a_client_made_before_a_fork_works_after_it(coordinator: CoordinatorProc
     asyncio.run(client.close())
 
 
-def test_a_client_goes_on_in_the_next_event_loop(coordinator: CoordinatorProcess) -> None:
+def test_a_client_works_in_the_next_event_loop(coordinator: CoordinatorProcess) -> None:
     """After the event loop of a client has ended, it works in the next one, and can be closed."""
     client = Client(coordinator.url)
 
@@ -120,8 +120,8 @@ def test_a_client_goes_on_in_the_next_event_loop(coordinator: CoordinatorProcess
 
 @pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
 def test_a_job_runs_in_the_next_event_loop(coordinator: CoordinatorProcess) -> None:
-    """A job that is the first call in another event loop has a session of that loop; given up
-    there, it is run by the next call."""
+    """A job that is the first call in another event loop gets a session of that loop; if it is
+    cancelled there, the next call runs it."""
     client = Client(coordinator.url)
 
     async def lock() -> None:
@@ -161,10 +161,10 @@ async def test_a_client_of_another_running_loop_is_refused(coordinator: Coordina
         assert client.closed
 
 
-def test_a_lock_as_the_first_call_of_a_loop_has_a_session_of_that_loop(
+def test_a_lock_in_a_new_event_loop_gets_a_new_session(
     coordinator: CoordinatorProcess,
 ) -> None:
-    """The session of a loop that has ended is renewed no more: nothing new may hang on it."""
+    """The session of a finished loop is no longer renewed, so nothing new may be attached to it."""
     client = Client(coordinator.url)
 
     async def session() -> int:

@@ -1,4 +1,4 @@
-"""Members come and go under load: real processes, one client that never notices."""
+"""Membership changes under load, with real processes: a client never notices."""
 
 from __future__ import annotations
 
@@ -94,8 +94,8 @@ def names(members: list[MemberInfo]) -> set[str]:
 
 
 async def test_a_cluster_grows_and_shrinks_under_load(tmp_path: Path) -> None:
-    """From one member to three to five and back to three, the first one and the leader removed:
-    a client that was given one endpoint writes on, and no call of it fails."""
+    """From one member to three to five and back to three, with the first member and the leader
+    removed: a client that was given one endpoint keeps writing, and no call fails."""
     cluster = ClusterProcess(tmp_path, 1)
     first = cluster.members[0]
     try:

@@ -1,4 +1,4 @@
-"""Hosts with several addresses, of which one swallows packets or refuses."""
+"""Hosts with several addresses, of which one drops packets or refuses connections."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from tests.sdk.addresses import resolved, silent
 from tests.sdk.server import fake_server
 
 
-async def test_an_address_that_swallows_packets_is_not_waited_for(
+async def test_a_silent_address_is_not_waited_for(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A client connects by the second address while the first one says nothing."""
+    """A client connects to the second address while the first one stays silent."""
     with silent() as dead:
         async with fake_server() as server:
             resolved(monkeypatch, reaching, dead, ("127.0.0.1", server.port))
@@ -24,8 +24,8 @@ async def test_an_address_that_swallows_packets_is_not_waited_for(
                 await client.kv.put("a")
 
 
-async def test_an_address_that_refuses_is_passed_over_at_once() -> None:
-    """The next attempt begins as soon as one has failed; what comes second is ended."""
+async def test_a_refusing_address_is_skipped_at_once() -> None:
+    """The next attempt starts as soon as one fails; a connection that succeeds second is closed."""
     ended: list[str] = []
 
     async def refused() -> str:
@@ -54,8 +54,8 @@ async def test_an_address_that_refuses_is_passed_over_at_once() -> None:
     assert {await both, *ended} == {"one", "two"}
 
 
-async def test_addresses_take_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The second address is one of the other kind, as a whole kind may lead nowhere."""
+async def test_address_families_alternate(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The second address is of the other family, as a whole family may be unreachable."""
     six, four = socket.AF_INET6, socket.AF_INET
     places = [(kind, 1, 6, "", (str(n), 1)) for n, kind in enumerate((six, six, four))]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *args, **named: places)
@@ -63,6 +63,6 @@ async def test_addresses_take_turns(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_host_without_an_address_is_named() -> None:
-    """A name that stands for nothing is an error of the resolver."""
+    """A name that does not resolve raises the resolver's error."""
     with pytest.raises(socket.gaierror):
         await connect("none.invalid", 1)

@@ -1,4 +1,4 @@
-"""Keeping leases alive, by a clock that is an argument."""
+"""Keeping leases alive, with the time passed in as an argument."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_a_lease_is_given_up_before_it_ends(ttl: float, wanted: float) -> None:
 
 
 def test_a_renewal_is_due_every_third_of_the_ttl() -> None:
-    """Renewals leave every third of the TTL, whether answered or not."""
+    """Renewals are sent every third of the TTL, whether answered or not."""
     renewals = LeaseRenewals()
     renewals.add(1, 9.0, 100.0, Watcher())
     assert renewals.due(102.0) == []
@@ -47,7 +47,7 @@ def test_a_renewal_is_due_every_third_of_the_ttl() -> None:
     assert renewals.due(106.0) == [1]
 
 
-def test_leases_due_soon_ride_along() -> None:
+def test_leases_due_soon_share_a_batch() -> None:
     """Leases that are due soon are renewed in the same batch."""
     renewals = LeaseRenewals()
     renewals.add(1, 9.0, 100.0, Watcher())
@@ -72,8 +72,8 @@ def test_the_deadline_counts_from_the_sending() -> None:
     assert len(renewals) == 0
 
 
-def test_looking_at_the_clock_is_enough_to_lose_it() -> None:
-    """A lease whose time has passed is lost at the first look, before any timer fires."""
+def test_a_lease_past_its_deadline_is_lost_before_any_timer() -> None:
+    """A lease past its deadline is lost at the first check, before any timer fires."""
     watcher = Watcher()
     renewal = LeaseRenewals().add(1, 10.0, 100.0, watcher)
     assert renewal.trusted(108.9)
@@ -90,7 +90,7 @@ def test_an_expired_lease_is_lost_at_once() -> None:
     assert watcher.states == [LOST]
 
 
-def test_states_follow_the_connection() -> None:
+def test_a_lease_is_suspended_while_disconnected() -> None:
     """A lease is suspended while there is no connection, and renewed at once after it."""
     renewals, watcher = LeaseRenewals(), Watcher()
     renewals.add(1, 10.0, 100.0, watcher)
@@ -129,9 +129,9 @@ def test_no_lease_is_trusted_beyond_its_time(steps: list[tuple[float, bool]], tt
             assert now < renewed_at + ttl
 
 
-def test_a_failed_renewal_is_noted_until_another_member_is_met() -> None:
-    """A batch that is refused or lost tells that the member at hand cannot renew; an answer, or
-    the next greeting, takes that back."""
+def test_a_failed_renewal_is_noted_until_an_answer_or_reconnect() -> None:
+    """A refused or lost batch marks the current member as unable to renew; an answer or the next
+    greeting clears the mark."""
     renewals = LeaseRenewals()
     renewals.add(1, 9.0, 100.0, Watcher())
     renewals.failed([1], 103.0)
@@ -145,11 +145,11 @@ def test_a_failed_renewal_is_noted_until_another_member_is_met() -> None:
 
 
 @given(st.floats(1, 600), st.floats(0, 0.95), st.randoms(use_true_random=False))
-def test_a_lease_outlives_every_shorter_outage(
+def test_a_lease_survives_an_outage_shorter_than_its_ttl(
     ttl: float, outage: float, chance: random.Random
 ) -> None:
-    """However long the pauses between tries would else be, one try falls between the return of the
-    cluster and the end of the lease."""
+    """However long the backoff, one attempt falls between the return of the cluster and the end of
+    the lease."""
     renewals, policy = LeaseRenewals(), RetryPolicy(base=1000.0, cap=1000.0)
     lease = renewals.add(1, ttl, 0.0, Watcher())
     back_at = outage * (lease.deadline - 0.05)
@@ -162,8 +162,8 @@ def test_a_lease_outlives_every_shorter_outage(
     assert policy.pause(1, lambda: 1.0, renewals.longest_pause(at)) == 1000.0
 
 
-def test_what_still_hangs_on_a_lost_lease_hurries_a_client() -> None:
-    """A client comes back within the time that a cluster gives the leases it finds again."""
+def test_a_lost_lease_with_attachments_caps_the_backoff() -> None:
+    """A client reconnects within the time that a recovered cluster gives its leases."""
     renewals = LeaseRenewals()
     assert renewals.longest_pause(0) == float("inf")
     renewals.leaving[1] = 4.0

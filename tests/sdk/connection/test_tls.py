@@ -1,4 +1,4 @@
-"""TLS on the client's side: whom it trusts, what it shows, and what it says when that fails."""
+"""Client-side TLS: which servers it trusts, its own certificate, and its error messages."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def fails(url: str, tls: TLS | None) -> str:
 
 
 async def test_a_server_is_trusted_by_its_ca(authority: Authority) -> None:
-    """The CA decides, and the name: the host of the endpoint, or server_name instead."""
+    """Trust depends on the CA and on the name: the endpoint's host, or server_name if given."""
     trusted = TLS(ca=authority.ca)
     async with fake_server(context=authority.context("localhost", "db1")) as server:
         await works(server, "localhost", trusted)
@@ -54,17 +54,17 @@ async def test_a_server_is_trusted_by_its_ca(authority: Authority) -> None:
 
 
 async def test_an_expired_certificate_is_named(authority: Authority) -> None:
-    """A certificate whose time is over is told apart from one nobody trusts."""
+    """An expired certificate is distinguished from an untrusted one."""
     async with fake_server(context=authority.context("localhost", days=-1)) as server:
         told = await fails(f"https://localhost:{server.port}", TLS(ca=authority.ca))
         assert told.endswith("shows a certificate that has expired")
 
 
-async def test_an_endpoint_that_is_not_trusted_is_told_once(
+async def test_an_untrusted_endpoint_is_reported_once(
     authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A client that found another endpoint warns of the one whose certificate has to be mended,
-    and not again when it comes by there once more."""
+    """A client that found another endpoint warns of the one with a bad certificate, and not again
+    on its next attempt there."""
     async with (
         fake_server(context=authority.context("localhost", days=-1)) as expired,
         fake_server(context=authority.context("localhost")) as server,
@@ -79,8 +79,8 @@ async def test_an_endpoint_that_is_not_trusted_is_told_once(
     assert warnings == [f"{urls[0]} shows a certificate that has expired"]
 
 
-async def test_a_server_may_want_a_certificate(authority: Authority) -> None:
-    """A client shows its certificate where it is asked for; without one it is told so."""
+async def test_a_server_may_require_a_client_certificate(authority: Authority) -> None:
+    """A client presents its certificate when asked; without one the error says so."""
     cert, key = authority.issue("client")
     async with fake_server(context=authority.context("localhost", asks=True)) as server:
         await works(server, "localhost", TLS(ca=authority.ca, cert=cert, key=key))
@@ -98,8 +98,8 @@ async def test_a_server_may_want_a_certificate(authority: Authority) -> None:
         ("SOMETHING_ELSE", "can't be spoken to over TLS: SOMETHING_ELSE"),
     ],
 )
-def test_what_openssl_says_is_said_in_words(reason: str, text: str) -> None:
-    """Alerts of the other side become a sentence that says what mends it."""
+def test_openssl_alerts_are_explained(reason: str, text: str) -> None:
+    """The peer's TLS alerts become a sentence that says how to fix the problem."""
     error = ssl.SSLError(1, reason)
     error.reason = reason
     told, is_certain = explain_tls_error(error, SECURE)
@@ -108,7 +108,7 @@ def test_what_openssl_says_is_said_in_words(reason: str, text: str) -> None:
 
 
 async def test_tls_to_plain_text_is_explained() -> None:
-    """An https endpoint that speaks plain text is told apart from one that is not trusted."""
+    """An https endpoint that speaks plain text is distinguished from an untrusted one."""
     async with fake_server() as server:
         await refusal(f"http://127.0.0.1:{server.port}", f"https://127.0.0.1:{server.port}")
 
@@ -131,7 +131,7 @@ async def test_a_file_that_is_missing_is_named(authority: Authority, missing: st
 
 
 async def test_a_file_that_is_wrong_is_named(authority: Authority) -> None:
-    """A file that holds something else fails connect() by name; nothing is asked at a terminal."""
+    """A file with the wrong contents fails connect() by name, without a terminal prompt."""
     cert, key = authority.issue("client")
     _, other_key = authority.issue("other")
     for path in (cert, key, other_key, authority.ca):
@@ -146,7 +146,7 @@ async def test_a_file_that_is_wrong_is_named(authority: Authority) -> None:
 
 
 async def test_renewed_files_are_read_at_the_next_connection(authority: Authority) -> None:
-    """A client that runs goes on after its own certificate and the CA have been replaced."""
+    """A running client keeps working after its certificate and the CA have been replaced."""
     cert, key = authority.issue("client")
     ca = authority.folder / "trusted.pem"
     ca.write_bytes(authority.ca.read_bytes())
@@ -167,7 +167,7 @@ async def test_renewed_files_are_read_at_the_next_connection(authority: Authorit
                 assert client.endpoint.endswith(str(renewed.port))
 
 
-async def test_a_client_may_begin_amid_a_renewal(authority: Authority) -> None:
+async def test_a_client_may_start_during_a_certificate_renewal(authority: Authority) -> None:
     """A certificate whose new key is not written yet is tried again until it is."""
     cert, key = authority.issue("client")
     new_cert, new_key = authority.issue("later")
@@ -187,7 +187,7 @@ async def test_a_client_may_begin_amid_a_renewal(authority: Authority) -> None:
 def test_files_may_change_while_they_are_read(
     authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A certificate that is replaced between a look at its age and the reading is tried again."""
+    """A certificate that is replaced between the check of its age and the read is tried again."""
     cert, key = authority.issue("client")
     for path in (authority.ca, cert, key):
         os.utime(path, (1, 1))
@@ -218,7 +218,7 @@ def test_the_context_is_made_once(authority: Authority) -> None:
     assert trust.context(SECURE) is second
 
 
-def test_the_system_is_trusted_without_files(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_system_trust_store_is_the_default(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without tls=, an https endpoint is judged by the certificates that the system trusts."""
     loaded: list[ssl.SSLContext] = []
     monkeypatch.setattr(

@@ -1,4 +1,4 @@
-"""Beats of Celery that stand for election, over Celery's broker in memory."""
+"""Celery beats that campaign in an election, over Celery's in-memory broker."""
 
 from __future__ import annotations
 
@@ -81,8 +81,8 @@ def until_it_leads(beat: contrib.Scheduler) -> None:
         pass
 
 
-def test_one_beat_of_the_fleet_sends(server: CoordinatorProcess, fleet: Fleet) -> None:
-    """Only the beat that leads sends what is due, and its successor goes on from there at once."""
+def test_only_the_leading_beat_sends(server: CoordinatorProcess, fleet: Fleet) -> None:
+    """Only the leading beat sends what is due, and its successor resumes from there at once."""
     with Client(server.url) as client:
         client.kv.put(fleet.key, HOUR_AGO.isoformat())
         first, second = fleet.beat(), fleet.beat()
@@ -119,7 +119,7 @@ def test_namespaces_have_beats_of_their_own(
 def test_a_new_entry_has_its_first_run_after_its_interval(
     server: CoordinatorProcess, fleet: Fleet
 ) -> None:
-    """What a beat sees for the first time is noted as of then, and what is gone is forgotten."""
+    """A new entry counts from when a beat first sees it, and a removed one is forgotten."""
     with Client(server.url) as client:
         client.kv.put(fleet.key + "-before", HOUR_AGO.isoformat())
         before = datetime.now(UTC)
@@ -173,8 +173,8 @@ def test_a_beat_waits_for_the_cluster(
     ]
 
 
-def test_a_beat_that_is_asked_to_leave_goes(server: CoordinatorProcess, fleet: Fleet) -> None:
-    """A planned hand-over puts another beat in the place of the one that leads."""
+def test_a_beat_hands_over_on_request(server: CoordinatorProcess, fleet: Fleet) -> None:
+    """A planned hand-over replaces the leading beat with another."""
     with Client(server.url) as client:
         first, second = fleet.beat(), fleet.beat()
         until_it_leads(first)

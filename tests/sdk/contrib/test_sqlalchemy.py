@@ -1,4 +1,4 @@
-"""Fences in databases of users: SQLite, and PostgreSQL where it is installed."""
+"""Fencing in users' databases: SQLite, and PostgreSQL where it is installed."""
 
 from __future__ import annotations
 
@@ -113,12 +113,13 @@ def refuses_what_is_stale(engine: Engine) -> None:
 
 
 def test_a_stale_token_is_refused(sqlite: Engine) -> None:
-    """A transaction with an older token than one before writes nothing, whatever other locks do."""
+    """A transaction with an older token than a previous one writes nothing, whatever other locks
+    do."""
     refuses_what_is_stale(sqlite)
 
 
-def test_what_is_rolled_back_counts_for_nothing(sqlite: Engine) -> None:
-    """Only a transaction that was committed shuts out those with older tokens."""
+def test_a_rolled_back_transaction_fences_nobody(sqlite: Engine) -> None:
+    """Only a committed transaction shuts out those with older tokens."""
     with Session(sqlite) as session:
         fences.guard(session, held(7))
         session.rollback()
@@ -126,7 +127,7 @@ def test_what_is_rolled_back_counts_for_nothing(sqlite: Engine) -> None:
     assert price(sqlite) == 100
 
 
-async def test_an_asynchronous_session(tmp_path: Path) -> None:
+async def test_an_asynchronous_session_is_guarded(tmp_path: Path) -> None:
     """An asynchronous session is guarded by the same call."""
     engine = create_async_engine(f"sqlite+aiosqlite:///{tmp_path}/shop.db")
     async with engine.begin() as connection:
@@ -139,8 +140,8 @@ async def test_an_asynchronous_session(tmp_path: Path) -> None:
     await engine.dispose()
 
 
-def test_real_locks_guard(server: CoordinatorProcess, sqlite: Engine) -> None:
-    """The former holder of a lock is refused once the next one has written; permits are no lock."""
+def test_a_former_lock_holder_is_fenced_off(server: CoordinatorProcess, sqlite: Engine) -> None:
+    """A former lock holder is rejected once the next one has written; permits cannot guard."""
     with Client(server.url) as client:
         with client.locks.lock("prices") as lock:
             stale = lock.guard()
@@ -172,31 +173,32 @@ def test_a_set_of_locks_guards_all_of_them(server: CoordinatorProcess, sqlite: E
                 fences.guard(connection, locks)
 
 
-def test_what_can_not_guard_is_refused(sqlite: Engine) -> None:
-    """Names are no locks, and an asynchronous session has a call of its own."""
+def test_invalid_guard_arguments_are_rejected(sqlite: Engine) -> None:
+    """A name in place of a lock is rejected, and an asynchronous session is pointed to
+    `run_sync`."""
     with sqlite.begin() as connection, pytest.raises(InvalidRequest, match="got 'prices'"):
         fences.guard(connection, "prices")  # type: ignore[arg-type]
     with pytest.raises(InvalidRequest, match=r"await session\.run_sync"):
         fences.guard(AsyncSession(), held(1))  # type: ignore[arg-type]
 
 
-def test_the_table_has_a_name_of_choice() -> None:
-    """The table belongs to the application's metadata, under the name that it wants."""
+def test_the_table_name_is_configurable() -> None:
+    """The table belongs to the application's metadata, under a name that it chooses."""
     metadata = MetaData()
     assert Fences(metadata, "tokens", schema="shop").table is metadata.tables["shop.tokens"]
 
 
 @pytest.mark.slow
-def test_postgresql_refuses_what_is_stale(postgresql: Engine) -> None:
-    """PostgreSQL refuses a transaction with an older token than one before."""
+def test_postgresql_rejects_a_stale_token(postgresql: Engine) -> None:
+    """PostgreSQL rejects a transaction with an older token than a previous one."""
     refuses_what_is_stale(postgresql)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("level", ["READ COMMITTED", "SERIALIZABLE"])
 def test_holders_take_turns_in_postgresql(postgresql: Engine, level: str) -> None:
-    """While a holder's transaction runs, a newer one waits at its guard, also if both are the first
-    that there are; the older one is refused afterwards."""
+    """While a holder's transaction runs, a newer one waits at its guard, even if neither has a
+    predecessor; the older one is rejected afterwards."""
     engine, name = postgresql.execution_options(isolation_level=level), f"turns {level}"
     waiting = text("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'")
     order: list[str] = []

@@ -42,8 +42,8 @@ async def started(queue: str, *, works: bool = True) -> AsyncIterator[Broker]:
         await broker.shutdown()
 
 
-async def test_workers_return_what_tasks_give() -> None:
-    """A task is done by a worker, and its sender reads the result, also that it has failed."""
+async def test_the_sender_gets_a_tasks_result_or_failure() -> None:
+    """A worker runs a task, and its sender reads the result or the failure."""
     async with started("results") as broker:
 
         @broker.task
@@ -58,7 +58,7 @@ async def test_workers_return_what_tasks_give() -> None:
 
 
 async def test_a_task_is_done_by_one_worker() -> None:
-    """Workers share the tasks: each is done once, and then nothing is left of it."""
+    """Workers share the tasks: each runs once and leaves nothing behind."""
     async with started("shared") as first, started("shared") as second:
         done: list[int] = []
         all_done = asyncio.Event()
@@ -79,8 +79,8 @@ async def test_a_task_is_done_by_one_worker() -> None:
         assert (group.under_way, group.waiting, group.dead) == (0, 0, 0)
 
 
-async def test_a_task_whose_worker_goes_is_begun_by_another() -> None:
-    """What a worker has not finished when it leaves is done by the next one."""
+async def test_an_unfinished_task_is_redelivered() -> None:
+    """A task that a worker has not finished when it leaves is run by the next one."""
     begun, may_end = asyncio.Event(), asyncio.Event()
 
     async def wait() -> str:
@@ -101,7 +101,7 @@ async def test_a_task_whose_worker_goes_is_begun_by_another() -> None:
 
 
 async def test_a_task_that_fails_is_sent_again() -> None:
-    """Taskiq's middleware for retries sends a task anew under the same id."""
+    """Taskiq's retry middleware resends a task under the same id."""
     async with started("retried") as broker:
         tries: list[int] = []
 
@@ -116,8 +116,8 @@ async def test_a_task_that_fails_is_sent_again() -> None:
         assert (await task.wait_result(0.01, 30)).return_value == 3
 
 
-async def test_a_delayed_task_is_begun_later() -> None:
-    """A label tells how much later a task is begun; one that is no number of seconds is refused."""
+async def test_a_delayed_task_starts_later() -> None:
+    """A label sets a task's delay; one that is not a number of seconds is rejected."""
     async with started("delayed") as broker:
 
         @broker.task
@@ -133,8 +133,8 @@ async def test_a_delayed_task_is_begun_later() -> None:
             assert isinstance(failure.value.__cause__, InvalidRequest)
 
 
-async def test_a_loss_is_told(caplog: pytest.LogCaptureFixture) -> None:
-    """A worker that acknowledges a task which is not its own any more says so, and goes on."""
+async def test_acknowledging_a_lost_task_is_reported(caplog: pytest.LogCaptureFixture) -> None:
+    """A worker that acknowledges a task it no longer holds reports that, and continues."""
 
     async def nothing() -> None:
         pass
@@ -150,7 +150,7 @@ async def test_a_loss_is_told(caplog: pytest.LogCaptureFixture) -> None:
         assert "was done, and may be done again" in caplog.text
 
 
-async def test_a_result_that_is_not_there_is_an_error() -> None:
+async def test_a_missing_result_is_an_error() -> None:
     """Asked for a result that nobody has saved, the backend raises what Taskiq expects."""
     backend = ResultBackend[int]()
     await backend.startup()

@@ -1,4 +1,4 @@
-"""Locks, permits and budgets before a function."""
+"""Locks, permits and rate limits as function decorators."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_calls_of_a_function_take_turns(background: FakeServer) -> None:
     assert background.cluster.queue("locks", "report").places == []
 
 
-def test_a_call_that_has_to_wait_is_refused(background: FakeServer) -> None:
+def test_a_zero_timeout_call_raises_if_the_lock_is_held(background: FakeServer) -> None:
     """With a timeout of 0, a call raises if the lock is held elsewhere."""
     with sync.Client(background.url) as client, sync.Client(background.url) as other:
         calls: list[str] = []
@@ -76,7 +76,7 @@ async def test_asynchronous_calls_take_turns(client: Client) -> None:
     assert await asyncio.gather(*map(report, range(6))) == list(range(6))
 
 
-def test_what_returns_too_early_is_refused() -> None:
+def test_a_function_that_returns_before_its_work_is_rejected() -> None:
     """A function whose work continues after it returns can't be decorated."""
 
     async def later() -> None:
@@ -105,7 +105,7 @@ def test_what_returns_too_early_is_refused() -> None:
             plain.locks.lock("l")(function)
 
 
-def test_decorators_below_are_taken_as_they_are(background: FakeServer) -> None:
+def test_the_outermost_decorator_decides_sync_or_async(background: FakeServer) -> None:
     """The outermost decorator decides: a coroutine run to completion is an ordinary function, and
     an ordinary function run in a thread is asynchronous."""
 

@@ -18,9 +18,9 @@ def test_all_parts_are_divided_equally(parts: int) -> None:
         assert max(sizes) - min(sizes) <= 1
 
 
-def test_few_parts_move() -> None:
-    """One more member gets its own share, and no other part moves. When one goes, the last one
-    takes its rank, and no more than the shares of these two move."""
+def test_a_membership_change_moves_few_parts() -> None:
+    """A new member gets its own share, and no other part moves. When one leaves, the last one takes
+    its rank, and at most the shares of these two move."""
     for members in range(1, 60):
         fewer, more = division(1000, members), division(1000, members + 1)
         assert all(after <= before for before, after in zip(fewer, more, strict=False))

@@ -1,4 +1,4 @@
-"""Who held something, for how long, and how that ended."""
+"""The history of grants: holders, durations, and how each grant ended."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def told(client: Client, domain: str, name: str) -> list[PastGrant]:
     return client.cluster.grants(domain, name).grants
 
 
-def test_each_grant_tells_how_long_it_was_held(server: EmbeddedCoordinator, near: Client) -> None:
+def test_each_grant_records_how_long_it_was_held(server: EmbeddedCoordinator, near: Client) -> None:
     """A lock that changed hands in one revision has two consecutive grants."""
     with near.locks.lock("passed", owner="first") as lock:
         token = lock.token
@@ -46,7 +46,7 @@ def test_each_grant_tells_how_long_it_was_held(server: EmbeddedCoordinator, near
     assert before.pid
 
 
-def test_who_was_forced_off_and_why_is_told(near: Client) -> None:
+def test_a_forced_release_records_who_and_why(near: Client) -> None:
     """A forced release names who did it and the reason, for locks and for permits."""
     near.locks.lock("forced", owner="sleeper").acquire()
     near.locks.force_release("forced", reason="it hangs")
@@ -59,7 +59,9 @@ def test_who_was_forced_off_and_why_is_told(near: Client) -> None:
         assert (held.owner, held.ending) == ("one", "held")
 
 
-def test_who_did_not_leave_in_time_was_replaced(server: EmbeddedCoordinator, near: Client) -> None:
+def test_a_timed_out_hand_over_records_its_reason(
+    server: EmbeddedCoordinator, near: Client
+) -> None:
     """A hand-over that timed out reports why the holder was asked to leave."""
     with Client(server.url) as other:
         lock = near.locks.lock("replaced", owner="first").acquire()
@@ -78,7 +80,9 @@ def test_who_did_not_leave_in_time_was_replaced(server: EmbeddedCoordinator, nea
         ticket.release()
 
 
-def test_the_end_of_a_session_is_told_apart(server: EmbeddedCoordinator, near: Client) -> None:
+def test_closed_expired_and_ended_sessions_are_distinguished(
+    server: EmbeddedCoordinator, near: Client
+) -> None:
     """The history distinguishes a session that was closed, one that expired, and one that was
     ended."""
     with Client(server.url) as other:
@@ -103,7 +107,7 @@ def test_the_end_of_a_session_is_told_apart(server: EmbeddedCoordinator, near: C
     assert by_others.account.startswith("its session was ended by 127.0.0.1")
 
 
-def test_who_shares_a_lock_has_a_grant_of_its_own(
+def test_each_holder_of_a_shared_lock_has_its_own_grant(
     server: EmbeddedCoordinator, near: Client
 ) -> None:
     """Each holder of a shared lock is listed once, and the lock itself is not listed as one."""
@@ -114,7 +118,7 @@ def test_who_shares_a_lock_has_a_grant_of_its_own(
         assert (a.ending, b.ending) == ("held", "released")
 
 
-def test_older_grants_come_in_pages(near: Client) -> None:
+def test_the_grant_history_is_paginated(near: Client) -> None:
     """`limit` and `before` page through all grants."""
     for number in range(5):
         with near.locks.lock("often", owner=f"o{number}"):
@@ -130,7 +134,7 @@ def test_older_grants_come_in_pages(near: Client) -> None:
     assert seen == ["o4", "o3", "o2", "o1", "o0"]
 
 
-def test_what_nobody_holds_is_refused(near: Client) -> None:
+def test_an_invalid_domain_or_limit_is_rejected(near: Client) -> None:
     """The error names the field and its allowed values."""
     with pytest.raises(InvalidRequest, match="domain: one of locks, semaphores"):
         near.cluster.grants("topics", "x")

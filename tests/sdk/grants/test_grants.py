@@ -1,4 +1,4 @@
-"""Locks and leaderships: waiting, holding, losing, giving back."""
+"""Locks and leaderships: waiting, holding, losing, releasing."""
 
 # ruff: noqa: PT012 - what raises is the end of `async with`
 
@@ -89,7 +89,7 @@ async def test_waiters_are_granted_in_order(client: Client) -> None:
     assert order == list(range(10))
 
 
-async def test_an_object_is_one_owner(client: Client) -> None:
+async def test_a_lock_object_cannot_be_acquired_twice(client: Client) -> None:
     """Taking the same object twice, or while another task waits with it, is an error."""
     lock = client.locks.lock("l")
     async with lock:
@@ -104,7 +104,7 @@ async def test_an_object_is_one_owner(client: Client) -> None:
     assert waiting.held
 
 
-async def test_trying_does_not_wait(server: FakeServer, client: Client) -> None:
+async def test_a_zero_timeout_does_not_wait(server: FakeServer, client: Client) -> None:
     """With timeout 0 a lock that is taken is refused at once, and nothing is left behind."""
     async with client.locks.lock("l", owner="me"):
         with pytest.raises(AcquireTimeout):
@@ -157,7 +157,7 @@ async def test_cancelling_a_wait_withdraws_it(
         assert queue(server) == ["me"]
 
 
-async def test_a_wait_survives_cuts(server: FakeServer, client: Client) -> None:
+async def test_a_wait_survives_broken_connections(server: FakeServer, client: Client) -> None:
     """A waiter whose connection breaks keeps its place, and is granted in its turn."""
     first = client.locks.lock("l")
     await first.acquire()
@@ -195,7 +195,7 @@ async def test_a_forced_release_cancels_the_body(server: FakeServer, client: Cli
 async def test_one_request_follows_a_ticket_to_its_end(
     server: FakeServer, client: Client, is_queued: bool
 ) -> None:
-    """Taking a lock and hearing of its loss costs one request, whether or not it was waited for."""
+    """Acquiring a lock and learning of its loss takes one request, with or without a wait."""
     first = client.locks.lock("l", owner="first")
     if is_queued:
         await first.acquire()
@@ -211,7 +211,7 @@ async def test_one_request_follows_a_ticket_to_its_end(
     assert asked == []
 
 
-async def test_an_older_member_is_asked_how_a_grant_ends(
+async def test_an_older_member_needs_a_second_stream_for_the_grant(
     server: FakeServer, client: Client, fast: RetryPolicy
 ) -> None:
     """On a member whose stream ends at the grant, a second stream follows the held lock."""
@@ -239,7 +239,7 @@ async def test_a_grant_that_ends_at_once_is_lost_in_its_body(
     assert lock.reason_lost == "because"
 
 
-async def test_a_release_during_a_cut_is_noticed(server: FakeServer, client: Client) -> None:
+async def test_a_release_while_disconnected_is_noticed(server: FakeServer, client: Client) -> None:
     """A lock taken away while the connection is broken is noticed after it."""
     with pytest.raises(LockLost, match="because"):
         async with client.locks.lock("l"):
@@ -269,7 +269,9 @@ async def test_a_deadline_without_renewal_cancels_the_body(
     server.mute = False
 
 
-async def test_a_body_that_looks_finds_out_by_itself(server: FakeServer, client: Client) -> None:
+async def test_check_raises_after_the_deadline_without_a_timer(
+    server: FakeServer, client: Client
+) -> None:
     """After the deadline `check` raises at once, even if the loop was blocked until then."""
     with pytest.raises(LockLost):
         async with client.locks.lock("l", ttl=2) as lock:
@@ -294,7 +296,7 @@ async def test_the_body_s_own_error_is_kept(server: FakeServer, client: Client) 
                 raise KeyError from None
 
 
-async def test_a_body_that_ignores_the_loss_is_told_at_the_end(client: Client) -> None:
+async def test_a_body_that_ignores_the_loss_still_raises_lock_lost(client: Client) -> None:
     """A body that swallows the cancellation still ends with LockLost."""
     with pytest.raises(LockLost):
         async with client.locks.lock("l") as lock:
@@ -331,7 +333,7 @@ async def test_a_cancellation_from_outside_is_not_swallowed(
         server.cluster.queues.clear()
 
 
-async def test_losing_within_a_timeout_keeps_both_apart(client: Client) -> None:
+async def test_a_loss_and_a_timeout_are_not_confused(client: Client) -> None:
     """A loss inside asyncio.timeout is a loss, and a timeout inside the body a timeout."""
     with pytest.raises(LockLost):
         async with asyncio.timeout(30), client.locks.lock("l") as lock:
@@ -342,7 +344,7 @@ async def test_losing_within_a_timeout_keeps_both_apart(client: Client) -> None:
             await asyncio.Event().wait()
 
 
-async def test_giving_back_in_the_body_is_fine(server: FakeServer, client: Client) -> None:
+async def test_a_lock_may_be_released_in_its_body(server: FakeServer, client: Client) -> None:
     """A lock released inside its body is not released twice."""
     async with client.locks.lock("l") as lock:
         await lock.release()
@@ -365,7 +367,7 @@ async def test_a_release_survives_cancellation(server: FakeServer, client: Clien
     assert queue(server) == []
 
 
-async def test_a_release_of_what_is_gone_says_so(server: FakeServer, client: Client) -> None:
+async def test_releasing_a_lost_lock_raises_lock_lost(server: FakeServer, client: Client) -> None:
     """Releasing a lock that the cluster has taken away raises LockLost."""
     lock = await client.locks.lock("l").acquire()
     server.cluster.apply(locks.LockForceRelease("default", "l", "because"))
@@ -473,7 +475,7 @@ async def test_a_session_that_was_ended_is_replaced(server: FakeServer, client: 
 
 
 @pytest.mark.parametrize("is_known", [True, False])
-async def test_trying_without_an_answer_is_an_error(
+async def test_try_acquire_without_an_answer_is_an_error(
     server: FakeServer, client: Client, monkeypatch: pytest.MonkeyPatch, is_known: bool
 ) -> None:
     """`try_acquire` says that a lock is taken only if somebody holds it."""
@@ -499,7 +501,7 @@ async def test_a_body_does_not_wait_for_itself(client: Client) -> None:
     assert (await waiting).held
 
 
-async def test_a_body_that_has_lost_its_lock_waits(server: FakeServer, client: Client) -> None:
+async def test_a_body_may_wait_again_for_its_lost_lock(server: FakeServer, client: Client) -> None:
     """A body whose lock was taken away may wait for it again."""
     async with client.locks.lock("l") as lock:
         await lock.release()
@@ -507,10 +509,10 @@ async def test_a_body_that_has_lost_its_lock_waits(server: FakeServer, client: C
             assert queue(server) != []
 
 
-async def test_leaving_while_the_cluster_is_away(
+async def test_a_body_exits_while_the_cluster_is_unreachable(
     server: FakeServer, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A body ends soon though no answer comes; the lock is free once the cluster is back."""
+    """A body exits soon even without an answer; the lock is free once the cluster is back."""
     monkeypatch.setattr(release_retry, "LEAVE_SECONDS", 0.01)
     async with client.locks.lock("l", ttl=600, owner="me"):
         server.cluster.refuse = lambda body: (
@@ -531,7 +533,7 @@ BODIES: dict[str, Callable[[Client], AbstractAsyncContextManager[Any]]] = {
 
 
 @pytest.mark.parametrize("kind", BODIES)
-async def test_no_body_waits_for_a_ttl(
+async def test_no_body_exit_waits_for_a_ttl(
     server: FakeServer, client: Client, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     """Whatever a body holds, its end does not wait long for an unreachable cluster."""
@@ -541,7 +543,7 @@ async def test_no_body_waits_for_a_ttl(
         server.mute = True
 
 
-async def test_a_release_is_told_in_doubt(
+async def test_an_unconfirmed_release_is_reported_and_retried(
     server: FakeServer, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`release` returns only once the lock is free; otherwise it is retried in the background."""

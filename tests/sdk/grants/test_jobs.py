@@ -1,4 +1,4 @@
-"""Jobs that run once: who works, who waits, and what happens when something goes wrong."""
+"""Jobs that run once: the runner, the waiters, and failures."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def until_following(*clients: Client) -> None:
         await asyncio.sleep(0)
 
 
-async def test_one_works_and_all_get_the_outcome(replicas: list[Client]) -> None:
+async def test_one_caller_runs_the_job_and_all_get_the_outcome(replicas: list[Client]) -> None:
     """Of three concurrent callers one does the work; all get its result, and so do later
     callers."""
     calls: list[int] = []
@@ -76,7 +76,7 @@ async def test_one_works_and_all_get_the_outcome(replicas: list[Client]) -> None
     assert len(calls) == 1
 
 
-async def test_a_failure_is_told_to_all_and_tried_again(replicas: list[Client]) -> None:
+async def test_a_failure_reaches_all_callers_and_the_job_runs_again(replicas: list[Client]) -> None:
     """The runner gets the exception, the waiters its text; the next call runs the job again."""
     first, second, third = replicas
     is_waited_for, tries = asyncio.Event(), []
@@ -103,7 +103,7 @@ async def test_a_failure_is_told_to_all_and_tried_again(replicas: list[Client]) 
 
 
 @pytest.mark.parametrize("end", ["cancelled", "closed", "killed"])
-async def test_somebody_else_takes_over(replicas: list[Client], end: str) -> None:
+async def test_a_waiter_takes_over_an_abandoned_job(replicas: list[Client], end: str) -> None:
     """A waiter takes over when the work is cancelled, its client closed or its session ended."""
     first, second, third = replicas
     workers: list[str] = []
@@ -147,7 +147,7 @@ async def test_somebody_else_takes_over(replicas: list[Client], end: str) -> Non
     assert len(workers) == 2
 
 
-async def test_a_wait_has_an_end(replicas: list[Client]) -> None:
+async def test_a_waiter_times_out_and_the_job_continues(replicas: list[Client]) -> None:
     """A waiter that times out learns who runs the job, and the job continues."""
     first, second, _ = replicas
     is_over = asyncio.Event()
@@ -195,7 +195,7 @@ async def test_a_late_write_is_refused(replicas: list[Client]) -> None:
         await client.kv.put("guarded", "1", guard=guards[0])
 
 
-async def test_a_job_runs_again_once_it_was_forgotten(replicas: list[Client]) -> None:
+async def test_a_job_runs_again_after_its_outcome_is_removed(replicas: list[Client]) -> None:
     """An outcome stays until somebody removes it."""
     numbers = iter(range(9))
 
@@ -240,13 +240,15 @@ async def two(first: int, second: int) -> None:
         ("migrate", "expected a function, got 'migrate'"),
     ],
 )
-async def test_what_cannot_work_is_told(replicas: list[Client], work: Any, advice: str) -> None:
+async def test_an_unsuitable_function_is_rejected(
+    replicas: list[Client], work: Any, advice: str
+) -> None:
     """An unsuitable function is refused, with advice on what to do instead."""
     with pytest.raises(InvalidRequest, match=advice):
         await replicas[0].jobs.once("job", work)
 
 
-async def test_a_call_in_place_of_a_function_is_told(replicas: list[Client]) -> None:
+async def test_a_coroutine_in_place_of_a_function_is_rejected(replicas: list[Client]) -> None:
     """Passing a coroutine instead of its function is reported, and leaves no unawaited
     coroutine."""
     with pytest.raises(InvalidRequest, match="pass the function itself, without brackets"):
@@ -266,9 +268,7 @@ async def test_two_functions_do_not_share_a_name(replicas: list[Client]) -> None
 
 
 @pytest.mark.parametrize("outcome", [{1, 2}, b"bytes", float("nan"), "x" * 65_536])
-async def test_an_outcome_that_cannot_be_kept_is_told(
-    replicas: list[Client], outcome: object
-) -> None:
+async def test_an_unstorable_outcome_fails_the_job(replicas: list[Client], outcome: object) -> None:
     """A job whose result can't be stored fails for all, and the error says what can be returned."""
 
     async def work() -> object:
@@ -281,7 +281,7 @@ async def test_an_outcome_that_cannot_be_kept_is_told(
     assert (job.state, job.last.error[:7]) == ("failed", "its out")
 
 
-async def test_what_is_done_is_told_without_space() -> None:
+async def test_a_finished_jobs_outcome_is_readable_with_a_full_quota() -> None:
     """With a full quota no job begins, but a replica that starts gets the outcome of one that is
     done."""
 
@@ -299,7 +299,7 @@ async def test_what_is_done_is_told_without_space() -> None:
                 await client.jobs.once("new", work)
 
 
-def test_jobs_in_ordinary_programs(member: CoordinatorProcess) -> None:
+def test_threads_share_a_job(member: CoordinatorProcess) -> None:
     """Threads share a job too: one works, in its own thread, and all get the outcome."""
     workers: list[str] = []
     runs: list[sync.Run] = []

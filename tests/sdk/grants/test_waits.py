@@ -1,4 +1,4 @@
-"""Who waits for whom, over locks and semaphores."""
+"""Wait chains across locks and semaphores."""
 
 from __future__ import annotations
 
@@ -30,9 +30,7 @@ def waiting(client: Client, name: str) -> int:
     return client.locks.get(name).waiting
 
 
-def test_a_chain_leads_from_the_last_to_the_first(
-    server: EmbeddedCoordinator, near: Client
-) -> None:
+def test_a_wait_chain_links_waiters_to_holders(server: EmbeddedCoordinator, near: Client) -> None:
     """A holder that is itself waiting is identified by the ticket that it waits with."""
     assert near.cluster.waits().awaited == []
     with ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""Health checks in the program: what passes, what becomes of instances, leaders and locks."""
+"""In-process health checks, and their effect on instances, leaders and locks."""
 
 # ruff: noqa: PT012 - what raises is the end of `async with`
 
@@ -56,8 +56,8 @@ async def denies() -> bool:
     return False
 
 
-async def test_a_check_fails_if_it_raises_or_denies() -> None:
-    """What a check raises is the reason; what it returns does not matter, but for False."""
+async def test_a_check_fails_if_it_raises_or_returns_false() -> None:
+    """A check's exception is the reason; its return value is ignored unless it is False."""
     for check, reason in (
         (fails, "ConnectionError: refused by db1"),
         (denies, "it returned False"),
@@ -70,7 +70,7 @@ async def test_a_check_fails_if_it_raises_or_denies() -> None:
 
 
 async def test_a_plain_function_runs_in_a_thread() -> None:
-    """A check that is not asynchronous does not stop the event loop."""
+    """A synchronous check does not block the event loop."""
     threads: list[int] = []
     await HealthCheck(lambda: threads.append(threading.get_ident()), LATE, 1).run()
     assert threads != [threading.get_ident()]
@@ -98,7 +98,7 @@ async def test_a_check_that_hangs_has_failed() -> None:
 
 @pytest.mark.parametrize("is_lambda", [False, True])
 async def test_an_asynchronous_check_that_hangs_is_cancelled(is_lambda: bool) -> None:
-    """It has failed once, however long its end takes, and is called anew."""
+    """It counts as one failure, however long its cancellation takes, and is called again."""
     hangs = [True]
 
     async def check() -> None:
@@ -133,10 +133,10 @@ async def test_a_check_may_wait_for_an_asynchronous_function() -> None:
         ({"check": fails, "failures": 1.5}, "failures"),
     ],
 )
-async def test_a_wrong_argument_is_named(
+async def test_an_invalid_health_check_is_rejected(
     client: Client, arguments: dict[str, Any], field: str
 ) -> None:
-    """What can't be a health check is refused at once, wherever it is given."""
+    """An invalid health check is rejected at once, wherever it is passed."""
     for ask in (
         lambda **given: client.services.register("web", **given),
         lambda **given: client.elections.lead("l", **given),
@@ -152,7 +152,7 @@ async def test_a_wrong_argument_is_named(
 async def test_an_instance_is_critical_while_its_check_fails(
     server: FakeServer, client: Client, database: Database, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The cluster is told of changes alone, with the reason of the failure."""
+    """Only status changes are sent to the cluster, with the reason of the failure."""
     caplog.set_level("INFO", "coordinator_sdk")
     check: dict[str, Any] = {"check": database.answers, "every": SOON, "failures": 2}
     async with client.services.register("web", instance="one", **check) as registration:
@@ -174,10 +174,10 @@ async def test_an_instance_is_critical_while_its_check_fails(
     assert database.asked == asked
 
 
-async def test_a_sick_instance_is_critical_from_the_start(
+async def test_an_unhealthy_instance_is_critical_from_the_start(
     server: FakeServer, client: Client, database: Database
 ) -> None:
-    """Nobody is sent to an instance that has never passed its check."""
+    """An instance that has never passed its check gets no traffic."""
     database.trouble = OSError("no route")
     check: dict[str, Any] = {"check": database.answers, "every": SOON}
     async with client.services.register("web", **check) as registration:
@@ -203,7 +203,7 @@ async def test_a_check_leaves_other_statuses_alone(
         await server.until(lambda: registration.status == "critical")
 
 
-async def test_a_sick_leader_steps_down(
+async def test_an_unhealthy_leader_steps_down(
     server: FakeServer, client: Client, database: Database
 ) -> None:
     """The next candidate leads, and the former leader's body is cancelled."""
@@ -220,10 +220,10 @@ async def test_a_sick_leader_steps_down(
     await successor.resign()
 
 
-async def test_who_is_sick_does_not_stand(
+async def test_an_unhealthy_process_neither_queues_nor_campaigns(
     server: FakeServer, client: Client, database: Database
 ) -> None:
-    """Whoever fails its check does not ask for a lock or leadership, and does so once it passes."""
+    """A process that fails its check asks for no lock or leadership until it passes."""
     database.trouble = OSError("no route")
     check: dict[str, Any] = {"check": database.answers, "every": SOON}
     lock = client.locks.lock("l", timeout=0, **check)

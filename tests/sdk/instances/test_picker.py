@@ -1,4 +1,4 @@
-"""Which instance a call goes to; time and chance are the test's."""
+"""Load balancing: which instance gets a call, with time and randomness set by the test."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ def instance(name: str, **fields: Any) -> Instance:
     return Instance("default", "web", name, *place, **fields)
 
 
-def test_plain_hosts_are_chosen_among() -> None:
-    """Hosts that nobody registers share calls, and one that fails gets none for a while."""
+def test_static_hosts_share_calls() -> None:
+    """Unregistered hosts share calls, and one that fails gets none for a while."""
     picker = Picker.of_hosts(["db1:5432", "db2:5432", "[::1]:5432"], name="replicas")
     assert picker.hosts() == ["[::1]:5432", "db1:5432", "db2:5432"]
     for _ in range(5):
@@ -63,20 +63,20 @@ def test_plain_hosts_are_chosen_among() -> None:
 
 
 @pytest.mark.parametrize("host", ["http://db1", "db1:many", "db1/x", "", "ada@db1"])
-def test_what_is_no_host_is_named(host: str) -> None:
-    """The error says which one, and how a host looks."""
+def test_an_invalid_host_is_rejected(host: str) -> None:
+    """The error names the invalid host and the expected form."""
     with pytest.raises(InvalidRequest, match=f"hosts: .*{re.escape(repr(host))}"):
         Picker.of_hosts(["db2", host])
 
 
 def test_calls_are_shared_by_weight() -> None:
-    """Calls that come one after the other are shared as the weights say."""
+    """Sequential calls are distributed by weight."""
     world = World(instance("a", weight=1), instance("b", weight=4), instance("c", weight=0))
     assert world.shares() == {"a": 0.2, "b": 0.8}
 
 
-def test_the_less_busy_of_two_is_taken() -> None:
-    """Calls that last are spread evenly, and an instance that hangs gets hardly any more."""
+def test_the_less_busy_of_two_instances_is_picked() -> None:
+    """Long calls are spread evenly, and an instance that hangs gets hardly any more."""
     world = World(*(instance(name) for name in "abcd"))
     picks = [world.picker.pick() for _ in range(400)]
     counts = Counter(pick.instance.instance for pick in picks)
@@ -87,8 +87,8 @@ def test_the_less_busy_of_two_is_taken() -> None:
     assert "a" not in world.shares(100)
 
 
-def test_the_own_zone_comes_first() -> None:
-    """Others get calls only while nobody in the own zone takes any."""
+def test_the_local_zone_is_preferred() -> None:
+    """Other zones get calls only while no instance in the local zone takes any."""
     world = World(instance("a", zone="eu"), instance("b", zone="us"), zone="eu")
     assert world.shares(20) == {"a": 1.0}
     world.instances = {**world.instances, "a": instance("a", zone="eu", status="draining")}
@@ -96,10 +96,9 @@ def test_the_own_zone_comes_first() -> None:
     assert World(instance("b", zone="us"), instance("a", zone="eu"), zone="us").picker.hosts()
 
 
-def test_an_instance_that_fails_is_put_aside() -> None:
-    """After five errors in a row it gets no calls for 30 s, and after another one none again; one
-    that succeeds in between begins the row anew, and one that was cancelled says nothing. A process
-    that was started anew begins anew."""
+def test_a_failing_instance_is_ejected() -> None:
+    """After five errors in a row it gets no calls for 30 s, and again after one more; a success
+    resets the count, and a cancelled call does not count. A restarted process starts afresh."""
     world = World(*(instance(name) for name in "abc"))
     world.fail("a", 4)
     with world.picker.pick("bc"):
@@ -123,8 +122,9 @@ def test_an_instance_that_fails_is_put_aside() -> None:
     assert "a" in world.shares(50)
 
 
-def test_no_more_than_half_are_put_aside() -> None:
-    """Where most fail, it is not they: the last that failed are left out, up to half."""
+def test_at_most_half_of_the_instances_are_ejected() -> None:
+    """If most instances fail, the fault lies elsewhere: at most half, the last to fail, are
+    ejected."""
     world = World(*(instance(name) for name in "abcde"))
     for name in "abcde":
         others = set("abcde") - {name}
@@ -138,8 +138,8 @@ def test_no_more_than_half_are_put_aside() -> None:
     assert alone.shares(5) == {"a": 1.0}
 
 
-def test_nobody_is_explained() -> None:
-    """The error says who is registered, and why that does not count."""
+def test_no_instance_explains_why_each_is_unavailable() -> None:
+    """The error lists the registered instances, and why each takes no calls."""
     world = World()
     with pytest.raises(NoInstance, match="no instance of service 'web' is registered"):
         world.picker.pick()
@@ -162,7 +162,7 @@ def test_nobody_is_explained() -> None:
 
 
 def test_hosts_are_listed_for_drivers() -> None:
-    """Whoever takes calls, as host and port, own zone first."""
+    """Available instances are listed as host and port, the local zone first."""
     world = World(
         instance("a", zone="us"),
         instance("b", zone="eu", address="::1"),

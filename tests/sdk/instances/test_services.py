@@ -28,7 +28,7 @@ async def test_an_instance_is_registered_in_its_body(client: Client) -> None:
     assert await client.services.discover("web") == []
 
 
-async def test_a_forgotten_registration_warns(client: Client) -> None:
+async def test_an_unawaited_registration_warns(client: Client) -> None:
     """`register` without `await` or `async with` does nothing, and says what to write."""
     with pytest.warns(RuntimeWarning, match="`async with`, or await it"):
         client.services.register("web")
@@ -72,7 +72,7 @@ async def test_an_instance_registers_again(server: FakeServer, client: Client) -
     await registration.deregister()
 
 
-async def test_a_status_set_while_registering_counts(server: FakeServer, client: Client) -> None:
+async def test_a_status_set_while_registering_is_kept(server: FakeServer, client: Client) -> None:
     """A status that is set between the new registration and its answer reaches the cluster."""
     registration = await client.services.register("web", instance="one")
     assert registration.session is not None
@@ -95,8 +95,8 @@ async def test_a_status_set_while_registering_counts(server: FakeServer, client:
     await registration.deregister()
 
 
-async def test_registering_again_is_repeated(server: FakeServer, client: Client) -> None:
-    """Registering again is tried until it succeeds."""
+async def test_a_failed_reregistration_is_retried(server: FakeServer, client: Client) -> None:
+    """Registering again is retried until it succeeds."""
     registration = await client.services.register("web", instance="one")
     assert registration.session is not None
     refusals = iter([InvalidRequest("not yet")] * 3)
@@ -109,8 +109,8 @@ async def test_registering_again_is_repeated(server: FakeServer, client: Client)
     await registration.deregister()
 
 
-async def test_a_service_is_followed(server: FakeServer, client: Client) -> None:
-    """A watch gives the whole list, first at once and then after every change."""
+async def test_a_service_watch_yields_the_whole_list(server: FakeServer, client: Client) -> None:
+    """A watch yields the whole list, at once and then after every change."""
     seen = []
     async with client.services.watch("web") as watch:
         seen.append([one.instance for one in await anext(watch)])
@@ -126,8 +126,10 @@ async def test_a_service_is_followed(server: FakeServer, client: Client) -> None
     assert seen == [[], ["one"], ["one", "two"], ["one"], []]
 
 
-async def test_messages_are_followed(server: FakeServer, client: Client) -> None:
-    """A subscription gets every message once and in order, however often it is cut."""
+async def test_a_subscription_survives_broken_connections(
+    server: FakeServer, client: Client
+) -> None:
+    """A subscription gets every message once and in order, however often its connection breaks."""
     seen = []
     async with client.topics.subscribe("orders.>", credit=4) as subscription:
         for number in range(60):
@@ -145,7 +147,7 @@ async def test_messages_are_followed(server: FakeServer, client: Client) -> None
 
 
 async def test_a_subscription_replays(client: Client) -> None:
-    """A subscription from the earliest message replays what is kept, then goes on."""
+    """A subscription from the earliest message replays the stored ones, then follows new ones."""
     await client.topics.publish("t", "1", headers={"kind": "test"})
     async with client.topics.subscribe("t", start="earliest") as subscription:
         first = await anext(subscription)
@@ -181,14 +183,14 @@ async def test_a_gap_is_an_error_by_default() -> None:
     assert str(stream.error).startswith("messages 2 to 9 of topic 't' are gone")
 
 
-def test_a_position_behind_the_end_of_a_topic_is_named() -> None:
-    """It is not told as messages that are gone."""
+def test_a_position_past_the_end_of_a_topic_is_reported() -> None:
+    """The error says where the topic ends, instead of reporting lost messages."""
     stream = MessageStream(topics.TopicSubscribe("n", "t", after={"t": 50}))
     stream.deliver(Raw(MSGPACK.encode_value(topics.TopicGap("t", 2, 50))))
     assert str(stream.error).startswith("topic 't' ends with message 1, but 50 was seen")
 
 
-async def test_a_gap_can_be_passed_over() -> None:
+async def test_a_gap_can_be_skipped() -> None:
     """A subscription that continues over gaps notes them, and resumes after them."""
     stream, told = gap_stream(gaps=True)
     assert [message.sequence for message in stream.items] == [1, 10]
@@ -225,8 +227,8 @@ async def test_renewals_of_one_moment_share_a_request(server: FakeServer, client
     assert max(batches) == 20
 
 
-async def test_a_lease_lives_and_ends(server: FakeServer, client: Client) -> None:
-    """A lease is kept alive until it is revoked; its loss is told."""
+async def test_a_lease_is_kept_alive_until_revoked(server: FakeServer, client: Client) -> None:
+    """A lease is kept alive until it is revoked; its loss is reported."""
     async with client.leases.grant(1.5) as lease:
         await client.kv.put("k", lease=lease)
         assert server.cluster.keys[b"k"].lease == lease.id
@@ -244,15 +246,15 @@ async def test_a_lease_lives_and_ends(server: FakeServer, client: Client) -> Non
         await lost.lost.wait()
 
 
-async def test_a_ttl_is_positive(client: Client) -> None:
-    """A TTL of nothing is refused by name before anything is sent."""
+async def test_a_ttl_must_be_positive(client: Client) -> None:
+    """A TTL of zero is rejected by name before anything is sent."""
     for opening in (client.sessions.open(0), client.leases.grant(0)):
         with pytest.raises(InvalidRequest) as caught:
             await opening
         assert caught.value.details == {"field": "ttl"}
 
 
-async def test_an_abandoned_opening_leaves_nothing(server: FakeServer, client: Client) -> None:
+async def test_a_cancelled_open_leaves_no_session(server: FakeServer, client: Client) -> None:
     """A session whose opener was cancelled meanwhile is ended again."""
     server.hold.clear()
     for opening in (client.sessions.open(9), client.leases.grant(9)):

@@ -1,4 +1,4 @@
-"""Requests by the name of a service: which instance gets them, and what is tried again."""
+"""HTTP requests by service name: which instance gets them, and which are retried."""
 
 from __future__ import annotations
 
@@ -51,15 +51,16 @@ class Fleet:
 @pytest.mark.parametrize(
     "error", [httpx.ConnectError("refused"), httpx.ConnectTimeout("nobody is there")]
 )
-async def test_another_one_is_asked_if_no_connection_came_about(error: Exception) -> None:
-    """Whatever the method, such a request was not sent, and reaches an instance with its body."""
+async def test_a_failed_connect_is_retried_at_another_instance(error: Exception) -> None:
+    """Whatever the method, the request was never sent, so it reaches another instance with its
+    body."""
     fleet = Fleet(a=error, b=200)
     while "a" not in fleet.asked:
         answer = await fleet.http.post("http://web/orders", content=b"tea")
         assert (answer.status_code, answer.content) == (200, b"tea")
 
 
-async def test_only_safe_methods_go_twice() -> None:
+async def test_only_safe_methods_are_sent_twice() -> None:
     """Once a request may have been read, only one that changes nothing is tried elsewhere, and only
     with a body that can be sent again."""
 
@@ -76,8 +77,9 @@ async def test_only_safe_methods_go_twice() -> None:
         assert len(alone.asked) == 1
 
 
-async def test_a_connection_that_has_just_ended_is_nobodys_fault() -> None:
-    """A server may end an idle connection when it is used again: the next one reaches it."""
+async def test_a_closed_idle_connection_is_not_an_instance_failure() -> None:
+    """A server may close an idle connection just as it is reused; the next connection reaches
+    it."""
     fleet = Fleet(a=BROKEN)
     transport: Any = fleet.http._transport
     inner = transport._inner.handler
@@ -97,7 +99,7 @@ async def test_a_connection_that_has_just_ended_is_nobodys_fault() -> None:
 
 
 async def test_when_all_refuse_each_is_named() -> None:
-    """The error is one of httpx, and says what became of each instance."""
+    """The error is an httpx error, and says how each instance failed."""
     fleet = Fleet(a=httpx.ConnectError("refused"), b=httpx.ConnectError("no route"))
     with pytest.raises(httpx.ConnectError) as caught:
         await fleet.http.post("http://web/")
@@ -110,9 +112,9 @@ async def test_when_all_refuse_each_is_named() -> None:
     assert len(many.asked) == 5
 
 
-async def test_answers_tell_who_is_sick() -> None:
-    """An instance whose last five answers were errors of its own gets no more requests for now; an
-    error of the caller says nothing against it."""
+async def test_server_errors_eject_an_instance() -> None:
+    """An instance whose last five answers were server errors gets no requests for a while; client
+    errors do not count."""
     fleet = Fleet(a=500, b=404)
     for _ in range(60):
         await fleet.http.get("http://web/")
@@ -134,16 +136,16 @@ async def test_an_instance_is_busy_until_its_answer_is_read() -> None:
     assert {load.calls for load in fleet.world.picker._loads.values()} == {0}
 
 
-async def test_an_address_that_is_no_host_is_passed_over() -> None:
-    """What callers of another protocol agreed on is no place for HTTP."""
+async def test_an_address_that_is_not_a_host_is_skipped() -> None:
+    """An address meant for another protocol is not used for HTTP."""
     fleet = Fleet(a=200)
     fleet.world.instances = {"x": instance("x", address="unix:/a")}
     with pytest.raises(httpx.ConnectError, match="no host"):
         await fleet.http.get("http://web/")
 
 
-async def test_a_certificate_is_that_of_the_service() -> None:
-    """Whoever answers over TLS has to prove that it is the service, unless the caller says else."""
+async def test_the_certificate_must_match_the_service_name() -> None:
+    """Over TLS an instance must prove that it is the service, unless the caller says otherwise."""
     names: list[str] = []
 
     def answer(request: httpx.Request) -> httpx.Response:
@@ -159,11 +161,11 @@ async def test_a_certificate_is_that_of_the_service() -> None:
     assert names == ["web", "other"]
 
 
-async def test_a_service_that_cannot_be_looked_up_is_told(
+async def test_a_failed_service_lookup_fails_the_request(
     unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without the cluster and a copy on disk a request ends as if nobody listened; more services
-    than a transport follows are refused."""
+    """Without the cluster or a copy on disk a request fails as if nobody listened; services beyond
+    the transport's limit are rejected."""
     monkeypatch.setattr(cache, "OPEN_SECONDS", 0.01)
     url = f"http://127.0.0.1:{unused_tcp_port}"
     async with (
@@ -177,8 +179,8 @@ async def test_a_service_that_cannot_be_looked_up_is_told(
             await http.get("http://web/")
 
 
-def test_a_name_without_instances_makes_room() -> None:
-    """Names that nobody has registered, such as typos, keep no service from being followed."""
+def test_a_name_without_instances_frees_its_slot() -> None:
+    """Unregistered names, such as typos, do not keep a real service from being followed."""
 
     class Copy:
         def __init__(self, *instances: str) -> None:
@@ -196,11 +198,11 @@ def test_a_name_without_instances_makes_room() -> None:
         transports._forget_one(caches, pickers)
 
 
-async def test_all_who_wait_for_a_service_share_the_answer(
+async def test_concurrent_requests_share_one_service_lookup(
     unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """While the cluster is away, many requests at once end as soon as one does, instead of one
-    after the other; a later one asks again. So it is for threads."""
+    """While the cluster is unreachable, concurrent requests end together instead of one after the
+    other; a later one asks again. The same holds for threads."""
     monkeypatch.setattr(cache, "OPEN_SECONDS", 0.2)
     opened: list[str] = []
     open_copy = cache.Cache.open

@@ -99,7 +99,7 @@ async def wait_for(condition: Callable[[], Any]) -> None:
 # ---------------------------------------------------------------- a port
 
 
-async def test_a_port_is_listed_once_it_takes_connections(
+async def test_a_port_is_registered_once_it_accepts_connections(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """While the port is closed nothing is registered; then its address, port and host are."""
@@ -121,8 +121,8 @@ async def test_a_port_is_listed_once_it_takes_connections(
     assert await instances(client, "closed", "*") == []
 
 
-async def test_whether_a_port_is_open_is_seen() -> None:
-    """An open port is told from a closed one."""
+async def test_an_open_port_is_detected() -> None:
+    """An open port is distinguished from a closed one."""
     async with listening() as port:
         assert await is_open("127.0.0.1", port)
     assert not await is_open("127.0.0.1", port)
@@ -132,16 +132,16 @@ async def test_whether_a_port_is_open_is_seen() -> None:
     ("address", "shown"),
     [("::1", "127.0.0.1"), ("::ffff:10.0.0.5", "10.0.0.5"), ("2001:db8::1", "2001:db8::1")],
 )
-def test_addresses_are_shown_as_others_use_them(address: str, shown: str) -> None:
-    """IPv4 in an IPv6 address is IPv4, and the own host is 127.0.0.1."""
+def test_addresses_are_normalized(address: str, shown: str) -> None:
+    """An IPv4-mapped IPv6 address becomes IPv4, and the local host is 127.0.0.1."""
     assert normalize_address(address) == shown
 
 
-async def test_a_host_with_a_member_of_its_own_is_known_by_its_way_to_the_others(
+async def test_a_host_with_a_local_member_registers_a_routable_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """127.0.0.1 is of no use to other hosts: the address towards another member is, if there is
-    one."""
+    """127.0.0.1 is useless to other hosts, so the address that routes to another member is used, if
+    there is one."""
     members = [parse_endpoint(f"http://127.0.0.1:{free_port()}"), parse_endpoint("http://db2:2379")]
     assert await own_address("10.0.0.5", members) == "10.0.0.5"
     assert await own_address("::1", members[:1]) == "127.0.0.1"
@@ -165,7 +165,8 @@ async def test_a_host_with_a_member_of_its_own_is_known_by_its_way_to_the_others
 async def test_processes_of_one_port_have_one_registration(
     server: CoordinatorProcess, client: Client
 ) -> None:
-    """The last one speaks for the port; when it goes, another one does, unless that is drained."""
+    """The newest process holds the registration; when it exits, another takes over unless it is
+    drained."""
     async with (
         listening() as port,
         Client(server.url) as second,
@@ -190,10 +191,10 @@ async def test_processes_of_one_port_have_one_registration(
         assert await instances(client, "shared")
 
 
-async def test_a_process_that_ends_while_it_registers_takes_nothing_along(
+async def test_a_process_that_stops_while_registering_drains_the_port(
     server: CoordinatorProcess, client: Client
 ) -> None:
-    """It waits for its registration, and the port is drained, not gone."""
+    """It waits for its registration, and the port is drained, not deregistered."""
     async with (
         listening() as port,
         Client(server.url) as second,
@@ -213,8 +214,10 @@ async def test_a_process_that_ends_while_it_registers_takes_nothing_along(
             drain.cancel()
 
 
-async def test_an_id_of_two_ports_is_told(server: CoordinatorProcess, client: Client) -> None:
-    """Only one of them is listed: whoever is not hears of it, once."""
+async def test_one_instance_id_on_two_ports_is_reported(
+    server: CoordinatorProcess, client: Client
+) -> None:
+    """Only one of the ports is listed; the other's process is notified once."""
     events: list[ClientEvent] = []
     async with (
         listening() as port,
@@ -236,7 +239,7 @@ async def test_an_id_of_two_ports_is_told(server: CoordinatorProcess, client: Cl
 
 
 async def test_a_health_check_does_not_end_draining(client: Client) -> None:
-    """Once a process leaves, nothing that it still does brings new requests to it."""
+    """Once a process is draining, nothing that it still does attracts new requests."""
     async with listening() as port, ServedPort(client, "checked", port) as served:
         await wait_for(lambda: served.registration)
         assert served.registration is not None
@@ -247,7 +250,7 @@ async def test_a_health_check_does_not_end_draining(client: Client) -> None:
         assert instance.status == "draining"
 
 
-async def test_draining_waits_for_the_cluster_no_longer_than_for_clients(
+async def test_draining_without_the_cluster_ends_after_the_drain_time(
     client: Client, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A port that can't be drained closes after the drain time, and the log says so."""
@@ -267,7 +270,7 @@ async def test_draining_waits_for_the_cluster_no_longer_than_for_clients(
 def test_a_held_signal_reaches_the_server_when_it_is_passed_on(
     new_loop: Callable[[], asyncio.AbstractEventLoop], is_of_loop: bool
 ) -> None:
-    """However the server handles SIGTERM, it gets it once, and other signals as they come."""
+    """However the server handles SIGTERM, it gets it once, and other signals immediately."""
     seen: list[str] = []
 
     async def main() -> None:
@@ -351,7 +354,7 @@ def test_litestar_takes_the_same_lifespan() -> None:
 
 
 async def test_an_application_that_fails_its_check_is_critical(client: Client) -> None:
-    """The port takes connections, and still nobody is sent there."""
+    """The port accepts connections, but gets no traffic."""
     async with listening() as port:
         place: dict[str, Any] = {"port": port, "address": "127.0.0.1", "drain": 0}
         async with coordinated(service="sick", check=lambda: False, **place)():
@@ -360,7 +363,7 @@ async def test_an_application_that_fails_its_check_is_critical(client: Client) -
             assert (shown[0].status, await instances(client, "sick")) == ("critical", [])
 
 
-async def test_tasks_for_one_process_run_in_one(client: Client) -> None:
+async def test_once_and_leader_only_run_in_one_process(client: Client) -> None:
     """With a version `once` is done by one process for all; `leader_only` runs in one, and in the
     next when that ends."""
     migrated: list[int] = []
@@ -390,8 +393,8 @@ async def test_tasks_for_one_process_run_in_one(client: Client) -> None:
     assert migrated == [1]
 
 
-async def test_whoever_left_when_asked_can_lead_again(client: Client) -> None:
-    """Leading goes from process to process and back, however often it is handed over."""
+async def test_a_process_that_handed_over_can_lead_again(client: Client) -> None:
+    """Leadership moves from process to process and back, however often it is handed over."""
     leading: list[int] = []
 
     def process(number: int) -> coordinated:
@@ -412,8 +415,8 @@ async def test_whoever_left_when_asked_can_lead_again(client: Client) -> None:
     assert leading[:4] == [1, 2, 1, 2]
 
 
-async def test_without_a_version_every_process_does_it_in_turn() -> None:
-    """What has no version is done at each start, and never twice at a time."""
+async def test_once_without_a_version_runs_in_every_process_in_turn() -> None:
+    """Without a version the work runs at each start, and never concurrently."""
     running = most = count = 0
 
     async def migrate() -> None:
@@ -431,10 +434,10 @@ async def test_without_a_version_every_process_does_it_in_turn() -> None:
     assert (count, most) == (3, 1)
 
 
-async def test_a_task_that_fails_is_started_again(
+async def test_a_failed_leader_task_is_restarted(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A leader's task that raises is logged and called anew, one that returns is not."""
+    """A leader's task that raises is logged and called again; one that returns is not."""
     monkeypatch.setattr(web, "RESTART_SECONDS", 0.001)
     calls: list[int] = []
 
@@ -451,8 +454,8 @@ async def test_a_task_that_fails_is_started_again(
 async def test_an_application_starts_without_the_cluster(
     server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It serves, and is registered and does what it has to do once there is a cluster; with
-    `required` it does not start."""
+    """It serves at once, and registers and runs its tasks once there is a cluster; with `required`
+    it does not start."""
     monkeypatch.setattr(web, "CONNECT_SECONDS", 0.01)
     done = asyncio.Event()
 
@@ -475,11 +478,11 @@ async def test_an_application_starts_without_the_cluster(
             server.resume()
 
 
-async def test_what_needs_the_cluster_waits_longer_than_a_call(
+async def test_startup_tasks_outlast_call_timeouts(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """However often the cluster does not answer in time, the application starts, and what it has to
-    do once, or as the leader, is done in the end. That is no fault of these functions."""
+    """However often calls time out, the application starts, and its `once` and leader tasks run in
+    the end. The timeouts do not count as failures of these functions."""
     monkeypatch.setattr(web, "CONNECT_SECONDS", 0)
     tries, shared = 0, Sessions.shared
     done, led = asyncio.Event(), asyncio.Event()
@@ -512,7 +515,7 @@ async def test_what_needs_the_cluster_waits_longer_than_a_call(
     assert "has failed" not in caplog.text
 
 
-async def test_what_the_parent_registers_is_left_to_it(
+async def test_an_application_under_coordctl_run_does_not_register(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Under `coordctl run` of the same service an application does not register again."""
@@ -527,8 +530,8 @@ async def test_what_the_parent_registers_is_left_to_it(
 
 
 @pytest.mark.parametrize("argv", [["uvicorn", "app:app", "--reload"], ["fastapi", "dev"]])
-def test_a_server_that_reloads_ends_at_once(argv: list[str], monkeypatch: Any) -> None:
-    """While somebody writes code, no restart waits for clients."""
+def test_a_reloading_server_skips_the_drain(argv: list[str], monkeypatch: Any) -> None:
+    """A development server that reloads does not wait for clients at a restart."""
     monkeypatch.setattr(sys, "argv", argv)
     assert coordinated(service="x", port=1)._drain_seconds == 0
 
@@ -642,7 +645,7 @@ def test_a_server_is_drained_before_its_port_closes(
 
 @pytest.mark.slow
 def test_a_drained_server_gets_its_signal(start: Any, server: CoordinatorProcess) -> None:
-    """When the drain time has passed, the server ends as it does by itself."""
+    """When the drain time has passed, the server shuts down in its usual way."""
     port = free_port()
     process = start("uvicorn", port, 0.01)
     with SyncClient(server.url) as client:

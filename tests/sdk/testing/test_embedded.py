@@ -1,4 +1,4 @@
-"""Coordinators in the process of the tests: their time, their faults, and those of clients."""
+"""In-process coordinators for tests: controlling time, server faults and client faults."""
 
 from __future__ import annotations
 
@@ -51,7 +51,8 @@ def cluster() -> Iterator[EmbeddedCluster]:
 def test_a_lease_ends_when_its_time_has_passed(
     server: EmbeddedCoordinator, near: sync.Client
 ) -> None:
-    """A key goes with a lease of a minute that nobody renews, and no sooner; nobody waits."""
+    """An unrenewed one-minute lease deletes its key after a minute and no sooner, without a real
+    wait."""
     near.kv.put("brief", "x", lease=near.leases.grant(60, keepalive=False))
     near.kv.put("kept", "x", lease=near.leases.grant(60))
     server.clock.advance(30)
@@ -61,9 +62,7 @@ def test_a_lease_ends_when_its_time_has_passed(
     assert near.kv.get("kept") is not None
 
 
-def test_a_client_that_lives_keeps_what_it_holds(
-    server: EmbeddedCoordinator, near: sync.Client
-) -> None:
+def test_a_live_client_keeps_what_it_holds(server: EmbeddedCoordinator, near: sync.Client) -> None:
     """Clients of this process renew their sessions, however much time passes."""
     with near.locks.lock("kept", ttl=10) as lock, near.services.register("kept", port=1):
         server.clock.advance(365 * 86_400)
@@ -72,10 +71,8 @@ def test_a_client_that_lives_keeps_what_it_holds(
         assert len(near.services.discover("kept")) == 1
 
 
-def test_the_ttl_of_a_client_that_is_cut_off_passes(
-    server: EmbeddedCoordinator, near: sync.Client
-) -> None:
-    """What a silent client held is granted to the next; both sides know when."""
+def test_a_cut_off_clients_session_expires(server: EmbeddedCoordinator, near: sync.Client) -> None:
+    """What a silent client held is granted to the next waiter; both sides know when."""
     with sync.Client(server.url) as silent:
         lock = silent.locks.lock("silent", ttl=60).acquire()
         with server.partition(silent):
@@ -88,7 +85,7 @@ def test_the_ttl_of_a_client_that_is_cut_off_passes(
 
 
 async def test_a_schedule_runs_at_each_planned_time(server: EmbeddedCoordinator) -> None:
-    """An hour that passes at once has the run of that hour, also right after its definition."""
+    """Advancing by an hour triggers that hour's run, even right after the schedule was defined."""
     async with Client(server.url) as client:
         planned: asyncio.Queue[Any] = asyncio.Queue()
 
@@ -106,9 +103,9 @@ async def test_a_schedule_runs_at_each_planned_time(server: EmbeddedCoordinator)
         ] * 2
 
 
-async def test_messages_come_at_their_time(server: EmbeddedCoordinator) -> None:
-    """What was published for tomorrow comes when a day has passed, and what a worker gives back for
-    an hour later when that has."""
+async def test_delayed_messages_arrive_when_time_advances(server: EmbeddedCoordinator) -> None:
+    """A message published for tomorrow arrives after a day, and one that a worker delays by an hour
+    is redelivered after that hour."""
     async with Client(server.url) as client:
         await client.topics.publish("reminders", "pay", delay=86_400)
         async with client.topics.consume("reminders", group="reminders") as consumer:
@@ -121,7 +118,7 @@ async def test_messages_come_at_their_time(server: EmbeddedCoordinator) -> None:
 
 
 async def test_a_session_expires(server: EmbeddedCoordinator) -> None:
-    """Whoever holds something learns at once that its session has ended."""
+    """A holder learns at once that its session has ended."""
     async with Client(server.url) as client:
 
         async def hold(held: Any) -> None:
@@ -142,7 +139,7 @@ async def test_a_session_expires(server: EmbeddedCoordinator) -> None:
 
 
 async def test_an_instance_is_registered_again(server: EmbeddedCoordinator) -> None:
-    """A service whose session has expired comes back by itself."""
+    """An instance whose session has expired registers again by itself."""
     async with Client(server.url) as client, client.services.register("s", port=1):
         changes = client.services.watch("s")
         assert len(await anext(changes)) == 1
@@ -161,15 +158,17 @@ def test_a_synchronous_holder_learns_at_once(
     assert lock.lost.is_set()
 
 
-def test_a_full_disk(server: EmbeddedCoordinator, near: sync.Client) -> None:
-    """Writes are refused while the disk is full, and taken afterwards."""
+def test_writes_are_rejected_while_the_disk_is_full(
+    server: EmbeddedCoordinator, near: sync.Client
+) -> None:
+    """Writes are rejected while the disk is full, and accepted afterwards."""
     with server.full_disk(), pytest.raises(NoSpace):
         near.kv.put("a", "x")
     near.kv.put("a", "x")
 
 
 def test_a_killed_server_comes_back_with_its_data(tmp_path: Path) -> None:
-    """Its clients go on; a second server of the process answers HTTP with its own state."""
+    """Its clients reconnect; a second server in the process answers HTTP with its own state."""
     with embedded(tmp_path / "data") as server, sync.Client(server.url) as client:
         client.kv.put("a", "x")
         with client.locks.lock("l") as lock:
@@ -192,7 +191,9 @@ def test_a_paused_server_answers_later(server: EmbeddedCoordinator, near: sync.C
     assert near.kv.get("paused") is not None
 
 
-def test_what_can_not_start_says_why(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_server_that_cannot_start_says_why(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A wrong option, a folder in use, a server of another release and a missing one are named."""
     with pytest.raises(InvalidRequest, match="no-such-option"):
         EmbeddedCoordinator(tmp_path / "data", options=["--no-such-option"]).start()
@@ -214,15 +215,18 @@ def test_what_can_not_start_says_why(tmp_path: Path, monkeypatch: pytest.MonkeyP
         EmbeddedCoordinator(tmp_path / "data").start()
 
 
-def test_the_environment_has_no_say(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_does_not_affect_a_test_server(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Settings for a server of this machine do not change that of a test."""
     monkeypatch.setenv("COORDINATOR_REQUIRE_AUTH", "true")
     with embedded() as server, sync.Client(server.url) as client:
         client.kv.put("a", "x")
 
 
-def test_a_cluster_goes_on_without_its_leader(cluster: EmbeddedCluster) -> None:
-    """Killed, cut off or paused: the others elect another one, and the former one follows."""
+def test_a_cluster_survives_the_loss_of_its_leader(cluster: EmbeddedCluster) -> None:
+    """If the leader is killed, cut off or paused, the others elect another, and the former one
+    follows."""
     with sync.Client(cluster.url) as client:
         client.kv.put("a", "0")
         killed = cluster.leader()

@@ -1,4 +1,4 @@
-"""The fixtures for pytest, in projects of their own."""
+"""The pytest fixtures, run in separate projects."""
 
 from __future__ import annotations
 
@@ -47,11 +47,11 @@ def test_the_project_of_the_page_passes(project: pytest.Pytester, repository: Pa
     project.runpytest_inprocess("-p", "no:cacheprovider").assert_outcomes(passed=6)
 
 
-def test_nothing_of_another_test_is_there(
+def test_tests_are_isolated_from_each_other(
     project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Keys, locks and clients of a former test do not reach the next one, nor do the credentials of
-    whoever runs it; options are taken."""
+    """A test sees no keys, locks or clients of an earlier one, nor the user's credentials; options
+    are applied."""
     monkeypatch.setenv("COORDINATOR_USER", "somebody:secret")
     project.makepyfile(
         """
@@ -84,7 +84,7 @@ def test_nothing_of_another_test_is_there(
     project.runpytest_inprocess().assert_outcomes(passed=3)
 
 
-def test_what_a_test_still_holds_fails_it(project: pytest.Pytester) -> None:
+def test_a_leaked_grant_fails_the_test(project: pytest.Pytester) -> None:
     """Locks, leaderships, permits and registrations are named with the line that took them."""
     project.makepyfile(
         """
@@ -139,7 +139,7 @@ def test_what_a_test_still_holds_fails_it(project: pytest.Pytester) -> None:
     result.assert_outcomes(failed=5, passed=2, errors=1)
     result.stdout.fnmatch_lines_random(
         [
-            "*still holds lock 'sync', taken at *test_what_a_test_still_holds_fails_it.py:4",
+            "*still holds lock 'sync', taken at *test_a_leaked_grant_fails_the_test.py:4",
             "*still holds leadership 'async', taken at *.py:7",
             "*still holds registration service/*, taken at *.py:10",
             "*still holds semaphore 'not allowed', taken at *.py:15",
@@ -201,7 +201,7 @@ def test_one_client_serves_several_event_loops(project: pytest.Pytester) -> None
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)  # each worker loads the server
-def test_workers_of_xdist_do_not_meet(project: pytest.Pytester) -> None:
+def test_xdist_workers_are_isolated(project: pytest.Pytester) -> None:
     """Tests that run side by side have coordinators of their own."""
     project.makepyfile(
         """
@@ -217,7 +217,7 @@ def test_workers_of_xdist_do_not_meet(project: pytest.Pytester) -> None:
     project.runpytest_subprocess("-n", "2").assert_outcomes(passed=8)
 
 
-def test_who_does_not_use_it_does_not_load_it() -> None:
+def test_the_plugin_loads_neither_client_nor_server() -> None:
     """The plugin alone loads neither the client nor the server."""
     program = (
         "import sys, coordinator_sdk.pytest_plugin; "

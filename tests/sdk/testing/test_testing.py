@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
 def test_a_server_runs_for_the_length_of_a_body() -> None:
-    """`running` gives a server that is ready, and nothing is left of it afterwards."""
+    """`running` yields a server that is ready, and nothing is left of it afterwards."""
     with running() as server:
         assert server.is_running
         folder = server.data_dir
@@ -47,8 +47,8 @@ async def test_data_outlives_the_process(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-async def test_a_holder_is_told_by_a_real_server(tmp_path: Path) -> None:
-    """A holder whose lock an operator takes away is told at once."""
+async def test_a_holder_is_notified_by_a_real_server(tmp_path: Path) -> None:
+    """A holder whose lock an operator releases by force is notified at once."""
     with running(tmp_path / "data") as server:
         async with Client(server.url) as client, Client(server.url) as operator:
 
@@ -80,7 +80,7 @@ class Ready(http.server.BaseHTTPRequestHandler):
         """Print nothing."""
 
 
-def test_another_server_is_not_taken_for_ones_own(tmp_path: Path) -> None:
+def test_a_server_whose_port_is_taken_is_rejected(tmp_path: Path) -> None:
     """A server whose port is taken, before or while it starts, is refused with the reason."""
     with http.server.HTTPServer(("127.0.0.1", 0), Ready) as other:
         threading.Thread(target=other.serve_forever, daemon=True).start()
@@ -98,8 +98,8 @@ def test_another_server_is_not_taken_for_ones_own(tmp_path: Path) -> None:
         other.shutdown()
 
 
-def test_a_server_that_still_starts_does_not_serve(tmp_path: Path) -> None:
-    """Only the line that tells the endpoint says that a server serves, not what comes before it."""
+def test_a_server_is_ready_only_after_its_endpoint_line(tmp_path: Path) -> None:
+    """Only the line with the endpoint marks a server as ready, not earlier output."""
     server = CoordinatorProcess(tmp_path / "data")
     server.log.write_text("INFO    coordinator: not serving yet: starting\nserving alone, as ...\n")
     assert not server._is_serving(time.monotonic())
@@ -108,8 +108,8 @@ def test_a_server_that_still_starts_does_not_serve(tmp_path: Path) -> None:
 
 
 def test_ports_are_free() -> None:
-    """`free_port` gives ports that can be listened on, none twice, and none that a connection of
-    another program may take before the server does."""
+    """`free_port` returns ports that can be listened on, none twice, and none that another
+    program's connection may take before the server does."""
     given = [free_port() for _ in range(50)] + [free_port((0, 1, 10))]
     assert len(set(given)) == len(given)
     with contextlib.ExitStack() as stack:
@@ -120,9 +120,9 @@ def test_ports_are_free() -> None:
         assert max(given) + 10 < outgoing.getsockname()[1]
 
 
-def test_a_cluster_is_described_alike_to_all_members(tmp_path: Path) -> None:
-    """Every member of a prepared cluster is told of the same members; one that joins is told of
-    them and of itself."""
+def test_all_members_get_the_same_member_list(tmp_path: Path) -> None:
+    """Every member of a prepared cluster is given the same members; one that joins is given those
+    and itself."""
     cluster = ClusterProcess(tmp_path, advertise=lambda url: url.replace("127.0.0.1", "localhost"))
 
     def flag(member: CoordinatorProcess, name: str) -> str:

@@ -1,4 +1,4 @@
-"""Consumer groups from the side of their members: who gets what, and when it comes again."""
+"""Consumer groups as their members see them: delivery and redelivery."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ async def test_workers_share_the_messages(workers: list[Client]) -> None:
     assert handled == Counter(str(number).encode() for number in range(60))
 
 
-async def test_what_a_message_writes_counts_with_its_acknowledgement(
+async def test_attached_writes_commit_with_the_acknowledgement(
     workers: list[Client],
 ) -> None:
     """Attached writes and publishes share the revision of the acknowledgement."""
@@ -112,7 +112,7 @@ async def test_what_a_message_writes_counts_with_its_acknowledgement(
     await client.kv.delete("bill/consumers")
 
 
-async def test_a_message_that_cannot_be_acknowledged_comes_again(workers: list[Client]) -> None:
+async def test_a_message_whose_writes_are_refused_is_redelivered(workers: list[Client]) -> None:
     """A message whose writes are refused is redelivered at once; the last write of a key wins."""
     client, nobody = workers[0], Guard("locks", "default", "nobody", 1, 1, "")
     await publish(client, 1)
@@ -132,7 +132,7 @@ async def test_a_message_that_cannot_be_acknowledged_comes_again(workers: list[C
     await client.kv.delete("bill/last")
 
 
-async def test_a_backlog_keeps_no_other_topic_waiting(workers: list[Client]) -> None:
+async def test_a_backlog_does_not_starve_other_topics(workers: list[Client]) -> None:
     """A backlog in one topic does not starve the messages of another."""
     client = workers[0]
     await publish(client, 1000, "orders.a")
@@ -146,7 +146,7 @@ async def test_a_backlog_keeps_no_other_topic_waiting(workers: list[Client]) -> 
         assert message.topic == "orders.b"
 
 
-async def test_a_message_whose_body_raises_comes_again(workers: list[Client]) -> None:
+async def test_a_message_whose_body_raises_is_redelivered(workers: list[Client]) -> None:
     """A failed message is redelivered with a higher fencing token; after its last try it is a dead
     letter with the reason, and can be replayed."""
     client, token = workers[0], 0
@@ -168,7 +168,7 @@ async def test_a_message_whose_body_raises_comes_again(workers: list[Client]) ->
     assert (await client.consumers.positions("billing"))[0].behind == 0
 
 
-async def test_what_a_worker_has_not_handled_goes_to_others_when_it_leaves(
+async def test_closing_a_consumer_returns_its_messages(
     workers: list[Client],
 ) -> None:
     """Closing a consumer returns its messages without using up a try."""
@@ -201,7 +201,7 @@ async def test_a_worker_that_takes_too_long_loses_its_message(workers: list[Clie
             await message.ack()
 
 
-async def test_a_session_tells_whose_messages_it_has(workers: list[Client]) -> None:
+async def test_a_session_lists_its_messages_by_consumer_group(workers: list[Client]) -> None:
     """A session lists the messages that it holds under their consumer group, not under a topic."""
     client = workers[0]
     await publish(client, 1)
@@ -227,7 +227,7 @@ async def test_messages_can_be_given_back_and_rejected(workers: list[Client]) ->
     assert await client.consumers.list() == []
 
 
-async def test_what_retention_removes_before_it_comes_again_is_told(
+async def test_a_message_removed_before_redelivery_is_reported(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
     """A message that retention removed is skipped: the next one is delivered, and the gap is
@@ -246,7 +246,7 @@ async def test_what_retention_removes_before_it_comes_again_is_told(
     assert (await is_done(client)).dead == 0
 
 
-async def test_a_message_waits_for_room_for_what_it_brings(
+async def test_a_refusal_for_lack_of_room_uses_up_no_try(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A refusal for lack of room uses up no try, whether it hit the body or the acknowledgement."""
@@ -274,10 +274,10 @@ async def test_a_message_waits_for_room_for_what_it_brings(
             assert billed.payload == b"second"
 
 
-async def test_a_consumer_goes_on_after_an_overload(
+async def test_a_consumer_recovers_from_an_overload(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """If the cluster is too busy to hand out messages, they come later, and the log says why."""
+    """If the cluster is too busy to deliver messages, they arrive later, and the log says why."""
     client, refusals = workers[0], [Exhausted("too many requests", limit="proposals")]
     link, call_uncancellable = client._link, client._link.call_uncancellable
 
@@ -299,7 +299,7 @@ async def test_a_consumer_goes_on_after_an_overload(
     assert "consumer group 'billing': no messages for now: too many requests" in caplog.text
 
 
-async def test_handle_goes_on_after_errors(
+async def test_handle_continues_after_errors(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
     """A function is called for each message; what it raises is logged, and the message retried."""
@@ -324,7 +324,7 @@ async def test_handle_goes_on_after_errors(
     assert "message 2 of topic 'orders.new' comes again: RuntimeError: not now" in caplog.text
 
 
-async def test_the_log_tells_when_a_message_is_given_up(
+async def test_giving_up_on_a_message_is_logged(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
     """A message is not redelivered after its last try."""
@@ -413,7 +413,7 @@ async def reading(consumer: Consumer, count: int = 1) -> list[asyncio.Task[Recei
     return tasks
 
 
-async def test_what_is_settled_is_forgotten(workers: list[Client]) -> None:
+async def test_settled_messages_leave_no_state(workers: list[Client]) -> None:
     """A consumer keeps no state for settled messages."""
     client = workers[0]
     await publish(client, 5)
@@ -427,7 +427,7 @@ async def test_what_is_settled_is_forgotten(workers: list[Client]) -> None:
     await client.kv.delete("bill/forgotten")
 
 
-async def test_a_message_goes_past_a_reader_that_is_cancelled(
+async def test_a_cancelled_readers_message_is_passed_on(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A cancelled reader's message goes to another reader or back to the group, at no cost of a
@@ -467,7 +467,7 @@ async def test_a_message_goes_past_a_reader_that_is_cancelled(
             assert (await is_done(client)).dead == 0
 
 
-async def test_tasks_share_a_consumer_that_none_has_opened(workers: list[Client]) -> None:
+async def test_tasks_share_a_lazily_opened_consumer(workers: list[Client]) -> None:
     """The first reader opens the consumer for all; closing it ends the others, and leaks
     nothing."""
     client = workers[0]
@@ -484,7 +484,7 @@ async def test_tasks_share_a_consumer_that_none_has_opened(workers: list[Client]
     assert not client._link.conversation.has_streams()
 
 
-async def test_a_consumer_that_closes_takes_messages_from_their_bodies(
+async def test_closing_a_consumer_cancels_running_bodies(
     workers: list[Client],
 ) -> None:
     """Closing cancels running bodies, which write nothing; only the closing task keeps its
@@ -561,7 +561,7 @@ async def test_a_message_that_fails_harms_no_other(workers: list[Client]) -> Non
     assert reasons[1].startswith("GuardFailed: ")
 
 
-async def test_whoever_is_cancelled_while_a_message_is_acknowledged_keeps_it_from_nobody(
+async def test_cancelling_during_an_acknowledgement_loses_no_message(
     workers: list[Client],
 ) -> None:
     """A message's writes are applied once; if they are refused, it is redelivered at once."""
@@ -625,7 +625,7 @@ async def test_a_removed_group_ends_its_members(workers: list[Client]) -> None:
             assert (message.sequence, message.tries) == (1, 0)
 
 
-async def test_a_consumer_goes_on_until_it_gets_a_session(
+async def test_a_consumer_retries_until_it_gets_a_session(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A consumer recovers even if the cluster is unreachable for longer than a call's timeout."""
@@ -647,7 +647,7 @@ async def test_a_consumer_goes_on_until_it_gets_a_session(
             assert (message.payload, failures) == (b"0", [])
 
 
-async def test_handle_takes_what_can_handle_messages(workers: list[Client]) -> None:
+async def test_handle_rejects_unsuitable_functions(workers: list[Client]) -> None:
     """`handle` refuses unsuitable functions, and survives one that awaited something cancelled."""
     client, seen = workers[0], list[bytes]()
     async with client.topics.consume("orders.new", group="billing", tries=1) as consumer:
@@ -669,7 +669,7 @@ async def test_handle_takes_what_can_handle_messages(workers: list[Client]) -> N
     assert letter.reason.startswith("CancelledError")
 
 
-def test_handle_raises_in_its_own_thread(member: CoordinatorProcess) -> None:
+def test_handle_raises_in_the_calling_thread(member: CoordinatorProcess) -> None:
     """The error that ends the consumer is raised to the caller, not lost in its worker threads."""
     with sync.Client(member.url, namespace="handling") as client:
         client.topics.publish("orders.new", "a")
@@ -704,7 +704,7 @@ def test_threads_share_messages(member: CoordinatorProcess) -> None:
         client.kv.delete("sync/consumers")
 
 
-async def test_whoever_joins_leaves_the_settings(
+async def test_a_joining_member_keeps_or_changes_the_group_settings(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
     """A member without settings uses those of its group; for one with its own, the changes are
@@ -724,7 +724,7 @@ async def test_whoever_joins_leaves_the_settings(
             assert "consumer group 'billing': tries is 3 and was 2: set here" in caplog.text
 
 
-async def test_a_group_is_made_and_changed_without_members(workers: list[Client]) -> None:
+async def test_a_group_is_created_and_changed_without_members(workers: list[Client]) -> None:
     """A group created in advance gets what is published from then on; `set` reports changed
     settings."""
     operator, worker = workers
@@ -754,7 +754,7 @@ async def test_a_group_is_rewound_under_its_members(workers: list[Client]) -> No
     assert handled == [1, 2, 1, 2]
 
 
-async def test_all_members_follow_how_long_a_message_may_take(workers: list[Client]) -> None:
+async def test_all_members_adopt_a_changed_ack_within(workers: list[Client]) -> None:
     """Members adopt an `ack_within` that another one has changed: no message is redelivered before
     its holder has lost it, and no holder gives one up earlier than the cluster does."""
     first, second = workers

@@ -50,7 +50,7 @@ async def test_a_function_handles_messages_while_its_client_is_connected(
             assert (await anext(bills)).kv.value == b"tea"
 
 
-async def test_whoever_is_refused_is_called_no_more(
+async def test_a_handler_does_not_recreate_a_removed_group(
     member: CoordinatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A handler does not recreate a group that was removed."""
@@ -71,7 +71,7 @@ async def test_whoever_is_refused_is_called_no_more(
     assert "consumer group 'removed': nothing is handled here any more" in caplog.text
 
 
-async def test_what_passes_ends_no_handler(
+async def test_a_handler_survives_a_temporary_outage(
     member: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the cluster is unreachable at first, the function gets its messages later."""
@@ -108,7 +108,7 @@ async def test_wrong_functions_and_settings_are_named(member: CoordinatorProcess
         topics.handler("a", group="a")(print)
 
 
-def test_functions_without_await_run_in_threads(
+def test_synchronous_handlers_run_in_threads(
     member: CoordinatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Synchronous handlers run concurrently in threads; an exception causes a redelivery."""

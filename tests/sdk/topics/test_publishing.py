@@ -46,7 +46,7 @@ async def payloads(client: Client, topic: str) -> list[bytes]:
     return [message.payload for message in (await client.topics.read(topic)).messages]
 
 
-async def test_an_id_is_published_once_whoever_asks(
+async def test_a_message_id_is_published_once_across_clients(
     member: CoordinatorProcess, client: Client
 ) -> None:
     """Another program that reuses the id, over HTTP too, gets the sequence of the stored
@@ -68,7 +68,7 @@ async def test_an_id_is_published_once_whoever_asks(
     assert await payloads(client, "orders") == [b"42"]
 
 
-async def test_of_many_that_append_at_once_one_succeeds(client: Client) -> None:
+async def test_one_of_many_concurrent_appends_succeeds(client: Client) -> None:
     """With an expected sequence, each number of the topic is given to one writer."""
 
     async def append(number: int) -> int:
@@ -89,7 +89,7 @@ async def test_of_many_that_append_at_once_one_succeeds(client: Client) -> None:
     assert sum(tries) > 8
 
 
-async def test_a_planned_message_comes_by_itself() -> None:
+async def test_a_planned_message_is_delivered_after_its_delay() -> None:
     """A planned message is listed until its delay ends, then delivered, unless it is cancelled."""
     with embedded() as server:
         async with Client(server.url) as client, client.topics.subscribe("reminders") as reminders:
@@ -117,7 +117,7 @@ async def test_a_planned_message_comes_by_itself() -> None:
             assert await topics.planned() == []
 
 
-async def test_several_messages_are_all_there_or_none(client: Client) -> None:
+async def test_a_batch_is_published_atomically(client: Client) -> None:
     """Messages published together have one revision, and an error names the refused message."""
     result = await client.topics.publish_many(
         [("a", "1"), NewMessage("b", "2", id="two", headers={"c": "d"}), ("a", b"3")]
@@ -133,7 +133,9 @@ async def test_several_messages_are_all_there_or_none(client: Client) -> None:
     assert await payloads(client, "a") == [b"1", b"3"]
 
 
-async def test_http_has_the_same(member: CoordinatorProcess, client: Client) -> None:
+async def test_batches_and_planned_messages_work_over_http(
+    member: CoordinatorProcess, client: Client
+) -> None:
     """Plain requests can publish several messages, plan them, list them by page, and cancel
     them."""
     space = {"namespace": client.namespace}
@@ -198,7 +200,7 @@ async def test_a_subscriber_gets_a_batch_whole(member: CoordinatorProcess, clien
     assert received == 1000
 
 
-async def test_what_a_handler_publishes_may_come_later(client: Client) -> None:
+async def test_an_acknowledgement_can_publish_planned_messages(client: Client) -> None:
     """A consumer's acknowledgement can publish planned messages, and messages with an id."""
     await client.topics.publish("orders", "42")
     async with client.topics.consume("orders", group="billing") as consumer:
@@ -225,20 +227,20 @@ async def test_what_a_handler_publishes_may_come_later(client: Client) -> None:
 async def test_wrong_arguments_are_named(
     client: Client, options: dict[str, Any], field: str
 ) -> None:
-    """An argument that can't be right is refused by its name, and nothing is published."""
+    """An invalid argument is rejected by name, and nothing is published."""
     with pytest.raises(InvalidRequest, match=f"^{field}: "):
         await client.topics.publish("orders", "x", **options)
     assert await client.topics.list() == []
 
 
-async def test_only_messages_are_published_together(client: Client) -> None:
+async def test_an_invalid_batch_is_rejected_before_sending(client: Client) -> None:
     """Invalid messages, and too many of them, are refused before anything is sent."""
     for wrong in (["ab"], [("a", "b", "c")], [], [("a", "b")] * 251):
         with pytest.raises(InvalidRequest, match="^messages"):
             await client.topics.publish_many(wrong)  # type: ignore[arg-type]
 
 
-async def test_an_older_member_is_not_asked_for_what_it_overlooks(
+async def test_an_older_member_rejects_newer_publish_options(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Newer options are sent in a request that an older member refuses, and the error says so."""
@@ -252,7 +254,7 @@ async def test_an_older_member_is_not_asked_for_what_it_overlooks(
             await client.topics.publish("a", "b", **options)
 
 
-def test_without_await_it_is_the_same(member: CoordinatorProcess) -> None:
+def test_the_sync_client_plans_batches_and_cancels(member: CoordinatorProcess) -> None:
     """The synchronous client publishes for later, several at once, and cancels."""
     with sync.Client(member.url, namespace="sync") as client:
         later = client.topics.publish("a", "b", delay=3600)

@@ -83,7 +83,7 @@ async def test_reading_begins_with_a_time(client: Client) -> None:
         ({"start": "newest"}, "start"),
     ],
 )
-async def test_what_cannot_be_meant_is_refused(
+async def test_invalid_arguments_are_rejected(
     client: Client, arguments: dict[str, Any], field: str
 ) -> None:
     """An invalid argument is refused by name."""
@@ -93,7 +93,7 @@ async def test_what_cannot_be_meant_is_refused(
     assert refused.value.details["field"] == field
 
 
-async def test_an_older_member_is_not_asked(
+async def test_a_member_that_cannot_filter_is_not_asked(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A member that can't filter is not asked, as it would return unwanted messages."""
@@ -104,7 +104,7 @@ async def test_an_older_member_is_not_asked(
         await client.topics.read("log", headers={"region": "eu"})
 
 
-async def test_a_group_has_the_messages_that_it_selects(client: Client) -> None:
+async def test_a_group_gets_only_messages_that_match_its_filter(client: Client) -> None:
     """A group's filter also skips a thousand unwanted messages, and its position moves past
     them."""
     for region, count in (("us", 1050), ("eu", 1), ("us", 50)):
@@ -126,7 +126,7 @@ async def test_a_group_has_the_messages_that_it_selects(client: Client) -> None:
             assert message.payload == b"next"
 
 
-async def test_a_group_that_holds_misses_nothing(client: Client) -> None:
+async def test_a_holding_group_applies_backpressure_to_publishers(client: Client) -> None:
     """Publishers learn which group holds the topic, and continue once it has handled some
     messages."""
     await client.topics.create("audit", max_messages=2)
@@ -146,7 +146,7 @@ async def test_a_group_that_holds_misses_nothing(client: Client) -> None:
         assert not consumer.gaps
 
 
-def test_threads_read_alike(member: CoordinatorProcess) -> None:
+def test_the_sync_client_reads_topics_too(member: CoordinatorProcess) -> None:
     """The synchronous client has the same calls."""
     with sync.Client(member.url, namespace="threads") as client:
         client.topics.publish("heat.hall", "20", headers={"place": "hall"})

@@ -57,7 +57,7 @@ async def test_a_slow_reader_learns_how_many_signals_it_lost(client: Client) -> 
         assert listener.lost == 20
 
 
-async def test_a_listener_goes_on_after_a_broken_connection(
+async def test_a_listener_reconnects_after_a_broken_connection(
     member: CoordinatorProcess, client: Client
 ) -> None:
     """A listener reconnects automatically; what was sent meanwhile is not repeated."""
@@ -72,7 +72,7 @@ async def test_a_listener_goes_on_after_a_broken_connection(
         assert listener.resumes == 1
 
 
-async def test_the_end_of_a_body_answers(client: Client) -> None:
+async def test_a_request_is_answered_once_when_its_body_ends(client: Client) -> None:
     """A request is answered once: with the reply, with nothing, or with the error of the body."""
     async with client.topics.serve("c") as questions:
 
@@ -101,7 +101,7 @@ async def test_the_end_of_a_body_answers(client: Client) -> None:
         await serving
 
 
-async def test_an_error_between_two_requests_is_told(
+async def test_a_failing_serve_loop_reports_to_the_caller(
     client: Client, member: CoordinatorProcess
 ) -> None:
     """A loop that fails while it has a request reports the error to the caller, in threads too."""
@@ -209,7 +209,7 @@ async def test_a_request_is_never_sent_again(member: CoordinatorProcess, client:
 
 
 def test_threads_signal_and_answer(member: CoordinatorProcess) -> None:
-    """The client without await has the same calls."""
+    """The synchronous client has the same calls."""
     with sync.Client(member.url) as client:
         with client.topics.listen("g") as listener:
             client.topics.signal("g", "1")
