@@ -19,7 +19,7 @@ PATIENT = {"COORDCTL_DIAL_TIMEOUT": "20s", "COORDCTL_COMMAND_TIMEOUT": "20s"}
 
 
 def until(what: str, condition: Callable[[], Any]) -> Any:
-    """Wait until a condition holds; gives what it gave."""
+    """Wait until a condition holds; return its value."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not (found := condition()):
         assert time.monotonic() < deadline, f"never came: {what}"
@@ -28,7 +28,7 @@ def until(what: str, condition: Callable[[], Any]) -> Any:
 
 
 def environment(endpoint: str) -> dict[str, str]:
-    """The environment of coordctl: nothing of the person who runs the tests."""
+    """The environment of coordctl: without the settings of the user who runs the tests."""
     foreign = ("COORDCTL_", "COORDINATOR_", "ETCDCTL_")
     kept = {name: value for name, value in os.environ.items() if not name.startswith(foreign)}
     return {**kept, **PATIENT, "COORDCTL_ENDPOINTS": endpoint}
@@ -74,7 +74,7 @@ class Running:
         self.process.send_signal(number)
 
     def ends(self) -> int:
-        """Wait for its end; gives its status."""
+        """Wait for its end; return its status."""
         code = self.process.wait()
         for thread in self._threads:
             thread.join(PATIENCE_SECONDS)
@@ -109,7 +109,7 @@ class Ctl:
         return subprocess.CompletedProcess(args, code, out, err)
 
     def ok(self, *args: str, stdin: str | bytes = b"") -> str:
-        """Run it; it must succeed and complain about nothing. Gives its output."""
+        """Run it; it must succeed and complain about nothing. Returns its output."""
         done = self.run(*args, stdin=stdin)
         assert (done.returncode, done.stderr) == (0, ""), (args, done)
         return done.stdout

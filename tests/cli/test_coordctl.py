@@ -45,16 +45,16 @@ def test_keys_are_put_read_and_deleted(ctl: Ctl) -> None:
     assert ctl.ok("get", "kv/", "--prefix") == ""
 
 
-def test_any_bytes_survive(ctl: Ctl) -> None:
-    """Values that are no text come out as they went in."""
+def test_binary_values_round_trip(ctl: Ctl) -> None:
+    """Values that are not text are read back unchanged."""
     value = bytes(range(256))
     ctl.ok("put", "bytes", stdin=value)
     answer = json.loads(ctl.ok("get", "bytes", "-w", "json"))
     assert base64.b64decode(answer["kvs"][0]["value"]) == value
 
 
-def test_the_past_is_readable(ctl: Ctl) -> None:
-    """get --rev reads a key as it was, and a future revision is an error of one line."""
+def test_get_reads_a_past_revision(ctl: Ctl) -> None:
+    """get --rev reads a key as it was, and a future revision is a one-line error."""
     ctl.ok("put", "past", "1")
     revision = json.loads(ctl.ok("put", "past", "2", "-w", "json"))["header"]["revision"]
     assert ctl.ok("get", "past", f"--rev={revision - 1}") == "past\n1\n"
@@ -74,22 +74,22 @@ def test_a_transaction_is_read_from_standard_input(ctl: Ctl) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_transaction_of_a_windows_shell(ctl: Ctl, encoding: str) -> None:
-    """txn reads what Notepad and PowerShell save: marks, UTF-16, CRLF."""
+def test_txn_reads_windows_encodings(ctl: Ctl, encoding: str) -> None:
+    """txn reads what Notepad and PowerShell save: byte order marks, UTF-16, CRLF."""
     text = 'create("windows") > "0"\r\n\r\n\r\nput größe "ein meter"\r\n'
     assert ctl.ok("txn", stdin=text.encode(encoding)) == "FAILURE\n\nOK\n"
     assert ctl.ok("get", "größe") == "größe\nein meter\n"
 
 
 def test_a_value_of_two_words_needs_quotes(ctl: Ctl) -> None:
-    """put says what it leaves out, as etcdctl does without a word."""
+    """put ignores extra arguments, as etcdctl does, but warns about them."""
     done = ctl.run("put", "greeting", "hello", "world")
     assert (done.returncode, done.stdout) == (0, "OK\n")
     assert done.stderr.startswith("warning: 'world' is left out; a value with spaces is")
 
 
-def test_leases_hold_keys(ctl: Ctl) -> None:
-    """lease grants, tells, renews, lists and revokes; its keys go with it."""
+def test_lease_commands(ctl: Ctl) -> None:
+    """lease grants, shows, renews, lists and revokes; its keys are deleted with it."""
     lease = ctl.ok("lease", "grant", "100").split()[1]
     ctl.ok("put", "leased", "1", f"--lease={lease}")
     printed = ctl.ok("lease", "timetolive", lease, "--keys")
@@ -110,7 +110,7 @@ def test_leases_hold_keys(ctl: Ctl) -> None:
 
 
 def test_a_watch_prints_changes_until_it_is_interrupted(ctl: Ctl) -> None:
-    """watch prints history and what happens now, and ends by the signal that stops it."""
+    """watch prints past and live events, and exits by the signal that stops it."""
     revision = json.loads(ctl.ok("put", "w", "1", "-w", "json"))["header"]["revision"]
     watching = ctl.start("watch", "w", f"--rev={revision}", "--prev-kv")
     watching.shows("PUT\nw\n1\n")
@@ -122,7 +122,7 @@ def test_a_watch_prints_changes_until_it_is_interrupted(ctl: Ctl) -> None:
 
 
 def test_a_watch_runs_a_command(ctl: Ctl) -> None:
-    """watch hands each event to a command, by its environment."""
+    """watch passes each event to a command in environment variables."""
     revision = json.loads(ctl.ok("put", "x", "a b", "-w", "json"))["header"]["revision"]
     code = "import os; print(*(v for k, v in sorted(os.environ.items()) if 'ETCD_WATCH' in k))"
     watching = ctl.start("watch", "x", f"--rev={revision}", "--", *PYTHON, code)
@@ -130,7 +130,7 @@ def test_a_watch_runs_a_command(ctl: Ctl) -> None:
 
 
 def test_a_large_value_does_not_end_a_watch(ctl: Ctl) -> None:
-    """What no variable can hold, the command finds in a file, as it finds every value."""
+    """The command finds every value in a file, even one too large for an environment variable."""
     large = bytes(range(256)) * 800
     revision = json.loads(ctl.ok("put", "big/a", "-w", "json", stdin=large))["header"]["revision"]
     ctl.ok("put", "big/b", "small")
@@ -146,7 +146,7 @@ def test_a_large_value_does_not_end_a_watch(ctl: Ctl) -> None:
     until("the warning", lambda: warning in watching.stderr)
 
 
-def test_watches_are_typed_in(ctl: Ctl) -> None:
+def test_interactive_watch_follows_every_typed_watch(ctl: Ctl) -> None:
     """watch -i follows every watch that is typed."""
     watching = ctl.start("watch", "-i")
     assert watching.process.stdin is not None
@@ -162,8 +162,8 @@ def test_watches_are_typed_in(ctl: Ctl) -> None:
     assert watching.interrupt(signal.SIGTERM) == -signal.SIGTERM
 
 
-def test_progress_is_asked_for(ctl: Ctl) -> None:
-    """progress, typed into watch -i, tells of every watch up to which revision it has all."""
+def test_interactive_watch_reports_progress(ctl: Ctl) -> None:
+    """`progress` in watch -i reports the revision up to which each watch is complete."""
     first = int(json.loads(ctl.ok("put", "progress/a", "1", "-w", "json"))["header"]["revision"])
     last = int(json.loads(ctl.ok("put", "progress/a", "2", "-w", "json"))["header"]["revision"])
     watching = ctl.start("watch", "-i")
@@ -180,8 +180,8 @@ def test_progress_is_asked_for(ctl: Ctl) -> None:
     assert watching.stderr == ""
 
 
-def test_a_compacted_watch_says_so(server: CoordinatorProcess, ctl: Ctl) -> None:
-    """A watch whose history is gone ends with code 5 and says where to begin."""
+def test_a_compacted_watch_exits_with_code_5(server: CoordinatorProcess, ctl: Ctl) -> None:
+    """A watch whose history is compacted exits with code 5 and says where to start."""
     with Client(server.url) as client:
         client.kv.put("c", "1")
         client.kv.compact(client.kv.put("c", "2").revision)
@@ -199,7 +199,8 @@ def token_of(ctl: Ctl, name: str) -> int:
 
 
 def test_a_lock_is_held_while_a_command_runs(ctl: Ctl) -> None:
-    """lock NAME -- command runs it with the fencing token, gives its code and lets go."""
+    """lock NAME -- command runs it with the fencing token, returns its exit code and releases the
+    lock."""
     code = "import os, sys; print(os.environ['COORD_LOCK_TOKEN']); sys.exit(7)"
     done = ctl.run("lock", "job", "--", *PYTHON, code)
     assert (done.returncode, done.stderr) == (7, "Error: exit status 7\n")
@@ -224,8 +225,9 @@ def test_waiters_are_served_in_order(ctl: Ctl) -> None:
     assert second.stdout == "mine now\n"
 
 
-def test_several_hold_a_semaphore(ctl: Ctl) -> None:
-    """lock --permits N lets N run; semaphore shows them, lets in more, and takes permits back."""
+def test_semaphore_commands(ctl: Ctl) -> None:
+    """lock --permits N admits N holders; semaphore shows them, raises the limit, and revokes
+    permits."""
     first = ctl.start("lock", "gpu", "--permits", "2", "--", "sleep", "60")
     second = ctl.start("lock", "gpu", "--permits=2")
     second.shows("holding semaphore 'gpu'")
@@ -249,7 +251,7 @@ def test_several_hold_a_semaphore(ctl: Ctl) -> None:
     assert ctl.run("semaphore", "force-release", "gpu", "x").returncode == 128
 
 
-def test_why_something_is_not_free(ctl: Ctl, server: CoordinatorProcess) -> None:
+def test_why_follows_the_wait_chain(ctl: Ctl, server: CoordinatorProcess) -> None:
     """why follows a holder to what it waits for, over locks, semaphores and elections."""
     assert ctl.ok("lock", "why", "stock") == "lock stock is free\n"
     other = ctl.start("elect", "orders", "x")
@@ -278,8 +280,8 @@ def test_why_something_is_not_free(ctl: Ctl, server: CoordinatorProcess) -> None
         thread.join()
 
 
-def test_a_group_is_shown(ctl: Ctl) -> None:
-    """group ls and show tell who is there and who is missing at the barrier; remove takes out."""
+def test_group_commands(ctl: Ctl) -> None:
+    """group ls and show list the members and who is missing at the barrier; remove evicts one."""
     with Client(ctl.endpoint) as client, client.groups.join("crew") as first:
         second = client.groups.join("crew")
         second.__enter__()
@@ -305,7 +307,7 @@ def test_a_group_is_shown(ctl: Ctl) -> None:
 
 
 def test_several_locks_are_taken_at_once(ctl: Ctl) -> None:
-    """lock --also takes others with it; show and why tell for whom a free lock is kept."""
+    """lock --also acquires several locks; show and why report for whom a free lock is reserved."""
     first = ctl.start("lock", "ben")
     first.shows("holding lock 'ben'")
     second = ctl.start("lock", "anna", "--also", "ben", "--", "echo", "mine now")
@@ -323,8 +325,8 @@ def test_several_locks_are_taken_at_once(ctl: Ctl) -> None:
     assert "'anna' is named twice" in ctl.run("lock", "anna", "--also", "anna").stderr
 
 
-def test_several_share_a_lock(ctl: Ctl) -> None:
-    """lock --shared lets others in who say so, too; one or all of them can be made to let go."""
+def test_a_shared_lock_has_several_holders(ctl: Ctl) -> None:
+    """lock --shared admits other shared holders; one or all of them can be released by force."""
     first = ctl.start("lock", "catalog", "--shared", "--", "sleep", "60")
     second = ctl.start("lock", "catalog", "--shared")
     second.shows("holding lock 'catalog'")
@@ -344,7 +346,7 @@ def test_several_share_a_lock(ctl: Ctl) -> None:
 
 
 @pytest.mark.slow
-def test_waiting_has_an_end(ctl: Ctl) -> None:
+def test_a_lock_wait_ends_on_timeout_or_interrupt(ctl: Ctl) -> None:
     """lock --timeout gives up, and a waiter that is interrupted leaves the queue."""
     first = ctl.start("lock", "taken")
     first.shows("holding lock")
@@ -377,8 +379,8 @@ def test_a_command_that_ignores_the_loss_is_killed(ctl: Ctl) -> None:
     assert holding.ends() == 1
 
 
-def test_a_command_may_be_left_alone(ctl: Ctl) -> None:
-    """With --on-lost ignore the command goes on to its end; coordctl still fails."""
+def test_on_lost_ignore_lets_the_command_finish(ctl: Ctl) -> None:
+    """With --on-lost ignore the command runs to its end; coordctl still fails."""
     code = "import sys; print('up', flush=True); sys.stdin.read(); print('done')"
     holding = ctl.start("lock", "ignored", "--on-lost=ignore", "--", *PYTHON, code)
     holding.shows("up")
@@ -392,7 +394,7 @@ def test_a_command_may_be_left_alone(ctl: Ctl) -> None:
 
 
 def test_signals_reach_the_command(ctl: Ctl) -> None:
-    """A signal to coordctl goes on to the command, whose end lets the lock go."""
+    """coordctl forwards a signal to the command, and releases the lock when that exits."""
     code = "import signal, sys; signal.signal(15, lambda *_: sys.exit(9)); "
     code += "print('up', flush=True); signal.pause()"
     holding = ctl.start("lock", "signalled", "--", *PYTHON, code)
@@ -401,8 +403,8 @@ def test_signals_reach_the_command(ctl: Ctl) -> None:
     assert ctl.ok("lock", "show", "signalled") == "signalled is free\n"
 
 
-def test_a_lock_may_be_called_like_a_command(ctl: Ctl) -> None:
-    """`lock --name ls` locks ls; an ls in the wrong place takes nothing."""
+def test_a_lock_may_be_named_like_a_subcommand(ctl: Ctl) -> None:
+    """`lock --name ls` locks ls; a misplaced ls acquires nothing."""
     assert ctl.ok("lock", "--name", "ls", "--", "echo", "locked") == "locked\n"
     done = ctl.run("lock", "--ttl", "5s", "ls")
     assert done.returncode == 128
@@ -410,7 +412,7 @@ def test_a_lock_may_be_called_like_a_command(ctl: Ctl) -> None:
 
 
 @pytest.mark.slow
-def test_the_command_stops_when_nobody_renews_the_lock() -> None:
+def test_the_command_stops_when_the_lock_cannot_be_renewed() -> None:
     """When the coordinator hangs, the command is stopped before the lock could be granted anew."""
     with running() as own:
         ctl = Ctl(f"127.0.0.1:{own.port}")
@@ -452,9 +454,9 @@ def test_leaders_follow_each_other(ctl: Ctl) -> None:
 # ---------------------------------------------------------------- jobs
 
 
-def test_a_command_runs_once(ctl: Ctl, tmp_path: Path) -> None:
-    """Of two that start together one runs the command; the other waits, and both end with 0. A
-    third one finds the job done, which can be looked at and removed."""
+def test_a_job_runs_its_command_once(ctl: Ctl, tmp_path: Path) -> None:
+    """Of two concurrent callers one runs the command, the other waits, and both exit with 0. A
+    third finds the job done, which can be shown and removed."""
     notes = tmp_path / "notes"
     work = f"echo up; echo $COORD_JOB_NAME $COORD_JOB_TOKEN >> {notes}; read line"
     first = ctl.start("once", "schema", "--", "sh", "-c", work)
@@ -489,7 +491,7 @@ def test_a_command_that_fails_runs_again(ctl: Ctl) -> None:
 
 
 def test_a_command_that_is_stopped_is_run_by_another(ctl: Ctl) -> None:
-    """A signal goes on to the command and ends it; whoever waits runs the job instead."""
+    """A signal is forwarded to the command and ends it; a waiter runs the job instead."""
     first = ctl.start("once", "long", "--", *PYTHON, _UP)
     first.shows("up")
     second = ctl.start("once", "long", "--", "echo", "taken over")
@@ -501,7 +503,7 @@ def test_a_command_that_is_stopped_is_run_by_another(ctl: Ctl) -> None:
 # ---------------------------------------------------------------- services and topics
 
 
-def test_an_instance_comes_and_goes(ctl: Ctl) -> None:
+def test_an_instance_is_registered_until_a_signal(ctl: Ctl) -> None:
     """service register registers until a signal; ls, show and watch see it."""
     watching = ctl.start("service", "watch", "web")
     flags = ["--tag", "blue", "--meta", "team=a", "--zone", "eu", "--instance", "web-1"]
@@ -519,13 +521,13 @@ def test_an_instance_comes_and_goes(ctl: Ctl) -> None:
 
 
 def test_an_instance_lives_as_long_as_its_command(ctl: Ctl) -> None:
-    """service register with a command gives its exit code and deregisters."""
+    """service register with a command returns its exit code and deregisters."""
     done = ctl.run("service", "register", "short", "h:1", "--", *PYTHON, "raise SystemExit(4)")
     assert done.returncode == 4
     assert ctl.ok("service", "show", "short").count("\n") == 1
 
 
-def test_messages_are_kept_and_followed(ctl: Ctl) -> None:
+def test_topic_commands(ctl: Ctl) -> None:
     """topic creates, publishes, lists and subscribes."""
     created = ctl.ok("topic", "create", "news.a", "--max-messages", "10", "--max-age", "1h")
     assert created == "topic news.a created\n"
@@ -543,8 +545,9 @@ def test_messages_are_kept_and_followed(ctl: Ctl) -> None:
     assert following.interrupt() == -signal.SIGINT
 
 
-def test_messages_are_selected(ctl: Ctl) -> None:
-    """By headers, by time, and the last one of each topic; what is no time is refused."""
+def test_messages_are_filtered(ctl: Ctl) -> None:
+    """Messages are selected by header, by time, or as the last of each topic; an invalid time is
+    rejected."""
     for place, degrees in (("hall", "20"), ("hall", "21"), ("roof", "5")):
         ctl.ok("topic", "publish", f"heat.{place}", degrees, "--header", f"place={place}")
     subscribe = ("topic", "subscribe", "heat.*", "--payload-only")
@@ -556,8 +559,8 @@ def test_messages_are_selected(ctl: Ctl) -> None:
     assert "'yesterday' is neither a length of time" in refused.stderr
 
 
-def test_namespaces_keep_things_apart(ctl: Ctl) -> None:
-    """What is in one namespace is not seen in another."""
+def test_namespaces_are_isolated(ctl: Ctl) -> None:
+    """The contents of one namespace are not visible in another."""
     ctl.ok("--namespace", "other", "topic", "publish", "apart", "1")
     assert "apart" in ctl.ok("topic", "ls", "--namespace=other")
     assert "apart" not in ctl.ok("topic", "ls")
@@ -567,7 +570,7 @@ def test_namespaces_keep_things_apart(ctl: Ctl) -> None:
 
 
 def test_sessions_show_what_they_hold(ctl: Ctl) -> None:
-    """session ls names processes and what hangs on them."""
+    """session ls lists processes and what is attached to their sessions."""
     ctl.start("lock", "held-here").shows("holding")
     rows = [line for line in ctl.ok("session", "ls").splitlines() if "held-here" in line]
     assert len(rows) == 1
@@ -576,8 +579,8 @@ def test_sessions_show_what_they_hold(ctl: Ctl) -> None:
     assert any("locks/default/held-here" in session["holds"] for session in found)
 
 
-def test_a_session_is_taken_from_a_process_that_hangs(ctl: Ctl) -> None:
-    """session end releases what it holds, and its owner is told."""
+def test_session_end_releases_what_a_hung_process_holds(ctl: Ctl) -> None:
+    """session end releases what the session holds, and its owner is notified."""
     holding = ctl.start("lock", "hung", "--", "sleep", "60")
     until("a holder", lambda: token_of(ctl, "hung"))
     sessions = json.loads(ctl.ok("session", "ls", "-w", "json"))
@@ -588,7 +591,7 @@ def test_a_session_is_taken_from_a_process_that_hangs(ctl: Ctl) -> None:
     assert "does not exist or has ended" in ctl.run("session", "end", id).stderr
 
 
-def test_endpoints_tell_how_they_stand(ctl: Ctl) -> None:
+def test_endpoint_status_and_health_fail_on_a_dead_endpoint(ctl: Ctl) -> None:
     """endpoint status and health ask every endpoint; a dead one makes them fail."""
     status = ctl.ok("endpoint", "status").strip().split(", ")
     assert status[0] == f"http://{ctl.endpoint}"
@@ -625,8 +628,8 @@ def test_without_a_server_the_error_says_what_to_do() -> None:
     assert nowhere.ok("version").startswith("coordctl version: ")
 
 
-def test_a_reader_that_goes_is_no_error(ctl: Ctl) -> None:
-    """When the reader of its output has gone, coordctl ends quietly, by SIGPIPE."""
+def test_a_closed_output_pipe_ends_coordctl_quietly(ctl: Ctl) -> None:
+    """When the reader of its output exits, coordctl ends quietly, by SIGPIPE."""
     ctl.ok("put", "pipe", "x" * 100_000)
     done = subprocess.run(
         ["sh", "-c", '"$@" | head -c 1; true', "sh", *ctl.command("get", "pipe")],
@@ -638,8 +641,9 @@ def test_a_reader_that_goes_is_no_error(ctl: Ctl) -> None:
 
 
 @pytest.mark.slow
-def test_members_come_and_go(ctl: Ctl) -> None:
-    """member add tells how to start the new one; update, promote and remove tell what was done."""
+def test_member_add_update_promote_and_remove(ctl: Ctl) -> None:
+    """member add prints how to start the new member; update, promote and remove report what they
+    did."""
     url, other = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     lines = ctl.ok("member", "add", "second", f"--peer-urls={url}", "--promote").splitlines()
     words = lines[0].split()
@@ -671,14 +675,14 @@ def test_members_come_and_go(ctl: Ctl) -> None:
 
 
 def test_a_voter_is_added_on_request(ctl: Ctl) -> None:
-    """member add --learner=false asks for a voter, which is no learner to be promoted."""
+    """member add --learner=false adds a voter, which cannot be promoted."""
     url = f"--peer-urls=http://127.0.0.1:{free_port()}"
     done = ctl.run("member", "add", "x", url, "--learner=false", "--promote")
     assert (done.returncode, done.stderr) == (128, "Error: --promote: only a learner is promoted\n")
 
 
-def test_the_leader_moves_only_to_members(ctl: Ctl) -> None:
-    """move-leader names the former and the new leader, and refuses who is no voter."""
+def test_move_leader_accepts_only_voters(ctl: Ctl) -> None:
+    """move-leader names the former and the new leader, and rejects a target that is not a voter."""
     own = ctl.ok("member", "list").split(",")[0]
     printed = ctl.ok("move-leader", own)
     assert printed == f"Leadership transferred from {own} to {own}\n"
@@ -703,10 +707,10 @@ def test_the_leader_moves_only_to_members(ctl: Ctl) -> None:
         (("move-leader",), 128, "move-leader command needs 1 argument"),
     ],
 )
-def test_wrong_words_about_members_are_refused(
+def test_bad_arguments_of_member_commands_are_rejected(
     ctl: Ctl, args: tuple[str, ...], status: int, text: str
 ) -> None:
-    """Member commands without what they need say so before anything is sent."""
+    """Member commands report missing or invalid arguments before anything is sent."""
     done = ctl.run(*args)
     assert (done.returncode, done.stdout) == (status, "")
     assert text in done.stderr

@@ -1,4 +1,4 @@
-"""Users, roles, permissions and API keys from the shell, and who coordctl itself is."""
+"""Users, roles, permissions and API keys from the shell, and coordctl's own credentials."""
 
 from __future__ import annotations
 
@@ -45,8 +45,9 @@ def guarded() -> Iterator[CoordinatorProcess]:
         yield server
 
 
-def test_a_probe_needs_no_login(guarded: CoordinatorProcess) -> None:
-    """endpoint ready asks without a login, past proxies for the web, and fails for who is away."""
+def test_endpoint_ready_needs_no_login(guarded: CoordinatorProcess) -> None:
+    """endpoint ready needs no login, bypasses HTTP proxies, and fails for an unreachable
+    endpoint."""
     proxy = {"http_proxy": f"http://127.0.0.1:{free_port()}"}
     code, out, err = run_at(guarded.url, "endpoint", "ready", more=proxy)
     assert (code, out, err) == (0, f"{guarded.url} is ready\n", "")
@@ -85,8 +86,8 @@ def ok(server: CoordinatorProcess, *args: str, stdin: str = "") -> str:
 
 
 @pytest.mark.slow
-def test_one_command_makes_root_and_turns_it_on() -> None:
-    """auth init asks twice for a password, or makes one and prints it once."""
+def test_auth_init_creates_root_and_enables_authentication() -> None:
+    """auth init asks twice for a password, or generates one and prints it once."""
     with running(options=CHEAP) as server:
         twice = run_at(server.url, "auth", "init", stdin="one\ntwo\n")
         assert twice == (
@@ -107,7 +108,7 @@ def test_one_command_makes_root_and_turns_it_on() -> None:
 
 
 def test_actions_are_granted_by_namespace_and_name(guarded: CoordinatorProcess) -> None:
-    """role grant-permission takes actions on names, shows them, and takes them back."""
+    """role grant-permission grants actions on names; they can be shown and revoked."""
     run = lambda *args: run_at(guarded.url, *ROOT, *args)  # noqa: E731
     assert run("role", "add", "jobs")[0] == 0
     granted = run("role", "grant-permission", "jobs", "lock:acquire", "default", "jobs/*")
@@ -143,8 +144,10 @@ def test_actions_are_granted_by_namespace_and_name(guarded: CoordinatorProcess) 
     assert run_at(guarded.url, *worker, "lock", "jobs/a", "--", "echo")[0] == 1
 
 
-def test_passwords_out_of_files(guarded: CoordinatorProcess, tmp_path: Path) -> None:
-    """Marks and line ends of a file are no part of a password, neither when it is set nor later."""
+def test_passwords_from_files_ignore_bom_and_line_end(
+    guarded: CoordinatorProcess, tmp_path: Path
+) -> None:
+    """A file's byte order mark and line end are not part of a password, when it is set or used."""
     add = ("user", "add", "ana", "--interactive=false")
     created = run_at(guarded.url, *ROOT, *add, stdin="\ufeffS3cret\r\n")
     assert created == (0, "User ana created\n", "")
@@ -163,7 +166,7 @@ def test_passwords_out_of_files(guarded: CoordinatorProcess, tmp_path: Path) -> 
         Client(guarded.url, auth=Password("ana", "S3cret\n")).connect()
 
 
-def test_api_keys_are_made_used_and_revoked(guarded: CoordinatorProcess) -> None:
+def test_api_keys_are_created_used_and_revoked(guarded: CoordinatorProcess) -> None:
     """A key is printed once, alone; it works as a flag and from the environment, until revoked."""
     run = lambda *args: run_at(guarded.url, *ROOT, *args)  # noqa: E731
     assert run("user", "add", "robot", "--no-password") == (0, "User robot created\n", "")
@@ -186,8 +189,8 @@ def test_api_keys_are_made_used_and_revoked(guarded: CoordinatorProcess) -> None
     assert run_at(guarded.url, "--api-key", expired, "auth", "whoami") == refused
 
 
-def test_a_token_serves_other_programs(guarded: CoordinatorProcess) -> None:
-    """auth login prints a token that other programs may show."""
+def test_auth_login_prints_a_token_for_other_programs(guarded: CoordinatorProcess) -> None:
+    """auth login prints a token that other programs can authenticate with."""
     code, token, printed = run_at(guarded.url, *ROOT, "auth", "login")
     assert (code, printed[:24]) == (0, "token of user root, good")
     who = run_at(guarded.url, "--token", token.strip(), "auth", "whoami")
@@ -206,7 +209,7 @@ def test_a_token_serves_other_programs(guarded: CoordinatorProcess) -> None:
         (("--user=root", f"--password={SECRET}"), {"COORDCTL_PASSWORD": "wrong"}, "root"),
     ],
 )
-def test_who_it_is_may_come_from_the_environment(
+def test_credentials_come_from_flags_then_the_environment(
     guarded: CoordinatorProcess,
     args: tuple[str, ...],
     more: dict[str, str],
@@ -218,8 +221,8 @@ def test_who_it_is_may_come_from_the_environment(
     assert out.startswith(f"User: {wanted}\n")
 
 
-def test_a_password_is_asked_for(guarded: CoordinatorProcess) -> None:
-    """Without a password coordctl asks, beside its output; what follows is the command's input."""
+def test_a_missing_password_is_prompted_for(guarded: CoordinatorProcess) -> None:
+    """Without a password coordctl prompts on stderr; the rest of stdin is the command's input."""
     put = run_at(guarded.url, "--user=root", "put", "asked", stdin=f"{SECRET}\nvalue")
     assert put == (0, "OK\n", "Password: \n")
     got = run_at(guarded.url, "--user=root", "get", "asked", stdin=f"{SECRET}\n")
@@ -231,8 +234,8 @@ def test_a_password_is_asked_for(guarded: CoordinatorProcess) -> None:
     assert run_at(guarded.url, "--user=root", "version")[2] == ""
 
 
-def test_a_terminal_does_not_show_it(guarded: CoordinatorProcess) -> None:
-    """What is typed at a terminal is not echoed, and the terminal echoes again afterwards."""
+def test_a_typed_password_is_not_echoed(guarded: CoordinatorProcess) -> None:
+    """A password typed at a terminal is not echoed, and echo is restored afterwards."""
     leader, follower = pty.openpty()
     process = subprocess.Popen(
         [sys.executable, "-m", "coordinator.cli.coordctl", "--user=root", "auth", "whoami"],
@@ -276,10 +279,10 @@ def test_a_terminal_does_not_show_it(guarded: CoordinatorProcess) -> None:
         (("api-key", "revoke", f"ck_{SECRET}"), ""),
     ],
 )
-def test_secrets_stand_in_no_error(
+def test_errors_contain_no_secrets(
     guarded: CoordinatorProcess, args: tuple[str, ...], stdin: str
 ) -> None:
-    """Whatever is wrong, no complaint repeats a secret."""
+    """No error message repeats a secret."""
     code, out, err = run_at(guarded.url, *args, stdin=stdin)
     assert code in (1, 2, 128)
     assert err.splitlines()[-1].startswith("Error: ")
@@ -287,7 +290,7 @@ def test_secrets_stand_in_no_error(
 
 
 def test_a_missing_login_prints_etcds_error_alone(guarded: CoordinatorProcess) -> None:
-    """Without a login there is etcd's refusal and nothing else; health tells it as well."""
+    """Without a login coordctl prints etcd's error and nothing else; health reports it too."""
     refused = (1, "", "Error: etcdserver: user name is empty\n")
     assert run_at(guarded.url, "get", "k") == refused
     assert run_at(guarded.url, "role", "list") == refused
@@ -298,8 +301,8 @@ def test_a_missing_login_prints_etcds_error_alone(guarded: CoordinatorProcess) -
     assert (root[0], "is healthy" in root[2]) == (0, True)
 
 
-def test_a_revoked_role_ends_what_is_open(guarded: CoordinatorProcess) -> None:
-    """A role that is taken away from the shell ends a program's watch, and its next read."""
+def test_a_revoked_role_ends_watches_and_reads(guarded: CoordinatorProcess) -> None:
+    """Revoking a role from the shell ends a program's watch and fails its next read."""
     run = lambda *args: run_at(guarded.url, *ROOT, *args)  # noqa: E731
     run("role", "add", "reading")
     run("role", "grant-permission", "reading", "read", "open/", "--prefix")
@@ -321,7 +324,8 @@ def test_a_revoked_role_ends_what_is_open(guarded: CoordinatorProcess) -> None:
 
 @pytest.mark.slow
 def test_tls_as_with_etcdctl(tmp_path: Path) -> None:
-    """--cacert, --cert and --key, or their variables; a certificate is a user; clear sentences."""
+    """--cacert, --cert and --key, or their variables, work; a certificate identifies a user; errors
+    are clear."""
     folder = tmp_path / "certs"
     created = run_at("", "certs", "--dir", str(folder), "--client", "root")
     assert created[0] == 0, created

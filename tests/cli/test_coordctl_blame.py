@@ -45,7 +45,7 @@ def test_blame_of_a_key(ctl: Ctl, server: CoordinatorProcess) -> None:
 
 
 def test_blame_of_a_lock(ctl: Ctl, server: CoordinatorProcess) -> None:
-    """Everything that belongs to a lock: who took it, and that its release was by its holder."""
+    """blame of a lock shows who acquired it, and that its holder released it."""
     with Client(server.url) as client:
         with client.locks.lock("blamed"):
             pass
@@ -61,7 +61,7 @@ def test_blame_of_a_lock(ctl: Ctl, server: CoordinatorProcess) -> None:
 
 
 def test_blame_of_a_consumer_group(ctl: Ctl, server: CoordinatorProcess) -> None:
-    """Who made and changed it, apart from the topic of the same name."""
+    """blame shows who created and changed a group, separately from the topic of the same name."""
     with Client(server.url) as client:
         client.topics.create("blamed")
         client.consumers.set("blamed", "blamed")
@@ -74,8 +74,9 @@ def test_blame_of_a_consumer_group(ctl: Ctl, server: CoordinatorProcess) -> None
     assert len(rows) == 2
 
 
-def test_the_history_of_a_lock_reads_as_people_speak(ctl: Ctl, server: CoordinatorProcess) -> None:
-    """Who took it and when, for how long, and how that ended; `-w json` has the records."""
+def test_the_history_of_a_lock_is_human_readable(ctl: Ctl, server: CoordinatorProcess) -> None:
+    """The history shows who acquired a lock, when, for how long, and how that ended; `-w json`
+    prints the records."""
     with Client(server.url) as client:
         with client.locks.lock("spoken", owner="ada"):
             pass
@@ -92,8 +93,8 @@ def test_the_history_of_a_lock_reads_as_people_speak(ctl: Ctl, server: Coordinat
     assert ctl.ok("blame", "lock", "never") == "nobody has held it since the history begins\n"
 
 
-def test_a_wrong_kind_is_refused(ctl: Ctl) -> None:
-    """Of two words, the first is a kind; which there are is told."""
+def test_an_unknown_kind_is_rejected(ctl: Ctl) -> None:
+    """The first of two arguments must be a kind; the error lists the kinds."""
     refused = ctl.run("blame", "bolt", "x")
     assert refused.returncode == 128
     assert "lock, semaphore, service" in refused.stderr

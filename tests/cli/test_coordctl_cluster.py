@@ -1,4 +1,4 @@
-"""coordctl against a cluster of three: endpoints, learners, and leadership that moves."""
+"""coordctl against a cluster of three: endpoints, learners, and leadership transfer."""
 
 import json
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ def rows(text: str) -> list[list[str]]:
     return [line.split(", ") for line in text.splitlines()]
 
 
-def test_all_members_are_asked(cluster: ClusterProcess, ctl: Ctl) -> None:
+def test_the_cluster_flag_queries_all_members(cluster: ClusterProcess, ctl: Ctl) -> None:
     """endpoint status and health ask all members with --cluster, whichever one was given."""
     status = rows(ctl.ok("endpoint", "status", "--cluster"))
     assert {row[0] for row in status} == set(cluster.urls)
@@ -42,7 +42,7 @@ def test_all_members_are_asked(cluster: ClusterProcess, ctl: Ctl) -> None:
     assert done.stderr.count("is healthy") == 3
 
 
-def test_leadership_moves(ctl: Ctl) -> None:
+def test_move_leader_transfers_leadership(ctl: Ctl) -> None:
     """move-leader makes the named member the leader, and says who led before."""
     status = json.loads(ctl.ok("endpoint", "status", "--cluster", "-w", "json"))
     leader = status[0]["Status"]["leader"]
@@ -54,8 +54,9 @@ def test_leadership_moves(ctl: Ctl) -> None:
     assert status[0]["Status"]["leader"] == target
 
 
-def test_a_learner_is_started_with_what_was_printed(cluster: ClusterProcess, ctl: Ctl) -> None:
-    """A member starts with what member add printed, shows as a learner, is promoted, and goes."""
+def test_a_learner_starts_with_what_member_add_prints(cluster: ClusterProcess, ctl: Ctl) -> None:
+    """A member starts with the output of member add, shows as a learner, is promoted, and is
+    removed."""
     joiner = cluster.joiner()
     assert joiner.name is not None
     printed = ctl.ok("member", "add", joiner.name, f"--peer-urls={joiner.peer_url}")
@@ -84,9 +85,11 @@ def test_a_learner_is_started_with_what_was_printed(cluster: ClusterProcess, ctl
     cluster.remove(joiner)
 
 
-def test_nobody_is_added_while_one_is_down(cluster: ClusterProcess, ctl: Ctl) -> None:
-    """While a voter is down nobody is added, nor one that works removed, also if coordctl asks for
-    it again at another member, as after some seconds; the one down may go."""
+def test_membership_changes_are_rejected_while_a_voter_is_down(
+    cluster: ClusterProcess, ctl: Ctl
+) -> None:
+    """While a voter is down no member can be added and no healthy one removed, even when coordctl
+    retries at another member after some seconds; the one that is down can be removed."""
     down = next(one for one in cluster.followers() if one.url != ctl.endpoint)
     listed = {row[2]: row[0] for row in rows(ctl.ok("member", "list"))}
     assert down.name is not None

@@ -1,4 +1,4 @@
-"""coordctl config against a real coordinator, and the files that people write."""
+"""coordctl config against a real coordinator, and the file formats that it reads."""
 
 import json
 from pathlib import Path
@@ -13,9 +13,9 @@ from tests.cli.ctl import Ctl
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
-def test_a_document_from_a_shell(server: CoordinatorProcess, tmp_path: Path) -> None:
-    """A document is written, tried out, compared, promoted, taken back and deleted; its history
-    tells why."""
+def test_config_commands(server: CoordinatorProcess, tmp_path: Path) -> None:
+    """A document is written, put on trial, compared, promoted, rolled back and deleted; its history
+    shows the reasons."""
     ctl = Ctl(f"127.0.0.1:{server.port}")
     file = tmp_path / "checkout.toml"
     file.write_text("max_items = 50\r\n")
@@ -59,14 +59,14 @@ def test_a_document_from_a_shell(server: CoordinatorProcess, tmp_path: Path) -> 
 def test_files_are_read_as_editors_save_them(
     tmp_path: Path, name: str, text: str, encoding: str
 ) -> None:
-    """JSON, TOML and YAML are read with marks, in UTF-16 and with line ends of Windows."""
+    """JSON, TOML and YAML are read with byte order marks, in UTF-16 and with CRLF."""
     (tmp_path / name).write_bytes(text.replace("\n", "\r\n").encode(encoding))
     document = read_document(str(tmp_path / name))
     assert document == {"max_items": 5, "title": "Größe", "day": "2030-01-31"}
 
 
-def test_names_in_yaml_are_text(tmp_path: Path) -> None:
-    """Names that YAML takes for something else stay as they are written, also in what is merged."""
+def test_yaml_keys_stay_strings(tmp_path: Path) -> None:
+    """Keys that YAML would read as another type stay as written, in merged mappings too."""
     file = tmp_path / "a.yaml"
     file.write_text("base: &base {on: 1, b: 2}\n1: x\nnull: {<<: *base, b: 3}\n")
     merged = {"on": 1, "b": 3}
@@ -93,7 +93,7 @@ def test_names_in_yaml_are_text(tmp_path: Path) -> None:
         ("a.yml", b"", "names and values"),
     ],
 )
-def test_a_file_that_is_no_document_is_refused(
+def test_an_invalid_document_file_is_rejected(
     tmp_path: Path, name: str, data: bytes, why: str
 ) -> None:
     """The message names the file, and the line or the mistake."""
@@ -103,10 +103,10 @@ def test_a_file_that_is_no_document_is_refused(
     assert (caught.value.status, name in str(caught.value)) == (BAD_INPUT, True)
 
 
-def test_a_document_is_checked_by_the_type_of_a_program(
+def test_a_document_is_validated_against_a_model(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`--model` finds a type in the folder at hand, and refuses what does not fit it."""
+    """`--model` finds a type in the current folder, and rejects a document that does not fit it."""
     (tmp_path / "shop_settings.py").write_text(
         "from dataclasses import dataclass\n@dataclass\nclass Checkout:\n    max_items: int = 50\n"
     )
@@ -122,8 +122,8 @@ def test_a_document_is_checked_by_the_type_of_a_program(
 
 
 @pytest.mark.parametrize("word", ["[1]", "7", '"text"', "true"])
-def test_other_json_is_no_document(word: str) -> None:
-    """JSON in the place of a file is told from its name, and has to be an object."""
+def test_inline_json_must_be_an_object(word: str) -> None:
+    """Inline JSON is distinguished from a file name, and must be an object."""
     with pytest.raises(CommandError, match="a document has names and values") as refused:
         read_document(word)
     assert refused.value.status == BAD_INPUT

@@ -14,8 +14,10 @@ from tests.cli.ctl import Ctl
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
-def test_messages_are_shared_from_a_shell(server: CoordinatorProcess, tmp_path: Path) -> None:
-    """A command gets each message; what it can't handle is seen, replayed and dropped."""
+def test_a_command_consumes_messages_and_leaves_dead_letters(
+    server: CoordinatorProcess, tmp_path: Path
+) -> None:
+    """A command gets each message; those it fails on are listed, replayed and dropped."""
     ctl, bills = Ctl(f"127.0.0.1:{server.port}"), tmp_path / "bills"
     with Client(server.url) as client:
         for number in range(3):
@@ -44,10 +46,10 @@ def test_messages_are_shared_from_a_shell(server: CoordinatorProcess, tmp_path: 
     ctl.end()
 
 
-def test_a_worker_goes_on_after_an_outage(
+def test_a_worker_continues_after_an_acknowledgement_in_doubt(
     server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """Of one message it does not know what has become; the next one is handled all the same."""
+    """An acknowledgement with an unknown outcome is reported, and the next message is handled."""
     acknowledge, failures = ReceivedMessage.ack, [OutcomeUnknown("no answer came")]
 
     async def ack(message: ReceivedMessage) -> None:
@@ -66,8 +68,9 @@ def test_a_worker_goes_on_after_an_outage(
     assert (out, err) == ("tea milk", "outage 1: not acknowledged: no answer came\n")
 
 
-def test_a_group_selects_and_holds(server: CoordinatorProcess) -> None:
-    """As it was told to, and `show` says so; a command gets the headers, too."""
+def test_a_group_filters_by_header_and_holds_retention(server: CoordinatorProcess) -> None:
+    """--header and --hold configure the group, as `show` reports; the command gets the headers
+    too."""
     ctl = Ctl(f"127.0.0.1:{server.port}")
     with Client(server.url) as client:
         for region in ("us", "eu"):
@@ -88,8 +91,8 @@ def test_a_group_selects_and_holds(server: CoordinatorProcess) -> None:
     ctl.end()
 
 
-def test_a_command_that_takes_too_long_or_is_not_there(server: CoordinatorProcess) -> None:
-    """The first is stopped and the next message handled; the second uses up no message."""
+def test_a_slow_command_is_stopped_and_a_missing_one_reported(server: CoordinatorProcess) -> None:
+    """A command that exceeds --within is stopped; a missing command uses up no message."""
     ctl = Ctl(f"127.0.0.1:{server.port}")
     with Client(server.url) as client:
         client.topics.publish("sold.slowly", "")

@@ -23,8 +23,8 @@ def ctl(server: CoordinatorProcess) -> Iterator[Ctl]:
     client.end()
 
 
-def test_a_token_is_made_and_read(ctl: Ctl, server: CoordinatorProcess) -> None:
-    """`discovery new` prints a URL; `discovery status` tells who has come and who is awaited."""
+def test_a_token_is_created_and_its_status_shown(ctl: Ctl, server: CoordinatorProcess) -> None:
+    """`discovery new` prints a URL; `discovery status` shows who has joined and who is missing."""
     url = ctl.ok("discovery", "new", "--size", "2").strip()
     assert re.fullmatch(rf"{server.url}/v1/discovery/[0-9a-f]{{32}}", url)
     assert ctl.ok("discovery", "status", url).startswith("0 of 2 have come, 2 awaited; expires in")
@@ -44,7 +44,7 @@ def test_a_token_is_made_and_read(ctl: Ctl, server: CoordinatorProcess) -> None:
         assert shown == json.load(answer)
 
 
-def test_the_url_alone_is_enough(ctl: Ctl, server: CoordinatorProcess) -> None:
+def test_discovery_status_needs_only_the_url(ctl: Ctl, server: CoordinatorProcess) -> None:
     """`discovery status` asks the coordinator that the URL names, in the URL's namespace."""
     elsewhere = Ctl("127.0.0.1:1")
     url = ctl.ok("discovery", "new", "--namespace", "blue").strip()
@@ -52,7 +52,7 @@ def test_the_url_alone_is_enough(ctl: Ctl, server: CoordinatorProcess) -> None:
     assert elsewhere.ok("discovery", "status", url).startswith("0 of 3")
 
 
-def test_what_is_wrong_is_named(ctl: Ctl) -> None:
+def test_discovery_errors_are_one_line(ctl: Ctl) -> None:
     """A wrong size, a wrong URL and an unknown token each fail with one line that says why."""
     for args, text in (
         (("new", "--size", "10"), "size: from 1 to 9 members"),
@@ -67,7 +67,7 @@ def test_what_is_wrong_is_named(ctl: Ctl) -> None:
 
 
 @pytest.mark.parametrize("url", ["/v1/discovery/t", "http://h:1/v1/discovery/", "http://h:1/t"])
-def test_wrong_urls_are_refused(url: str) -> None:
-    """What is no URL of a token is refused before anything is sent."""
+def test_invalid_token_urls_are_rejected(url: str) -> None:
+    """An invalid token URL is rejected before anything is sent."""
     with pytest.raises(InvalidRequest):
         split_url(url)

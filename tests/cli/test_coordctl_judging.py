@@ -1,4 +1,4 @@
-"""What coordctl makes of what it is told: findings, moments, SRV records, boxes."""
+"""How coordctl interprets its input: doctor's findings, times, SRV records; and its tables."""
 
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -41,7 +41,7 @@ def levels(*seen: MemberReport) -> dict[str, str]:
 
 
 async def test_metrics_are_read_over_tls(tmp_path: Path) -> None:
-    """Of a member that speaks TLS the metrics are read, too: its certificate may expire soon."""
+    """The metrics of a TLS member are read too, as its certificate may expire soon."""
     sample = 'coordinator_tls_expiry_timestamp_seconds{port="client"} 5\n'
 
     class Metrics(BaseHTTPRequestHandler):
@@ -65,8 +65,8 @@ async def test_metrics_are_read_over_tls(tmp_path: Path) -> None:
     assert metrics == [("coordinator_tls_expiry_timestamp_seconds", 'port="client"', 5.0)]
 
 
-def test_members_that_differ_are_found() -> None:
-    """Versions, leaders and clocks that differ are warnings; nobody leading is a failure."""
+def test_doctor_reports_members_that_disagree() -> None:
+    """Differing versions, leaders and clocks are warnings; having no leader is a failure."""
     one = MemberReport("a", status=standing(1, 1), clock_seconds=0.0)
     two = MemberReport("b", status=standing(2, 2, version="2"), clock_seconds=3.0)
     found = levels(one, two)
@@ -74,8 +74,9 @@ def test_members_that_differ_are_found() -> None:
     assert levels(MemberReport("a", status=standing(1, 0)))["leader"] == "fail"
 
 
-def test_a_member_in_trouble_is_found() -> None:
-    """Alarms, a full quota, a slow disk, many files and a certificate near its end are told."""
+def test_doctor_reports_an_unhealthy_member() -> None:
+    """Alarms, a full quota, a slow disk, many open files and an expiring certificate are
+    reported."""
     expiry = ("coordinator_tls_expiry_timestamp_seconds", 'file="x"', NOW + 60)
     files = [("process_open_fds", "", 90.0), ("process_max_fds", "", 100.0)]
     status = standing(1, 1, alarms=["NOSPACE"], bytes_used=90)
@@ -86,8 +87,8 @@ def test_a_member_in_trouble_is_found() -> None:
     assert levels(MemberReport("a", error="refused"))["a reachable"] == "fail"
 
 
-def test_a_member_that_differs_is_named() -> None:
-    """An alarm over a wrong state says whose it is, and since which entry."""
+def test_doctor_names_the_corrupt_member() -> None:
+    """A corruption alarm names the member, and the entry since which it differs."""
     status = standing(1, 1, alarms=["CORRUPT"])
     seen = MemberReport("a", status=status, corrupt=[Alarm(0xC0FFEE, "CORRUPT", 1234)])
     (printed,) = [one for one in run_checks([seen], [], NOW) if one.check == "a alarm"]
@@ -97,8 +98,8 @@ def test_a_member_that_differs_is_named() -> None:
     )
 
 
-def test_what_members_have_found_is_told_once() -> None:
-    """Two members that know of the same stuck lock are one line, with what to do."""
+def test_doctor_reports_a_shared_finding_once() -> None:
+    """A stuck lock that two members report is one line, with advice."""
     stuck = ClusterFinding("lock_stuck", "warning", "it is stuck", "free it", name="l")
     full = ClusterFinding("no_space", "bad", "the disk is full", "free space", 1_000, member=1)
     seen = [
@@ -114,9 +115,9 @@ def test_what_members_have_found_is_told_once() -> None:
     assert found[1].found.startswith("the disk is full (since ")
 
 
-def test_a_slow_disk_is_told_from_a_slow_majority() -> None:
-    """What a member tells of its syncs decides whose fault a slow commit is; without it, nobody
-    knows."""
+def test_doctor_distinguishes_a_slow_disk_from_a_slow_quorum() -> None:
+    """A member's fsync metrics show what causes a slow commit; without them the cause stays
+    open."""
 
     def syncs(*counts: float) -> list[tuple[str, str, float]]:
         name = "etcd_disk_wal_fsync_duration_seconds"
@@ -145,8 +146,8 @@ def test_a_slow_disk_is_told_from_a_slow_majority() -> None:
     )
 
 
-def test_replicas_on_a_shared_log_need_no_majority() -> None:
-    """There the log counts: who does not hear of it, and who is far behind."""
+def test_doctor_checks_a_shared_log_instead_of_a_quorum() -> None:
+    """On a shared log, doctor reports replicas that are cut off from the log or far behind it."""
     there = [standing(1, 1, engine="postgres"), standing(2, 1, engine="postgres", behind=5)]
     seen = [MemberReport(f"m{each.member}", status=each) for each in there]
     found = {each.check: each for each in run_checks(seen, [MemberInfo(1), MemberInfo(2)], NOW)}
@@ -158,8 +159,8 @@ def test_replicas_on_a_shared_log_need_no_majority() -> None:
     assert levels(*seen)["log"] == "fail"
 
 
-def test_moments_are_read() -> None:
-    """A length of time is that long ago; a date names a moment; the rest is refused."""
+def test_times_are_parsed_from_durations_and_dates() -> None:
+    """A duration means that long ago, a date means that time, and anything else is rejected."""
     assert moment_of("10m", NOW) == moment_of("-10m", NOW) == NOW - 600
     assert moment_of("2030-01-31T12:00:00+00:00", NOW) == 1_896_091_200
     with pytest.raises(CommandError, match="neither a revision"):
@@ -179,7 +180,7 @@ class Names:
 
 
 async def test_endpoints_come_from_srv_records() -> None:
-    """Records with TLS come first; those without only if they are wanted; etcd's names will do."""
+    """TLS records come first, plain ones only on request; etcd's record names work too."""
     names: Any = Names(etcd_client_ssl=Srv("a", 1), etcd_client=Srv("b", 2))
     both = await srv.endpoints_of("x", "", allow_insecure=True, resolver=names)
     assert both == ["https://a:1", "http://b:2"]
@@ -189,8 +190,8 @@ async def test_endpoints_come_from_srv_records() -> None:
         await srv.endpoints_of("x", "east", allow_insecure=True, resolver=names)
 
 
-def test_boxes_line_up() -> None:
-    """Titles stand in the middle of their column, cells to its right."""
+def test_table_columns_line_up() -> None:
+    """Titles are centered in their column, and cells are right-aligned."""
     assert tables.boxed(("ID", "LONG"), [("1234", "x")]) == [
         "+------+------+",
         "|  ID  | LONG |",

@@ -1,4 +1,4 @@
-"""coordctl for operators: formats, maintenance, the past, mirrors, what a cluster looks like."""
+"""coordctl for operators: formats, maintenance, past revisions, mirrors, cluster health."""
 
 import json
 import os
@@ -34,7 +34,7 @@ def as_etcdctl(ctl: Ctl, *args: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_answers_have_fields(ctl: Ctl) -> None:
+def test_the_fields_format_names_every_field(ctl: Ctl) -> None:
     """-w fields names every field of an answer, with bytes quoted."""
     ctl.ok("put", "fields/a", 'x"y')
     printed = ctl.ok("get", "fields/a", "-w", "fields").splitlines()
@@ -46,7 +46,7 @@ def test_answers_have_fields(ctl: Ctl) -> None:
 
 
 @pytest.mark.slow
-def test_members_are_boxed(ctl: Ctl) -> None:
+def test_the_table_format_draws_boxes(ctl: Ctl) -> None:
     """-w table draws a box around members and endpoints."""
     for command in (("member", "list"), ("endpoint", "status"), ("endpoint", "hashkv")):
         rule, titles, *_ = ctl.ok(*command, "-w", "table").splitlines()
@@ -55,8 +55,8 @@ def test_members_are_boxed(ctl: Ctl) -> None:
 
 
 @pytest.mark.slow
-def test_history_is_compacted_and_alarms_are_told(ctl: Ctl) -> None:
-    """compaction forgets history; there are no alarms; every member's hash is told."""
+def test_compaction_alarm_and_hash_commands(ctl: Ctl) -> None:
+    """compaction removes history; there are no alarms; every member's hash is printed."""
     revision = json.loads(ctl.ok("put", "old", "1", "-w", "json"))["header"]["revision"]
     ctl.ok("put", "old", "2")
     printed = ctl.ok("compaction", "--physical", str(revision + 1))
@@ -69,8 +69,8 @@ def test_history_is_compacted_and_alarms_are_told(ctl: Ctl) -> None:
 
 
 @pytest.mark.slow
-def test_listings_look_back(ctl: Ctl) -> None:
-    """at runs a listing as of a revision; what cannot look back is refused."""
+def test_at_lists_as_of_a_revision(ctl: Ctl) -> None:
+    """at runs a listing as of a revision, and rejects commands that cannot read the past."""
     revision = json.loads(ctl.ok("put", "then", "1", "-w", "json"))["header"]["revision"]
     ctl.ok("del", "then")
     assert ctl.ok("at", str(revision), "get", "then") == "then\n1\n"
@@ -84,7 +84,7 @@ def test_listings_look_back(ctl: Ctl) -> None:
 
 @pytest.mark.slow
 def test_keys_are_mirrored(ctl: Ctl) -> None:
-    """make-mirror copies what there is and then every change, under another prefix."""
+    """make-mirror copies the existing keys and then every change, under another prefix."""
     ctl.ok("put", "from/a", "1")
     ctl.ok("put", "from/b", "2")
     mirror = ctl.start("make-mirror", ctl.endpoint, "--prefix=from/", "--dest-prefix=to/")
@@ -96,7 +96,7 @@ def test_keys_are_mirrored(ctl: Ctl) -> None:
 
 
 @pytest.mark.slow
-def test_a_load_is_judged(ctl: Ctl) -> None:
+def test_check_perf_judges_a_load_and_cleans_up(ctl: Ctl) -> None:
     """check perf writes at a rate, judges it and leaves nothing behind."""
     found = json.loads(ctl.run("check", "perf", "--duration=1", "-w", "json").stdout)
     assert found["writesPerSecond"] > 0
@@ -106,7 +106,7 @@ def test_a_load_is_judged(ctl: Ctl) -> None:
 
 
 @pytest.mark.slow
-def test_a_cluster_is_examined(ctl: Ctl) -> None:
+def test_doctor_checks_every_member(ctl: Ctl) -> None:
     """doctor looks at every member; an unreachable one is a failure with advice."""
     found = json.loads(ctl.ok("doctor", "-w", "json"))
     assert {one["level"] for one in found} <= {"ok", "warn"}
@@ -116,8 +116,9 @@ def test_a_cluster_is_examined(ctl: Ctl) -> None:
     assert any(one["level"] == "fail" and one["advice"] for one in json.loads(done.stdout))
 
 
-def test_the_last_hour_is_told(ctl: Ctl) -> None:
-    """events tells what happened and since when the member has looked, metrics how figures went."""
+def test_events_and_metrics_show_recent_history(ctl: Ctl) -> None:
+    """events lists what happened and since when the member has observed; metrics prints time
+    series."""
     with Client(f"http://{ctl.endpoint}") as client, client.services.register("gone", port=1):
         pass
     while "of gone has left" not in (printed := ctl.ok("events")):
@@ -130,15 +131,15 @@ def test_the_last_hour_is_told(ctl: Ctl) -> None:
     assert "is not kept" in ctl.run("metrics", "no_such").stderr
 
 
-def test_members_are_looked_at_again_and_again(ctl: Ctl) -> None:
-    """top prints a table for each look where nobody sits at a terminal."""
+def test_top_prints_repeatedly_without_a_terminal(ctl: Ctl) -> None:
+    """Without a terminal, top prints one table per refresh."""
     printed = ctl.ok("top", "--count=2", "--interval=10ms")
     assert printed.count("MEMBER") == 2
     assert printed.count("leader") == 2
 
 
 @pytest.mark.slow
-def test_instances_are_drained_by_others(ctl: Ctl) -> None:
+def test_an_operator_sets_the_status_of_an_instance(ctl: Ctl) -> None:
     """service maintenance and drain set the status of an instance somebody else registered."""
     registered = ctl.start("service", "register", "shop", "10.0.0.1:80", "--instance=one")
     registered.shows("instance one registered")
@@ -161,8 +162,8 @@ def test_shells_complete_commands(shell: str, ctl: Ctl) -> None:
         subprocess.run(["bash", "-n"], input=script, text=True, check=True)
 
 
-def test_etcdctls_locks_are_keys(ctl: Ctl) -> None:
-    """With ETCDCTL_API=3 a lock is a key of etcd's recipe, and a failed command gives 1."""
+def test_locks_use_etcds_recipe_in_etcdctl_mode(ctl: Ctl) -> None:
+    """With ETCDCTL_API=3 a lock is a key of etcd's recipe, and a failed command exits with 1."""
     code = "import os; print(os.environ['ETCD_LOCK_KEY'])"
     done = as_etcdctl(ctl, "lock", "recipe", "--", sys.executable, "-c", code)
     assert (done.returncode, done.stderr) == (0, "")
@@ -173,7 +174,8 @@ def test_etcdctls_locks_are_keys(ctl: Ctl) -> None:
 
 
 def test_a_leader_runs_a_command(ctl: Ctl) -> None:
-    """elect NAME VALUE -- command runs it while leading, with the token, and gives its code."""
+    """elect NAME VALUE -- command runs it while leading, with the fencing token, and returns its
+    exit code."""
     code = "import os, sys; print(os.environ['COORD_ELECTION_TOKEN']); sys.exit(7)"
     done = ctl.run("elect", "chief", "me", "--", sys.executable, "-c", code)
     assert done.returncode == 7

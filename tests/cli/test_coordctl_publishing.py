@@ -10,8 +10,8 @@ from tests.cli.ctl import Ctl
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
-def test_messages_are_published_once_later_or_together(server: CoordinatorProcess) -> None:
-    """Ids, expected sequences, delays, times and several lines do what they say."""
+def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> None:
+    """Ids, expected sequences, delays, times and several lines all take effect."""
     ctl = Ctl(f"127.0.0.1:{server.port}")
     publish = ("topic", "publish", "paid.books")
     assert ctl.ok(*publish, "one", "--id", "1") == "1\n"

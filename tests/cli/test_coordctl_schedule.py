@@ -11,7 +11,7 @@ from tests.cli.ctl import Ctl
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
-def test_a_schedule_from_a_shell(server: CoordinatorProcess) -> None:
+def test_schedule_commands(server: CoordinatorProcess) -> None:
     """Schedules are listed and shown, run by hand, paused, resumed and removed."""
     ctl = Ctl(f"127.0.0.1:{server.port}")
     with Client(server.url) as client:

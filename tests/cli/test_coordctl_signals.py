@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
 def test_signals_and_requests_from_a_shell(server: CoordinatorProcess) -> None:
-    """Signals are printed where somebody listens; a command answers requests, or says why not."""
+    """A listener prints signals; a command answers requests, or reports why it cannot."""
     ctl = Ctl(f"127.0.0.1:{server.port}")
     missing = ctl.run("topic", "request", "upper", "x")
     assert (missing.returncode, missing.stderr) == (1, "Error: nobody serves 'upper'\n")

@@ -80,7 +80,7 @@ def test_a_backup_is_saved_and_shown(ctl: Ctl, server: CoordinatorProcess, tmp_p
 
 
 def test_a_backup_can_go_through_a_pipe(ctl: Ctl, server: CoordinatorProcess) -> None:
-    """With - or /dev/stdout the output is the backup alone; what is said about it stands beside."""
+    """With - or /dev/stdout only the backup goes to stdout; messages go to stderr."""
     for target in ("-", "/dev/stdout"):
         done = subprocess.run(
             ctl.command("snapshot", "save", target),
@@ -96,7 +96,7 @@ def test_a_backup_can_go_through_a_pipe(ctl: Ctl, server: CoordinatorProcess) ->
 
 @pytest.mark.slow
 def test_a_backup_under_load_restores(tmp_path: Path) -> None:
-    """What was acknowledged before a backup is there after a restore; what was held is not."""
+    """Writes acknowledged before a backup survive a restore; what was held does not."""
     stop = threading.Event()
     answered: dict[str, int] = {}
 
@@ -159,10 +159,10 @@ def refusal(capsys: pytest.CaptureFixture[str], *args: str) -> tuple[int, str]:
     return status, said.err
 
 
-def test_damage_is_refused(
+def test_a_damaged_backup_is_rejected(
     capsys: pytest.CaptureFixture[str], backup: Path, tmp_path: Path
 ) -> None:
-    """A flipped bit anywhere is refused by `status` and by `restore`, which makes nothing."""
+    """`status` and `restore` reject a flipped bit anywhere, and `restore` creates nothing."""
     content = backup.read_bytes()
     rng = random.Random(3)
     target = str(tmp_path / "new")
@@ -177,11 +177,11 @@ def test_damage_is_refused(
     assert not (tmp_path / "new").exists()
 
 
-def test_a_backup_goes_back_to_a_revision(
+def test_restore_to_a_revision_matches_its_dry_run(
     ctl: Ctl, server: CoordinatorProcess, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    """A dry run finds the backup in a folder, tells which keys would differ, and writes nothing;
-    the restore does what it told."""
+    """A dry run finds the backup in a folder, lists the keys that would differ, and writes nothing;
+    the restore does what it announced."""
     with Client(server.url) as client:
         revision = client.kv.put("undo/deleted", "1").revision
         client.kv.delete("undo/deleted")
@@ -229,7 +229,7 @@ def test_members_are_restored_from_one_file(ctl: Ctl, backup: Path, tmp_path: Pa
 
 @pytest.mark.slow
 def test_a_restored_cluster_runs(ctl: Ctl, backup: Path, tmp_path: Path) -> None:
-    """Three members restored from one file find each other and serve what was in it."""
+    """Three members restored from one file find each other and serve its contents."""
     ports = {name: free_port() for name in "abc"}
     cluster = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in ports.items())
     members = []
@@ -258,8 +258,9 @@ def test_a_restored_cluster_runs(ctl: Ctl, backup: Path, tmp_path: Path) -> None
             member.kill()
 
 
-def test_a_backup_begins_a_cluster_in_a_shared_log(ctl: Ctl, backup: Path) -> None:
-    """With `--engine` it becomes the state of replicas, once; flags of members are refused."""
+def test_a_backup_is_restored_into_a_shared_log(ctl: Ctl, backup: Path) -> None:
+    """With `--engine` a backup becomes the state of the replicas, once; member flags are
+    rejected."""
     log = ("--engine", "etcd", "--etcd-endpoints", f"http://{ctl.endpoint}")
     restored = ctl.ok("snapshot", "restore", str(backup), *log)
     assert "into the shared log" in restored
@@ -274,7 +275,7 @@ def test_a_backup_begins_a_cluster_in_a_shared_log(ctl: Ctl, backup: Path) -> No
         assert client.cluster.status().engine == "etcd"
 
 
-def test_what_is_wrong_is_named(
+def test_snapshot_errors_are_one_line(
     server: CoordinatorProcess,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,

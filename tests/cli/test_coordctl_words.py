@@ -1,4 +1,4 @@
-"""coordctl's command line, its little languages and its printing, without a server."""
+"""coordctl's argument parsing, its small input languages and its output, without a server."""
 
 import argparse
 import ast
@@ -67,8 +67,10 @@ def _clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
         "",
     ],
 )
-def test_a_branch_says_what_the_whole_says(line: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """The parser of one command gives, refuses and explains the same as that of all commands."""
+def test_a_single_command_parser_matches_the_full_parser(
+    line: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The parser built for one command has the same results, errors and help as the full one."""
     words, answers = line.split(), []
     for wanted in ([], words):
         try:
@@ -92,13 +94,13 @@ def test_durations_are_written_as_in_go(text: str, value: float) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "s", "5x", "5s5", "-1s", " 5s"])
-def test_what_is_no_duration_is_refused(text: str) -> None:
+def test_invalid_durations_are_rejected(text: str) -> None:
     """A duration with another unit, sign or remainder is refused."""
     with pytest.raises(argparse.ArgumentTypeError, match="no duration"):
         seconds(text)
 
 
-def test_flags_stand_anywhere() -> None:
+def test_flags_and_arguments_mix_in_any_order() -> None:
     """Flags and arguments mix in any order, global flags also before the command."""
     found = parse("-w", "json", "get", "--prefix", "a", "--limit", "3", "--endpoints=h:1", "b")
     assert (found.args, found.limit, found.prefix) == (["a", "b"], 3, True)
@@ -106,7 +108,7 @@ def test_flags_stand_anywhere() -> None:
 
 
 def test_two_dashes_end_the_flags() -> None:
-    """After -- everything is an argument, and where it stood is known."""
+    """After -- everything is an argument, and its position is recorded."""
     found = parse("put", "key", "--", "--prefix")
     assert (found.args, found.dashed) == (["key", "--prefix"], 1)
     assert parse("put", "key", "value").dashed is None
@@ -134,7 +136,7 @@ def test_unknown_flags_are_named() -> None:
         parse("bogus")
 
 
-def test_the_environment_gives_what_flags_do_not(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_endpoints_fall_back_to_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     """Endpoints come from the flag, then coordctl's, the SDK's and etcdctl's variables."""
     assert context_of(parse("version")).endpoints == ["http://127.0.0.1:2379"]
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "etcd:1")
@@ -148,8 +150,8 @@ def test_the_environment_gives_what_flags_do_not(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize("name", ["table", "bogus"])
-def test_other_formats_are_refused_clearly(name: str) -> None:
-    """A format that a command does not have is refused, saying which it has."""
+def test_an_unsupported_output_format_is_rejected(name: str) -> None:
+    """A format that a command lacks is rejected with a list of those it has."""
     with pytest.raises(CommandError, match="use simple, fields, json or protobuf") as refusal:
         context_of(parse("get", "a", "-w", name))
     assert refusal.value.status == 4
@@ -157,7 +159,7 @@ def test_other_formats_are_refused_clearly(name: str) -> None:
 
 @pytest.mark.parametrize("bad", ["ftp://x", "http://u:p@h:1", "http://h:1/path", "h:port"])
 def test_bad_endpoints_are_refused(bad: str) -> None:
-    """What is no endpoint, or holds credentials, is refused before anything is sent."""
+    """An endpoint that is malformed or holds credentials is rejected before anything is sent."""
     with pytest.raises(CommandError, match="endpoint") as refusal:
         context_of(parse("version", "--endpoints", bad))
     assert refusal.value.status == 128
@@ -182,8 +184,8 @@ def test_a_lock_may_have_any_name() -> None:
         ["topic", "ls", "--namespace", "\udcff"],
     ],
 )
-def test_names_are_text(words: list[str]) -> None:
-    """Where a name is meant, bytes that are no UTF-8 are refused before anything is sent."""
+def test_names_must_be_utf8(words: list[str]) -> None:
+    """A name that is not UTF-8 is rejected before anything is sent."""
     with pytest.raises(CommandError, match="is not UTF-8") as refusal:
         context_of(parse(*words))
     assert refusal.value.status == 128
@@ -247,7 +249,7 @@ def test_get_refuses_flags_that_exclude_each_other(words: list[str], status: int
 
 
 def test_words_are_split_as_in_a_shell() -> None:
-    """Quotes of both kinds hold words together; escapes work in double ones."""
+    """Both kinds of quotes group words; escapes work inside double quotes."""
     assert txn.words('put k "a \\"b\\" \\x41\\u0042\\n" --lease=1') == [
         "put",
         "k",
@@ -261,10 +263,10 @@ def test_words_are_split_as_in_a_shell() -> None:
     ("line", "left_out"),
     [("put note plain words here", "words here"), ("del a b c", "c"), ("get a b c d", "c d")],
 )
-def test_nothing_is_left_out_without_a_word(
+def test_extra_words_are_ignored_with_a_warning(
     line: str, left_out: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Words too many change nothing, as with etcdctl, and are named, with the way to write them."""
+    """Extra words are ignored, as in etcdctl, with a warning that says how to quote them."""
     assert txn.op_of(line) == txn.op_of(line.removesuffix(f" {left_out}"))
     printed = capsys.readouterr().err
     assert f"warning: {left_out!r} is left out; " in printed
@@ -272,13 +274,13 @@ def test_nothing_is_left_out_without_a_word(
 
 
 def test_a_quote_has_to_be_closed() -> None:
-    """A value that goes on in the next line is refused, not stored up to there."""
+    """A value that continues on the next line is rejected, not stored truncated."""
     with pytest.raises(CommandError, match="a quote is not closed on this line") as refusal:
         txn.op_of('put note "first line')
     assert refusal.value.status == 3
 
 
-def test_comparisons_are_read() -> None:
+def test_comparisons_are_parsed() -> None:
     """Every target and relation of a comparison is understood."""
     assert txn.compare_of('mod("k") > "0"') == Compare(
         CompareTarget.MOD, CompareResult.GREATER, b"k", 0
@@ -312,7 +314,7 @@ def test_wrong_comparisons_are_refused(line: str) -> None:
     assert (refusal.value.status, line in str(refusal.value)) == (3, True)
 
 
-def test_operations_are_read() -> None:
+def test_txn_operations_are_parsed() -> None:
     """The operations of a transaction have the flags of their commands."""
     assert txn.op_of('put a "b c" --lease=ff') == Put(b"a", b"b c", 255)
     assert txn.op_of("get a --prefix") == Range(b"a", b"b")
@@ -323,7 +325,7 @@ def test_operations_are_read() -> None:
         assert refusal.value.status == 3
 
 
-def test_addresses_and_pairs() -> None:
+def test_addresses_and_pairs_are_parsed() -> None:
     """Addresses with their port, and name=value pairs, are read."""
     assert split_address("10.0.0.5:80") == ("10.0.0.5", 80)
     assert split_address("[::1]:80") == ("::1", 80)
@@ -340,7 +342,7 @@ def test_addresses_and_pairs() -> None:
 
 
 def test_answers_look_as_in_etcdctl() -> None:
-    """Records are two lines; a transaction's answers stand apart by empty lines."""
+    """A record is two lines; the answers of a transaction are separated by empty lines."""
     record = KeyValue(b"k", 1, 2, 3, 0, b"v")
     answer = TxnResult(5, True, [PutResult(5, record), RangeResult(5, [record])])
     assert output.response_lines(answer, False) == b"SUCCESS\n\nOK\nk\nv\n\nk\nv\n"
@@ -348,7 +350,7 @@ def test_answers_look_as_in_etcdctl() -> None:
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])
-def test_who_types_a_value_is_told_how_it_ends(
+def test_put_prompts_for_a_value_only_at_a_terminal(
     is_terminal: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """`put KEY` at a terminal says that it awaits the value there; in a pipe it says nothing."""
@@ -360,7 +362,7 @@ def test_who_types_a_value_is_told_how_it_ends(
     assert ("Ctrl-D" in capsys.readouterr().err) == is_terminal
 
 
-def test_a_lock_called_list_tells_how_locks_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
+def test_lock_list_hints_at_lock_ls(capsys: pytest.CaptureFixture[str]) -> None:
     """`lock list` holds a lock of that name, and names the command that was probably meant."""
     context: Any = SimpleNamespace(is_json=False)
     for name in ("list", "lists"):
@@ -370,7 +372,7 @@ def test_a_lock_called_list_tells_how_locks_are_listed(capsys: pytest.CaptureFix
 
 
 def test_json_leaves_out_what_is_empty() -> None:
-    """The JSON of an answer is etcd's: base64, numbers, nothing empty."""
+    """The JSON of an answer is etcd's: base64, numbers, no empty fields."""
     record = KeyValue(b"k", 1, 2, 3, 0, b"")
     created = output.response_json(RangeResult(9, [record], False, 1), {"revision": 9})
     assert json.loads(json.dumps(created)) == {
@@ -381,21 +383,21 @@ def test_json_leaves_out_what_is_empty() -> None:
 
 
 def test_structs_become_json_with_names() -> None:
-    """What is our own is printed with names, ids as 16 digits, bytes in base64."""
+    """Our own structs are printed with field names, ids as 16 digits, bytes in base64."""
     created = output.plain(LockInfo("default", "n", LockHolder(7, 255, "o", "t", 1)))
     assert created["holder"]["session"] == "00000000000000ff"
     assert (created["holder"]["token"], created["queue"]) == (7, [])
 
 
-def test_names_of_others_do_not_reach_the_terminal_raw() -> None:
+def test_control_characters_in_names_are_escaped() -> None:
     """Control characters in names are shown as escapes, and tables stay aligned."""
     lines = output.columns(("A", "B"), [("x\x1b[31m\n", 1), ("long name", 22)])
     assert lines[1].startswith("x\\x1b[31m\\n")
     assert lines[1].index("1", 12) == lines[2].index("22")
 
 
-def test_lengths_of_time() -> None:
-    """A length of time is told in its two largest units."""
+def test_durations_are_printed_in_two_units() -> None:
+    """A duration is printed in its two largest units."""
     shown = [output.span(value) for value in (0.25, 12, 61, 3700, 90_000)]
     assert shown == ["0.2s", "12s", "1m1s", "1h1m", "1d1h"]
 
@@ -406,8 +408,8 @@ def test_bytes_are_quoted_as_in_go() -> None:
     assert fields.quoted("ключ".encode()) == '"ключ"'
 
 
-def test_advice_of_the_sdk_is_known() -> None:
-    """Each text that coordctl replaces by its flags still stands in an error of the SDK."""
+def test_rewritten_advice_still_occurs_in_sdk_errors() -> None:
+    """Each text that coordctl replaces with its flags still occurs in an SDK error."""
     folder = Path(coordinator_sdk.__file__).parent
     texts = [
         node.value
@@ -419,7 +421,7 @@ def test_advice_of_the_sdk_is_known() -> None:
         assert any(advice in text for text in texts), advice
 
 
-def test_a_command_leaves_the_log_as_it_was() -> None:
+def test_main_leaves_the_logging_setup_unchanged() -> None:
     """A program that runs a command by `main` logs afterwards as it did before."""
     logger = logging.getLogger("coordinator_sdk")
     before = list(logger.handlers)

@@ -1,4 +1,4 @@
-"""coordctl drain: what a host leads, holds and serves goes to others."""
+"""coordctl drain: moving what a host leads, holds and serves to other hosts."""
 
 from __future__ import annotations
 
@@ -57,8 +57,8 @@ def waiting(grant: Lock | Leadership) -> Iterator[threading.Thread]:
     thread.join()
 
 
-def test_a_host_may_go_when_others_have_what_it_had(ctl: Ctl, on: Hosts) -> None:
-    """Its leader and its locks are asked to leave, its instance gets no traffic any more."""
+def test_drain_moves_leaderships_locks_and_traffic(ctl: Ctl, on: Hosts) -> None:
+    """The host's leaderships and locks are handed over, and its instance gets no more traffic."""
     old, new = on("host-3"), on("host-7")
     instance = old.services.register("orders", address="10.0.0.3", port=80)
     locks = old.locks.all("report", "index").acquire()
@@ -84,8 +84,8 @@ def test_a_host_may_go_when_others_have_what_it_had(ctl: Ctl, on: Hosts) -> None
     assert [found.instance for found in new.services.discover("orders")] == [instance.instance]
 
 
-def test_what_cannot_be_moved_is_named(ctl: Ctl, on: Hosts) -> None:
-    """Nothing is taken for which nobody waits elsewhere; the command fails, and says why."""
+def test_drain_fails_and_names_what_it_cannot_move(ctl: Ctl, on: Hosts) -> None:
+    """A grant with no waiter on another host is kept; the command fails and says why."""
     client = on("host-4")
     term = client.elections.lead("lonely").campaign()
     with client.locks.semaphore("gpu", limit=2), client.groups.join("crew", size=1):
@@ -101,8 +101,8 @@ def test_what_cannot_be_moved_is_named(ctl: Ctl, on: Hosts) -> None:
     }
 
 
-def test_a_leader_is_asked_to_leave_for_a_host(ctl: Ctl, on: Hosts) -> None:
-    """hand-over names who follows; what it can't do it says."""
+def test_hand_over_names_the_successor(ctl: Ctl, on: Hosts) -> None:
+    """hand-over names the successor, or reports why it cannot hand over."""
     old, new = on("host-5"), on("host-6")
     successor = new.elections.lead("mail", owner="postman")
     with old.elections.lead("mail") as term, waiting(successor):
@@ -118,7 +118,7 @@ def test_a_leader_is_asked_to_leave_for_a_host(ctl: Ctl, on: Hosts) -> None:
     assert "takes `lock` or `election`" in ctl.run("hand-over", "mail", "x").stderr
 
 
-def test_a_host_that_nobody_sees_may_not_go(ctl: Ctl, on: Hosts) -> None:
+def test_drain_rejects_an_unknown_host_or_too_long_a_time(ctl: Ctl, on: Hosts) -> None:
     """A mistyped host, or too long a time, is refused before anything is touched."""
     client = on("host-8")
     instance = client.services.register("mail", address="10.0.0.8", port=25)

@@ -1,4 +1,4 @@
-"""The pages of help: flags say what they take and what holds without them."""
+"""The help pages: each flag shows its type and its default."""
 
 import re
 
@@ -39,7 +39,7 @@ def test_settings_have_kinds_and_units(capsys: pytest.CaptureFixture[str]) -> No
 
 
 def test_the_most_used_settings_come_first(capsys: pytest.CaptureFixture[str]) -> None:
-    """The first flags of `serve` are those that people set most; each setting is there once."""
+    """`serve` lists its most used flags first, and each setting once."""
     page = page_of(capsys, "serve")
     flags = re.findall(r"^  --([a-z-]+)", page[page.index(f"{MOST_USED}:") :], re.MULTILINE)
     assert tuple(flags[: len(FIRST)]) == FIRST
@@ -47,7 +47,7 @@ def test_the_most_used_settings_come_first(capsys: pytest.CaptureFixture[str]) -
 
 
 def test_coordctl_lists_commands_before_flags() -> None:
-    """Commands stand in sections before the global flags, which only the first page has."""
+    """Commands are listed in sections before the global flags, which only the first page has."""
     page = coordctl.build_parser().format_help()
     titles = re.findall(r"^(\w.*):$", page, re.MULTILINE)
     assert titles[:3] == ["examples", "keys", "services, locks, topics and more"]

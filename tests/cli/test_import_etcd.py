@@ -1,4 +1,4 @@
-"""How the contents of another etcd are written."""
+"""import-etcd: copying the contents of another etcd."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from coordinator.cli.server.import_etcd import BATCH_BYTES, BATCH_COMMANDS, batc
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
 
 
-def test_what_is_under_way_is_bounded_by_number_and_size() -> None:
+def test_writes_in_flight_are_bounded_by_number_and_size() -> None:
     """Large values are written few at a time, small ones many, and all in their order."""
     bodies = [LeaseGrant(1000, 1), *(Put(b"%d" % n, bytes(1_000_000)) for n in range(20))]
     bodies += [Put(b"%d" % n, b"") for n in range(20, 1000)]
@@ -25,8 +25,8 @@ def test_what_is_under_way_is_bounded_by_number_and_size() -> None:
 
 
 @pytest.mark.process
-def test_a_password_is_asked_for(tmp_path: Path) -> None:
-    """A user without a password is asked for it, and told if there is no answer."""
+def test_a_missing_password_is_prompted_for(tmp_path: Path) -> None:
+    """A user without a password is prompted for it; no answer is an error."""
     words = ("import-etcd", "copy.db", "--from", "http://127.0.0.1:1", "--user", "root")
     done = subprocess.run(
         [sys.executable, "-m", "coordinator", *words],
@@ -41,8 +41,8 @@ def test_a_password_is_asked_for(tmp_path: Path) -> None:
     assert done.stderr.endswith("--user root: a password is needed\n")
 
 
-def test_an_etcd_without_gateway_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where neither path of the gateway is served, the message names the flag that closes it."""
+def test_an_etcd_without_gateway_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    """If neither gateway path is served, the message names the flag that disables it."""
     monkeypatch.setattr(Source, "_post", lambda *_: (404, {}))
     with pytest.raises(SourceError, match="--enable-grpc-gateway=false"):
         Source("http://127.0.0.1:1").read()

@@ -1,4 +1,4 @@
-"""Copies of keys in another cluster."""
+"""Mirroring keys to another cluster."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from tests.api.member import running
 
 
 async def test_large_values_are_copied(tmp_path: Path) -> None:
-    """What one request can't hold goes in several; a record too large by itself is named."""
+    """Values that exceed one request are split over several; a record too large by itself is
+    reported."""
     async with (
         running(tmp_path / "member") as member,
         Client(f"http://127.0.0.1:{member.port}") as client,

@@ -1,4 +1,4 @@
-"""A member admits as many clients as it may open files for."""
+"""A member's connection limit and its limit of open files."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Limit:
         (64, 64, 64, 1),
     ],
 )
-def test_connections_fit_the_open_files(
+def test_the_open_file_limit_is_raised_for_connections(
     soft: int,
     hard: int,
     soft_then: int,

@@ -45,7 +45,7 @@ def test_a_server_is_drained_before_it_gets_the_signal(
     ctl: Ctl, server: CoordinatorProcess
 ) -> None:
     """Its port is registered, and still open when the instance has been drained; a second SIGTERM
-    changes nothing, Ctrl-C ends it at once, and its exit code is that of coordctl."""
+    changes nothing, Ctrl-C ends it at once, and coordctl returns its exit code."""
     port = str(free_port())
     serve = ("--", sys.executable, "-c", SERVE, port)
     with Client(server.url) as client:
@@ -71,10 +71,11 @@ def test_a_server_is_drained_before_it_gets_the_signal(
         assert statuses() == []
 
 
-def test_a_command_tells_whether_an_instance_works(
+def test_a_failing_check_command_makes_the_instance_critical(
     ctl: Ctl, server: CoordinatorProcess, tmp_path: Path
 ) -> None:
-    """While what `--check` runs fails, the instance is critical, for the reason that it printed."""
+    """While the `--check` command fails, the instance is critical, with its output as the
+    reason."""
     sick, port = tmp_path / "sick", str(free_port())
     command = f"test ! -e {sick} || {{ echo looks bad; echo no disk; exit 4; }}"
     check = ("--check", command, "--every", "2s", "--failures", "1")
@@ -105,8 +106,8 @@ def test_a_command_tells_whether_an_instance_works(
         ("ping", None),
     ],
 )
-def test_a_probe_is_a_word(text: str, probe: object) -> None:
-    """`--probe` names a way and what to ask for."""
+def test_the_probe_flag_is_parsed(text: str, probe: object) -> None:
+    """`--probe` takes a protocol and a target, and rejects anything else."""
     words = ["service", "register", "web", "[::1]:80", "--probe", text, "--every", "7s"]
     flags = coordctl.build_parser().parse_args(words)
     if probe is None:
@@ -116,10 +117,10 @@ def test_a_probe_is_a_word(text: str, probe: object) -> None:
         assert probe_of(flags) == probe
 
 
-def test_a_registered_command_is_drained_when_it_is_told_to_stop(
+def test_a_registered_command_is_drained_while_it_stops(
     ctl: Ctl, server: CoordinatorProcess
 ) -> None:
-    """While a command of `service register` ends, nobody is sent to it any more."""
+    """While a command of `service register` shuts down, it gets no new traffic."""
     stays = (
         "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('runs', flush=True)"
     )
@@ -134,15 +135,15 @@ def test_a_registered_command_is_drained_when_it_is_told_to_stop(
     assert running.interrupt() != 0
 
 
-def test_a_server_that_never_listens_is_told(ctl: Ctl) -> None:
-    """A command that ends before its port is open is named, and gives its exit code."""
+def test_a_server_that_never_listens_is_reported(ctl: Ctl) -> None:
+    """A command that exits before its port is open is reported, and its exit code is returned."""
     command = (sys.executable, "-c", "raise SystemExit(3)")
     done = ctl.run("run", "web", "--port", str(free_port()), "--", *command)
     assert done.returncode == 3
     assert "has ended before port" in done.stderr
 
 
-def test_a_server_runs_without_the_cluster_unless_it_must_not(ctl: Ctl) -> None:
+def test_a_server_runs_without_the_cluster_unless_required(ctl: Ctl) -> None:
     """Without a cluster the command runs all the same; with --required it is not started."""
     away = ("--endpoints", f"127.0.0.1:{free_port()}", "--dial-timeout", "100ms")
     command = ("--port", str(free_port()), "--", sys.executable, "-c", "print('runs')")
@@ -152,8 +153,8 @@ def test_a_server_runs_without_the_cluster_unless_it_must_not(ctl: Ctl) -> None:
     assert (done.returncode, done.stdout) == (2, "")
 
 
-def test_an_instance_is_drained_as_long_as_by_the_sdk() -> None:
-    """A server that moves from one to the other stops in the same time."""
+def test_the_drain_time_matches_the_sdks() -> None:
+    """A server takes the same time to stop under coordctl as with the SDK."""
     flags = coordctl.build_parser().parse_args(["run", "web", "--port", "80"])
     assert flags.drain == signature(coordinated).parameters["drain"].default
 
@@ -173,7 +174,7 @@ def test_wrong_arguments_start_nothing(
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """What is missing or wrong is named before the command starts."""
+    """Missing or invalid arguments are reported before the command starts."""
     log = logging.getLogger("coordinator_sdk")
     monkeypatch.setattr(log, "handlers", log.handlers.copy())
     assert coordctl.main(["run", *words]) != 0

@@ -39,7 +39,7 @@ def test_the_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().out == f"coordinator {__version__}\n"
 
 
-def test_help_teaches(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_shows_first_steps_and_defaults(capsys: pytest.CaptureFixture[str]) -> None:
     """The help shows the first steps, and that of serve every setting with its default."""
     with pytest.raises(SystemExit):
         main(["--help"])
@@ -52,10 +52,10 @@ def test_help_teaches(capsys: pytest.CaptureFixture[str]) -> None:
     assert [flag for flag in setting_fields() if f"--{flag} " not in text] == []
 
 
-def test_a_missing_dashboard_is_told(
+def test_a_missing_dashboard_is_reported(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The line that tells where it serves also says that there is no dashboard."""
+    """The startup line also says that there is no dashboard."""
     node: Any = SimpleNamespace(name="a", member_id=1)
     with caplog.at_level("INFO"):
         for folder in ("web/dist", "plain"):
@@ -64,9 +64,9 @@ def test_a_missing_dashboard_is_told(
     assert ["no dashboard: the page at /" in line for line in caplog.messages] == [False, True]
 
 
-def test_no_collection_looks_at_very_many() -> None:
-    """While more and more comes to stay, the garbage collector keeps nobody waiting: each time it
-    looks at a small part."""
+def test_garbage_collections_stay_small_as_the_heap_grows() -> None:
+    """As long-lived objects accumulate, each collection scans a small part, so pauses stay
+    short."""
     former, looked_at = gc.get_threshold(), []
 
     def note(phase: str, info: dict[str, int]) -> None:
@@ -84,8 +84,8 @@ def test_no_collection_looks_at_very_many() -> None:
     assert len(kept) / 20 < max(looked_at) < len(kept) / 4
 
 
-def test_no_abbreviations(capsys: pytest.CaptureFixture[str]) -> None:
-    """A flag is written out; an unknown one is refused."""
+def test_abbreviated_flags_are_rejected(capsys: pytest.CaptureFixture[str]) -> None:
+    """Flags must be spelled out; an unknown one is rejected."""
     for wrong in (["serve", "--data", "x"], ["serve", "--nothing"], ["fly"], []):
         with pytest.raises(SystemExit) as done:
             build_parser().parse_args(wrong)
@@ -108,7 +108,7 @@ def test_config_show(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.Mon
 
 
 def test_all_problems_are_printed(capsys: pytest.CaptureFixture[str]) -> None:
-    """Wrong settings are all told, one a line, and the status is 2."""
+    """All invalid settings are reported, one per line, and the exit status is 2."""
     status = main(
         ["serve", "--listen-client-urls", "http://0.0.0.0:2379", "--election-timeout", "1"]
     )
@@ -118,10 +118,8 @@ def test_all_problems_are_printed(capsys: pytest.CaptureFixture[str]) -> None:
     assert all(line.startswith("coordinator: --") for line in lines)
 
 
-def test_migrate_refuses_what_is_no_directory(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """Migrating needs a directory, and leaves one alone in which no member lives."""
+def test_migrate_needs_a_data_directory(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """migrate needs a directory, and leaves one without a member's data untouched."""
     assert main(["migrate", "--data-dir", str(tmp_path / "none")]) == 2
     assert "no such directory" in capsys.readouterr().err
     folder = tmp_path / "data"
@@ -189,8 +187,8 @@ def served(folder: Path, port: int, *flags: str) -> Iterator[Served]:
 
 @process
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_one_line_and_a_clean_end(tmp_path: Path, number: signal.Signals) -> None:
-    """It says in one line where it serves, and stops with status 0 when told to."""
+def test_serve_prints_one_line_and_stops_cleanly(tmp_path: Path, number: signal.Signals) -> None:
+    """serve prints its address in one line, and exits with status 0 when asked to stop."""
     # The port for peers that nobody chose may be taken, which would be a line more.
     peers = ("--listen-peer-urls", "http://127.0.0.1:0")
     with served(tmp_path / "data", free_port(), *peers) as one:
@@ -206,8 +204,10 @@ def test_one_line_and_a_clean_end(tmp_path: Path, number: signal.Signals) -> Non
 
 
 @process
-def test_written_before_read_after(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """What was written is there after a kill, a migration and a new start."""
+def test_data_survives_a_kill_and_a_migration(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Written data is still there after a kill, a migration and a restart."""
     port = free_port()
     with served(tmp_path / "data", port) as one:
         one.line("serving http")
@@ -225,8 +225,8 @@ def test_written_before_read_after(tmp_path: Path, capsys: pytest.CaptureFixture
 
 
 @process
-def test_port_in_use(tmp_path: Path) -> None:
-    """A port in use is told in one line that says what to do; the data is not touched."""
+def test_a_port_in_use_is_reported(tmp_path: Path) -> None:
+    """A port in use is reported in one line that says what to do; the data is not touched."""
     with closing(socket.socket()) as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -242,7 +242,7 @@ def test_port_in_use(tmp_path: Path) -> None:
 
 @process
 @pytest.mark.slow
-def test_data_directory_in_use(tmp_path: Path) -> None:
+def test_a_data_directory_in_use_is_rejected(tmp_path: Path) -> None:
     """A second process on a data directory is refused in one line."""
     with served(tmp_path / "data", free_port()) as one:
         one.line("serving http")
@@ -256,7 +256,7 @@ def test_data_directory_in_use(tmp_path: Path) -> None:
 @process
 @pytest.mark.slow
 def test_second_signal_ends_at_once(tmp_path: Path) -> None:
-    """A second signal ends the process without further ado."""
+    """A second signal ends the process immediately."""
     with served(tmp_path / "data", free_port()) as one:
         one.line("serving http")
         with closing(socket.create_connection(("127.0.0.1", int(one.url.rsplit(":", 1)[1])))) as c:
@@ -272,7 +272,7 @@ def test_second_signal_ends_at_once(tmp_path: Path) -> None:
 
 @process
 @pytest.mark.slow
-def test_two_addresses(tmp_path: Path) -> None:
+def test_a_member_listens_on_several_addresses(tmp_path: Path) -> None:
     """A member listens on every address of the list."""
     first, second = free_port(), free_port()
     urls = f"http://127.0.0.1:{first},http://localhost:{second}"
@@ -305,9 +305,9 @@ UNUSED = {"alembic", "mako", "pytest", "httpx", "jose", "sqlalchemy.orm"}
 """What only migrating, testing or other programs need."""
 
 
-def test_start_is_lean(tmp_path: Path) -> None:
-    """A member that has started on an empty directory has loaded nothing that it may never need,
-    and described no route."""
+def test_startup_loads_nothing_optional(tmp_path: Path) -> None:
+    """A member started on an empty directory has loaded nothing optional, and described no
+    route."""
     found = subprocess.run(
         [sys.executable, "-c", LEAN, str(tmp_path / "data")],
         capture_output=True,

@@ -1,4 +1,4 @@
-"""What systemd hears of a member, and what a member says while it waits for others."""
+"""A member's notifications to systemd, and its status while it waits for peers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,8 @@ def listener(tmp_path: Path) -> Iterator[socket.socket]:
 
 @pytest.mark.process
 def test_a_unit_of_the_type_notify_becomes_ready(listener: socket.socket, tmp_path: Path) -> None:
-    """A member says READY=1 once it serves, signs of life if they are wanted, and that it stops."""
+    """A member sends READY=1 once it serves, watchdog pings if they are wanted, and a notice when
+    it stops."""
     variables = {"NOTIFY_SOCKET": listener.getsockname(), "WATCHDOG_USEC": "60000000"}
     printed: list[str] = []
     with CoordinatorProcess(tmp_path / "data", environment=variables) as server:
@@ -40,18 +41,18 @@ def test_a_unit_of_the_type_notify_becomes_ready(listener: socket.socket, tmp_pa
 
 
 @pytest.mark.skipif("sys.platform != 'linux'")
-def test_an_abstract_socket_will_do() -> None:
-    """A name behind @ stands for a socket that is in no file system."""
+def test_an_abstract_notify_socket_works() -> None:
+    """A name that starts with @ is an abstract socket, outside the file system."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as one:
         one.bind(f"\0coordinator-{os.getpid()}")
         Systemd({"NOTIFY_SOCKET": f"@coordinator-{os.getpid()}"}).notify(READY=1, STATUS="a\nb")
         assert one.recv(4096) == b"READY=1\nSTATUS=a b"
 
 
-async def test_a_member_that_waits_says_for_whom(
+async def test_a_waiting_member_names_its_missing_peer(
     listener: socket.socket, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The first of two members names the one that it waits for, and asks systemd for patience."""
+    """The first of two members names the one that it waits for, and asks systemd for more time."""
     own, other = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     flags = {
         "name": "a",
@@ -74,8 +75,8 @@ async def test_a_member_that_waits_says_for_whom(
     assert b"EXTEND_TIMEOUT_USEC=" in printed
 
 
-def test_nothing_is_told_where_nobody_listens(tmp_path: Path) -> None:
-    """Without systemd, and with one that has gone, a member goes on as if nothing were."""
+def test_a_missing_notify_socket_is_harmless(tmp_path: Path) -> None:
+    """A member runs normally without systemd, or when its socket is gone."""
     Systemd({"NOTIFY_SOCKET": ""}).notify(READY=1)
     Systemd({"NOTIFY_SOCKET": str(tmp_path / "gone")}).notify(READY=1)
     assert Systemd({"WATCHDOG_USEC": "1", "WATCHDOG_PID": "1"}).watchdog_s == 0
