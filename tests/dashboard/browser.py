@@ -1,4 +1,4 @@
-"""A headless browser, and tabs in it that forgive nothing."""
+"""A headless browser, and tabs that fail the test on any error in the page."""
 
 from __future__ import annotations
 

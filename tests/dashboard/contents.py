@@ -14,7 +14,7 @@ HOSTILE = "<img src=x onerror=alert(1)>"
 
 @dataclass
 class Contents:
-    """What there is.
+    """The data that the fixture created.
 
     Attributes:
         lock: Held by ``deployer``; ``second`` waits for it.
@@ -30,7 +30,7 @@ def _fail() -> None:
 
 
 def wait_in_line(client: Client, name: str, owner: str, *also: str) -> Thread:
-    """Let somebody wait for a lock, or several, until it is granted, then give it back."""
+    """Let somebody wait for a lock, or several, until it is granted, then release it."""
     before = client.locks.get(name).waiting
 
     def wait() -> None:

@@ -83,7 +83,7 @@ def _keep(tab: Tab, directory: Path, name: str) -> None:
 
 @contextmanager
 def _shop(client: Client) -> Iterator[int]:
-    """Fill a cluster; gives a revision worth going back to."""
+    """Fill a cluster; return a past revision worth showing."""
     with ExitStack() as stack:
         past = 0
         for number, limit in enumerate((120, 200, 350, 300)):
@@ -126,7 +126,7 @@ def _shop(client: Client) -> Iterator[int]:
 
 @contextmanager
 def _orders(urls: list[str]) -> Iterator[None]:
-    """Have orders come in until the end of the block."""
+    """Publish orders until the end of the block."""
     is_over = Event()
 
     def come() -> None:

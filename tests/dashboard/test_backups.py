@@ -1,4 +1,4 @@
-"""What the page of operations tells of the backups that the cluster makes by itself."""
+"""What the Operations page shows of the cluster's automatic backups."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.dashboard.browser import tab_of
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
 
-def test_the_newest_backup_is_told(browser: Browser, tmp_path: Path) -> None:
-    """The page tells how old the newest backup is, and why the last attempt failed."""
+def test_the_newest_backup_is_shown(browser: Browser, tmp_path: Path) -> None:
+    """The page shows the age of the newest backup, and why the last attempt failed."""
     folder = tmp_path / "backups"
     options = ["--backup-dir", str(folder), "--backup-interval", "1s"]
     with CoordinatorProcess(tmp_path / "data", options=options) as member:

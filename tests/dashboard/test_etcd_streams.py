@@ -26,11 +26,11 @@ WATCH = """([url, subprotocols]) => new Promise((done, fail) => {
 
 
 @pytest.mark.parametrize("subprotocols", [[], ["Bearer", "token.7"]])
-def test_a_page_holds_a_watch(
+def test_a_page_watches_keys_over_a_websocket(
     browser: Browser, cluster: ClusterProcess, subprotocols: list[str]
 ) -> None:
-    """A page hears of changes on a WebSocket, with a token or without; a page from elsewhere is
-    not let in."""
+    """A page receives changes on a WebSocket, with or without a token; a foreign origin is
+    rejected."""
     url = cluster.urls[0]
     page = browser.new_page()
     try:

@@ -59,7 +59,7 @@ def log_in(tab: Tab) -> None:
 
 
 def test_an_operation_is_found_and_tried(tab: Tab, guarded: CoordinatorProcess) -> None:
-    """Somebody finds an operation, logs in, sends its example, and reads the answer."""
+    """A user finds an operation, logs in, sends its example, and reads the answer."""
     choose(tab, "write a key", "kv-put")
     send(tab)
     tab.shows("unauthenticated")
@@ -73,8 +73,8 @@ def test_an_operation_is_found_and_tried(tab: Tab, guarded: CoordinatorProcess) 
     assert written.value == b"blue"
 
 
-def test_a_stream_shows_how_it_begins(tab: Tab) -> None:
-    """A stream, which never ends, is shown with what came in the first seconds."""
+def test_a_stream_shows_its_first_items(tab: Tab) -> None:
+    """An endless stream is shown with the items of its first seconds."""
     log_in(tab)
     choose(tab, "stream the instances", "services-watch")
     send(tab)
@@ -82,7 +82,7 @@ def test_a_stream_shows_how_it_begins(tab: Tab) -> None:
 
 
 def test_the_page_works_without_the_internet(tab: Tab, guarded: CoordinatorProcess) -> None:
-    """Whatever the page loads comes from the member."""
+    """Everything that the page loads comes from the member."""
     expect(tab.page.locator("#link-locks-acquire")).to_be_visible()
     loaded = tab.page.evaluate("performance.getEntriesByType('resource').map((one) => one.name)")
     assert loaded

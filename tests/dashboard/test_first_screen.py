@@ -1,4 +1,4 @@
-"""Outages that are prepared: each time the first screen tells the cause and the next step."""
+"""Staged outages: in each, the first screen shows the cause and the next step."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ def first_screen(tab: Tab, kind: str, *words: str) -> None:
     expect(told).to_be_in_viewport(ratio=1)
 
 
-def test_two_of_three_members_are_gone(browser: Browser) -> None:
-    """Whoever opens the dashboard only then reads what is lost, since when, what still works and
-    what to do; every page has what was known last, and the member says when it is over."""
+def test_a_lost_quorum_is_explained(browser: Browser) -> None:
+    """A dashboard opened during the outage shows what is lost, since when, what still works and
+    what to do; every page has the last known state, and the member reports the recovery."""
     with running_cluster() as cluster:
         leader, (survivor, other) = cluster.leader(), cluster.followers()
         with Client(*cluster.urls) as client:
@@ -66,8 +66,9 @@ def test_two_of_three_members_are_gone(browser: Browser) -> None:
             tab.shows(re.compile(r"Over after \d+ \w+: No (quorum|leader)"))
 
 
-def test_a_stuck_lock(browser: Browser) -> None:
-    """The holder, for how long, what is usual, who waits, and how to release it."""
+def test_a_stuck_lock_is_explained(browser: Browser) -> None:
+    """The screen shows the holder, for how long, what is usual, the waiters, and how to release
+    it."""
     with (
         embedded() as server,
         Client(server.url) as client,
@@ -87,8 +88,9 @@ def test_a_stuck_lock(browser: Browser) -> None:
         expect(tab.page.locator("[data-finding]")).to_have_count(0)
 
 
-def test_a_consumer_that_hangs(browser: Browser) -> None:
-    """Which subscriber, for how long, how much waits for it, and where its program runs."""
+def test_a_hanging_subscriber_is_explained(browser: Browser) -> None:
+    """The screen shows which subscriber hangs, for how long, its backlog, and where its program
+    runs."""
     with (
         embedded() as server,
         Client(server.url) as client,
@@ -134,8 +136,8 @@ def hanging(server: EmbeddedCoordinator) -> Iterator[str]:
         loop.close()
 
 
-def test_a_full_disk(browser: Browser) -> None:
-    """Whose disk it is, what is refused, and where to free space; on every page."""
+def test_a_full_disk_is_explained(browser: Browser) -> None:
+    """Every page shows whose disk is full, what is rejected, and where to free space."""
     with embedded() as server, tab_of(browser, server.url, viewport=SCREEN) as tab:
         tab.open()
         with server.full_disk():
@@ -148,8 +150,8 @@ def test_a_full_disk(browser: Browser) -> None:
         tab.shows(re.compile(r"Over after \d+ \w+: The disk of "))
 
 
-def test_a_flood_of_one_client(browser: Browser, tmp_path: Path) -> None:
-    """Which program it is, where it runs, and how much it asks for."""
+def test_a_flooding_client_is_identified(browser: Browser, tmp_path: Path) -> None:
+    """The screen shows which program floods the member, where it runs, and its request rate."""
     with (
         running() as server,
         tab_of(browser, server.url, viewport=SCREEN) as tab,

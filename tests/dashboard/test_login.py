@@ -1,4 +1,4 @@
-"""Logins and roles, as people meet them."""
+"""Logins and roles in the dashboard."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def log_in(tab: Tab, user: str, password: str) -> None:
 
 
 def test_nothing_shows_before_the_login(tab: Tab) -> None:
-    """Who has not logged in is asked to; a wrong password says so and shows nothing."""
+    """A visitor is asked to log in; a wrong password is reported and shows nothing."""
     tab.page.goto(f"{tab.url}/#/locks")
     expect(tab.page.get_by_role("dialog", name="Log in")).to_be_visible()
     tab.lacks("nightly")
@@ -72,8 +72,8 @@ def test_nothing_shows_before_the_login(tab: Tab) -> None:
 
 
 @pytest.mark.parametrize("theme", ["light", "dark"])
-def test_a_login_is_for_everybody(browser: Browser, guarded: ClusterProcess, theme: str) -> None:
-    """axe-core finds no violation in the login, nor in what somebody with few rights sees."""
+def test_the_login_is_accessible(browser: Browser, guarded: ClusterProcess, theme: str) -> None:
+    """axe-core finds no violation in the login, nor in what a user with few permissions sees."""
     options = {"color_scheme": theme, "bypass_csp": True}
     with tab_of(browser, guarded.urls[0], **options) as tab:
         tab.page.goto(f"{tab.url}/#/keys")
@@ -89,7 +89,7 @@ def test_a_login_is_for_everybody(browser: Browser, guarded: ClusterProcess, the
 
 
 def test_a_login_keeps_the_place_and_hides_its_token(tab: Tab) -> None:
-    """The page asked for comes up after the login; scripts see no token; a new tab is logged in."""
+    """The requested page opens after the login; scripts see no token; a new tab is logged in."""
     tab.page.goto(f"{tab.url}/#/locks")
     log_in(tab, "root", ROOT_PASSWORD)
     tab.is_live()
@@ -109,7 +109,7 @@ def test_a_login_keeps_the_place_and_hides_its_token(tab: Tab) -> None:
 
 
 def test_a_viewer_sees_no_dead_buttons(tab: Tab) -> None:
-    """Who may only look is shown what there is, and offered nothing that would be refused."""
+    """A read-only user sees the data, and is offered no action that would be denied."""
     tab.page.goto(f"{tab.url}/#/locks")
     log_in(tab, "viewer", VIEWER_PASSWORD)
     tab.is_live()
@@ -136,8 +136,8 @@ def test_a_viewer_sees_no_dead_buttons(tab: Tab) -> None:
     tab.shows("You are not allowed to see this")
 
 
-def test_who_may_not_watch_reads_now_and_then(tab: Tab) -> None:
-    """A refused watch is no reason to read again at once: that would be a flood of readings."""
+def test_a_denied_watch_falls_back_to_slow_polling(tab: Tab) -> None:
+    """A denied watch triggers no immediate re-read, which would flood the member."""
     sent: list[str] = []
     tab.page.on(
         "websocket",
@@ -161,7 +161,7 @@ def test_who_may_not_watch_reads_now_and_then(tab: Tab) -> None:
 
 
 def test_a_viewer_sees_the_keys_that_are_allowed(tab: Tab) -> None:
-    """Who may read some keys is led to them, and is offered no writing."""
+    """A user who may read some keys is led to them, and is offered no writes."""
     tab.page.goto(f"{tab.url}/#/keys")
     log_in(tab, "viewer", VIEWER_PASSWORD)
     tab.is_live()
@@ -174,8 +174,8 @@ def test_a_viewer_sees_the_keys_that_are_allowed(tab: Tab) -> None:
         expect(tab.content.get_by_role("button", name=name)).to_have_count(0)
 
 
-def test_a_right_that_is_taken_away_ends_what_it_showed(tab: Tab, guarded: ClusterProcess) -> None:
-    """A page whose right is taken away says so instead of showing what is old."""
+def test_a_revoked_permission_clears_the_page(tab: Tab, guarded: ClusterProcess) -> None:
+    """A page whose permission is revoked says so instead of showing stale data."""
     with Client(*guarded.urls, auth=Password("root", ROOT_PASSWORD)) as root:
         root.auth.add_user("brief", VIEWER_PASSWORD)
         root.auth.grant_role("brief", "viewing")
@@ -188,7 +188,7 @@ def test_a_right_that_is_taken_away_ends_what_it_showed(tab: Tab, guarded: Clust
 
 
 def test_a_login_is_renewed_while_the_page_is_open(browser: Browser) -> None:
-    """A page that stays open has its cookie renewed before it runs out, and goes on unasked."""
+    """An open page has its cookie renewed before it expires, and keeps working without a prompt."""
     with (
         running(options=["--auth-token", "jwt,ttl=12s"]) as server,
         tab_of(browser, server.url) as tab,
@@ -212,8 +212,8 @@ def test_a_login_is_renewed_while_the_page_is_open(browser: Browser) -> None:
         expect(tab.page.get_by_role("dialog", name="Log in")).to_have_count(0)
 
 
-def test_a_login_that_has_run_out_is_asked_for(browser: Browser) -> None:
-    """Without renewal the password is asked for over the page, which then goes on in its place."""
+def test_an_expired_login_prompts_for_the_password(browser: Browser) -> None:
+    """Without renewal a password prompt covers the page, which then resumes where it was."""
     with (
         running(options=["--auth-token", "jwt,ttl=10s"]) as server,
         tab_of(browser, server.url) as tab,
@@ -234,8 +234,8 @@ def test_a_login_that_has_run_out_is_asked_for(browser: Browser) -> None:
         tab.complaints.clear()  # the browser notes the status 401
 
 
-def test_a_member_that_serves_everybody_says_so(browser: Browser) -> None:
-    """With --insecure-open every page tells what that means, until authentication is on."""
+def test_an_insecure_open_member_shows_a_warning(browser: Browser) -> None:
+    """With --insecure-open every page explains what that means, until authentication is on."""
     with (
         running(options=["--insecure-open"]) as server,
         tab_of(browser, server.url, bypass_csp=True) as tab,
@@ -257,7 +257,7 @@ def test_a_member_that_serves_everybody_says_so(browser: Browser) -> None:
 
 
 def test_a_login_survives_its_member(browser: Browser, guarded: ClusterProcess) -> None:
-    """When the member that gave the page is gone, the page goes on at another one, logged in."""
+    """When the member that served the page dies, the page continues at another one, logged in."""
     member = guarded.members[2]
     with tab_of(browser, member.url) as tab:
         tab.page.goto(f"{tab.url}/#/locks")

@@ -1,4 +1,4 @@
-"""What the dashboard tells when members die, and how it goes on."""
+"""What the dashboard shows when members die, and how it recovers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
 
 def test_a_killed_leader_is_seen_and_survived(browser: Browser) -> None:
-    """The page of a killed leader goes on through another member and shows who leads then."""
+    """A page served by a killed leader continues through another member and shows the new
+    leader."""
     with running_cluster() as cluster:
         leader = cluster.leader()
         others = [member.name for member in cluster.members if member is not leader]
@@ -40,7 +41,7 @@ def test_a_killed_leader_is_seen_and_survived(browser: Browser) -> None:
             expect(row).to_have_attribute("data-reached", "true")
 
 
-def test_a_lagging_page_is_told_of_a_new_leader_at_once(browser: Browser) -> None:
+def test_a_page_at_a_follower_shows_the_new_leader(browser: Browser) -> None:
     """At a follower, the Overview shows the new leader when the old one dies; Operations shows the
     release and format of each member."""
     with running_cluster() as cluster:
@@ -57,8 +58,8 @@ def test_a_lagging_page_is_told_of_a_new_leader_at_once(browser: Browser) -> Non
             tab.shows(f"format {FORMAT}")
 
 
-def test_an_outage_keeps_what_was_known(browser: Browser) -> None:
-    """Without any member the page says so and keeps what it knew; then it goes on by itself."""
+def test_an_outage_keeps_the_last_known_state(browser: Browser) -> None:
+    """With no member reachable the page says so and keeps its data; then it recovers by itself."""
     with running() as server:
         with Client(server.url) as client, tab_of(browser, server.url) as tab:
             client.topics.publish("before", b"1")
@@ -75,7 +76,7 @@ def test_an_outage_keeps_what_was_known(browser: Browser) -> None:
             tab.shows("after", "before")
 
 
-def test_a_page_that_waited_for_an_answer_goes_on_at_once(browser: Browser) -> None:
+def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
     """However long an answer took, as while a leader is elected, the next change shows soon."""
     held: list[str | bytes] = []
     heard: list[str | bytes] = []
@@ -118,9 +119,9 @@ def test_a_page_that_waited_for_an_answer_goes_on_at_once(browser: Browser) -> N
         tab.shows("afterwards")
 
 
-def test_a_lost_majority_is_named_and_the_rest_goes_on(browser: Browser) -> None:
-    """With two of three members gone each page says first what is lost and what to do, also a new
-    one; it shows what the survivor has, and goes on by itself with a majority."""
+def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> None:
+    """With two of three members down every page, even a new one, first says what is lost and what
+    to do; it shows the survivor's data, and recovers by itself with a quorum."""
     with running_cluster() as cluster:
         leader = cluster.leader()
         survivor, other = (member for member in cluster.members if member is not leader)

@@ -1,4 +1,4 @@
-"""Every page: for everybody to use, on every screen, with whatever names there are."""
+"""Every page: accessible, on every screen size, with any names."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def settled(tab: Tab) -> None:
 
 
 @pytest.mark.parametrize("theme", THEMES)
-def test_pages_are_for_everybody(
+def test_pages_are_accessible(
     browser: Browser, cluster: ClusterProcess, contents: Contents, theme: str
 ) -> None:
     """axe-core finds no violation on any page, in this theme."""
@@ -96,7 +96,7 @@ CUT_OFF = """() => [...document.querySelectorAll("main *")].flatMap((element) =>
 def test_pages_fit_the_screen(
     browser: Browser, cluster: ClusterProcess, contents: Contents, client: Client, width: int
 ) -> None:
-    """Nothing sticks out to the side, not even a long name without spaces."""
+    """Nothing overflows sideways, not even a long name without spaces."""
     name = "n" * 120
     options = {"viewport": {"width": width, "height": 800}}
     with (
@@ -118,8 +118,8 @@ def test_pages_fit_the_screen(
         assert wide == {}
 
 
-def test_a_tail_begins_with_what_is_kept(tab: Tab, client: Client) -> None:
-    """The page of a topic shows its newest messages, then those that come, each of them once."""
+def test_a_topic_page_shows_stored_then_live_messages(tab: Tab, client: Client) -> None:
+    """The page of a topic shows its newest messages, then new arrivals, each once."""
     for number in range(3):
         client.topics.publish("tailed", f"early-{number}".encode())
     tab.open("topics", "tailed")
@@ -131,8 +131,8 @@ def test_a_tail_begins_with_what_is_kept(tab: Tab, client: Client) -> None:
     expect(tail.last).to_contain_text("early-0")
 
 
-def test_a_group_shows_how_far_behind_it_is(tab: Tab, client: Client) -> None:
-    """The card of a consumer group tells how many messages nobody has taken yet."""
+def test_a_consumer_group_shows_its_backlog(tab: Tab, client: Client) -> None:
+    """The card of a consumer group shows how many messages nobody has taken yet."""
     client.topics.publish("behind.0", b"x")
     with client.topics.consume("behind.*", group="slow") as consumer:
         next(iter(consumer)).reject("no")
@@ -144,7 +144,7 @@ def test_a_group_shows_how_far_behind_it_is(tab: Tab, client: Client) -> None:
 
 
 def test_a_group_is_operated_from_its_card(tab: Tab, client: Client) -> None:
-    """All its dead letters are tried again at once; it is changed, and removed by its name."""
+    """The card retries all dead letters at once, changes the group, and removes it by its name."""
     for number in range(2):
         client.topics.publish("operated", str(number))
     with client.topics.consume("operated", group="operated", hold=True) as consumer:
@@ -172,8 +172,8 @@ def test_a_group_is_operated_from_its_card(tab: Tab, client: Client) -> None:
     assert "operated" not in [one.name for one in client.consumers.list()]
 
 
-def test_a_planned_message_can_be_taken_back(tab: Tab, client: Client) -> None:
-    """A topic's page lists what is still to come, the next first, and asks before it cancels."""
+def test_a_planned_message_can_be_cancelled(tab: Tab, client: Client) -> None:
+    """A topic's page lists its planned messages, the next first, and asks before it cancels one."""
     client.topics.publish("reminders", b"sent")
     tab.open("topics", "reminders")
     expect(tab.fact("tail").get_by_role("listitem")).to_have_count(1)
@@ -200,8 +200,8 @@ def test_a_planned_message_can_be_taken_back(tab: Tab, client: Client) -> None:
     client.topics.cancel("reminders", client.topics.planned("reminders")[0].id)
 
 
-def test_many_planned_messages_come_in_pages(tab: Tab, client: Client) -> None:
-    """More than fit on one page are there by their ids, page after page."""
+def test_planned_messages_are_paginated(tab: Tab, client: Client) -> None:
+    """Planned messages that exceed one page are listed by id, page after page."""
     drafts = [NewMessage("planned", b"x", id=f"m{number:03}", delay=3600) for number in range(501)]
     for start in range(0, len(drafts), 250):
         client.topics.publish_many(drafts[start : start + 250])
@@ -216,8 +216,8 @@ def test_many_planned_messages_come_in_pages(tab: Tab, client: Client) -> None:
     expect(planned.first).to_contain_text("m000")
 
 
-def test_a_change_waits_for_no_period(tab: Tab, client: Client) -> None:
-    """What is read every second anyway is read at once when a record of it changes."""
+def test_a_change_shows_before_the_next_poll(tab: Tab, client: Client) -> None:
+    """Data that is polled every second is re-read at once when one of its records changes."""
     client.topics.publish("counted", b"1")
     connections: list[WebSocket] = []
     tab.page.on("websocket", lambda opened: connections.append(opened))
@@ -244,8 +244,8 @@ HIDE = """(isHidden) => {
 }"""
 
 
-def test_a_tab_in_the_background_rests(tab: Tab, client: Client) -> None:
-    """It reads nothing, also not from time to time, until somebody looks at it again."""
+def test_a_background_tab_sends_no_reads(tab: Tab, client: Client) -> None:
+    """A hidden tab reads nothing, not even periodically, until it is visible again."""
     sent: list[str] = []
     tab.page.on("websocket", lambda opened: opened.on("framesent", lambda f: sent.append(str(f))))
     tab.page.clock.install()
@@ -263,8 +263,8 @@ def test_a_tab_in_the_background_rests(tab: Tab, client: Client) -> None:
     tab.shows("unseen")
 
 
-def test_a_long_list_comes_whole(browser: Browser, cluster: ClusterProcess) -> None:
-    """What does not fit into one page of answers is all there, and the last of it is found."""
+def test_a_long_list_is_loaded_completely(browser: Browser, cluster: ClusterProcess) -> None:
+    """A list that spans several pages of answers is complete, and its last item is found."""
     topics = [f"t{number:04}" for number in range(1100)]
     with Client(*cluster.urls, namespace="long") as client, ThreadPoolExecutor(32) as pool:
         list(pool.map(lambda topic: client.topics.publish(topic, b"x"), topics))
@@ -295,8 +295,8 @@ def test_hostile_names_are_only_text_everywhere(tab: Tab, client: Client) -> Non
     tab.complaints.clear()
 
 
-def test_keys_lead_everywhere(tab: Tab) -> None:
-    """`g` and a letter go to each page; the palette goes by name; `?` tells about both."""
+def test_keyboard_shortcuts_reach_every_page(tab: Tab) -> None:
+    """`g` and a letter open each page; the palette opens it by name; `?` explains both."""
     tab.open()
     letters = {}
     tab.page.keyboard.press("?")
@@ -318,8 +318,8 @@ def test_keys_lead_everywhere(tab: Tab) -> None:
     expect(tab.content.locator("h1")).to_have_text("Locks")
 
 
-def test_there_is_a_word_for_nothing(browser: Browser, cluster: ClusterProcess) -> None:
-    """In an empty namespace every page says what is missing, and how to make one."""
+def test_every_page_has_an_empty_state(browser: Browser, cluster: ClusterProcess) -> None:
+    """In an empty namespace every page says what is missing, and how to create one."""
     with tab_of(browser, cluster.urls[0]) as tab:
         tab.open(query="?namespace=nobody-is-here")
         for panel, words in {
@@ -339,8 +339,8 @@ def test_there_is_a_word_for_nothing(browser: Browser, cluster: ClusterProcess) 
             tab.shows(words, re.compile(r"coordctl |client\."))
 
 
-def test_a_text_without_room_is_read_whole(tab: Tab, client: Client) -> None:
-    """The reason of an instance stands whole above the list; what is cut is shown after a touch."""
+def test_truncated_text_can_be_read_in_full(tab: Tab, client: Client) -> None:
+    """An instance's reason is shown in full above the list; truncated text is shown on a click."""
     reason = "the database does not answer: " + "connection timed out, " * 8
     with client.services.register("ailing", instance="ailing-1") as instance:
         instance.set_status("critical", reason.strip())
@@ -350,8 +350,8 @@ def test_a_text_without_room_is_read_whole(tab: Tab, client: Client) -> None:
         expect(tab.page.locator("p.shown")).to_contain_text(reason.strip())
 
 
-def test_who_waits_for_whom_is_a_picture_and_text(tab: Tab, client: Client) -> None:
-    """Holders, those behind them, and a circle that only a deadline will end."""
+def test_wait_chains_are_shown_as_graph_and_text(tab: Tab, client: Client) -> None:
+    """The page shows holders, their waiters, and a cycle that only a deadline will end."""
     ready, done = Barrier(2), Event()
 
     def take(first: str, second: str, owner: str) -> None:
@@ -377,8 +377,8 @@ def test_who_waits_for_whom_is_a_picture_and_text(tab: Tab, client: Client) -> N
         thread.join(10)
 
 
-def test_a_message_is_found_by_number_time_and_header(tab: Tab, client: Client) -> None:
-    """From a sequence on, and from a second on, also by the link of who hangs there."""
+def test_a_message_is_found_by_sequence_time_and_header(tab: Tab, client: Client) -> None:
+    """Messages are listed from a sequence, also given in a link, from a time, and by header."""
     for number in range(30):
         client.topics.publish("long", f"m{number}".encode(), headers={"shard": str(number % 7)})
     tab.open("topics", "long", filters="?from=10")

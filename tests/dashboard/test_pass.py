@@ -1,4 +1,4 @@
-"""One quick pass through the dashboard: what `make test` looks at wherever there is a browser."""
+"""One quick pass through the dashboard, which `make test` runs wherever there is a browser."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 OVERVIEW_BYTES_MAX = 120_000
 
 
-def test_the_overview_tells_how_the_cluster_is(tab: Tab, cluster: ClusterProcess) -> None:
-    """Members with their roles, the verdict, what is stored: all of it is there."""
+def test_the_overview_shows_the_state_of_the_cluster(tab: Tab, cluster: ClusterProcess) -> None:
+    """The Overview shows the members with their roles, the verdict, and what is stored."""
     tab.open()
     tab.shows("3 of 3 members reached, quorum 2; 1 more may fail.", "Raft log")
     for member in cluster.members:
@@ -33,7 +33,7 @@ def test_the_overview_tells_how_the_cluster_is(tab: Tab, cluster: ClusterProcess
     expect(tab.page.locator(".state")).to_have_text(re.compile("Live"))
 
 
-def test_a_change_shows_by_itself(tab: Tab, client: Client) -> None:
+def test_changes_show_without_a_reload(tab: Tab, client: Client) -> None:
     """A key, a lock and its queue show without loading the page again."""
     tab.open("keys")
     tab.lacks("greeting")
@@ -52,7 +52,7 @@ def test_a_change_shows_by_itself(tab: Tab, client: Client) -> None:
     assert written.revision > 0
 
 
-def test_the_past_is_read_as_it_was(tab: Tab, client: Client, contents: Contents) -> None:
+def test_a_past_revision_is_shown_read_only(tab: Tab, client: Client, contents: Contents) -> None:
     """At a past revision the page shows what the SDK reads there, and nothing can be changed."""
     with client.locks.lock("later", owner="x"):
         tab.open("locks")
@@ -74,8 +74,8 @@ def test_hostile_names_are_only_text(tab: Tab) -> None:
         assert tab.page.locator("main img").count() == 0
 
 
-def test_looking_writes_nothing(tab: Tab, client: Client) -> None:
-    """An open page takes no revision."""
+def test_an_open_page_writes_nothing(tab: Tab, client: Client) -> None:
+    """An open page creates no revision."""
     tab.open()
     before = client.kv.range("nothing").revision
     sample = tab.page.locator('[data-role="leader"]')
@@ -87,7 +87,7 @@ def test_looking_writes_nothing(tab: Tab, client: Client) -> None:
 
 
 def test_permits_are_released_by_force(tab: Tab, client: Client) -> None:
-    """The page of semaphores shows who has permits and who waits, and takes them back."""
+    """The page of semaphores shows holders and waiters, and revokes permits."""
     with client.locks.semaphore("licence", limit=3, owner="keeper"):
         stuck = client.locks.semaphore("licence", limit=3, permits=2, owner="sleeper").acquire()
         tab.open("semaphores", filters="?filter=licence")
@@ -104,8 +104,8 @@ def test_permits_are_released_by_force(tab: Tab, client: Client) -> None:
         assert "asleep" in stuck.reason_lost
 
 
-def test_a_member_is_removed(tab: Tab, client: Client) -> None:
-    """The page of groups shows members by rank and who is in reserve, and takes one out."""
+def test_a_group_member_is_removed(tab: Tab, client: Client) -> None:
+    """The page of groups shows members by rank and the reserve, and removes one."""
     stuck = client.groups.join("crew", owner="sleeper", size=1)
     stuck.__enter__()
     tab.open("groups", filters="?filter=crew")
@@ -122,7 +122,7 @@ def test_a_member_is_removed(tab: Tab, client: Client) -> None:
 
 
 def test_a_latch_is_reset(tab: Tab, client: Client) -> None:
-    """The page of latches tells who has arrived and who is missing, and closes a latch again."""
+    """The page of latches shows who has arrived and who is missing, and resets a latch."""
     client.groups.latch("caches", ["near", "far"]).arrive("near")
     tab.open("latches", filters="?filter=caches")
     tab.shows("1 of 2 have arrived", "closed")
@@ -137,7 +137,7 @@ def test_a_latch_is_reset(tab: Tab, client: Client) -> None:
 
 
 def test_a_document_is_shown_with_its_trial(tab: Tab, client: Client) -> None:
-    """The page of the configuration tells what all have, what some try out, and who changed it."""
+    """The configuration page shows the current document, the one on trial, and who changed it."""
     client.config.put("limits", {"max_items": 50})
     tab.open("config", filters="?filter=limits")
     tab.shows('"max_items": 50')
@@ -168,7 +168,7 @@ def test_a_lock_is_handed_over(tab: Tab, client: Client) -> None:
 
 
 def test_a_lock_is_released_by_force(tab: Tab, client: Client) -> None:
-    """The dialog says what will happen, wants a reason and the name, and does it."""
+    """The dialog says what will happen, requires a reason and the name, and releases the lock."""
     lock = client.locks.lock("stuck", owner="sleeper")
     lock.acquire()
     tab.open("locks", filters="?filter=stuck")
@@ -185,8 +185,8 @@ def test_a_lock_is_released_by_force(tab: Tab, client: Client) -> None:
     assert client.locks.get("stuck").holder is None
 
 
-def test_one_of_those_who_share_a_lock_loses_it(tab: Tab, client: Client) -> None:
-    """The page of locks shows all who share one, and takes it from one of them."""
+def test_one_holder_of_a_shared_lock_is_released(tab: Tab, client: Client) -> None:
+    """The page of locks shows all holders of a shared lock, and releases one of them by force."""
     with client.locks.lock("catalog", shared=True, owner="reader"):
         stuck = client.locks.lock("catalog", shared=True, owner="sleeper", timeout=20).acquire()
         tab.open("locks", filters="?filter=catalog")
@@ -204,7 +204,7 @@ def test_one_of_those_who_share_a_lock_loses_it(tab: Tab, client: Client) -> Non
 
 
 def test_names_are_found_by_typing(tab: Tab, client: Client) -> None:
-    """Ctrl K, a part of a name and Enter lead to what has it, also to a lock that is free."""
+    """Ctrl K, part of a name and Enter open the match, even a lock that is free."""
     with client.locks.lock("night-watch", owner="guard"):
         pass
     tab.open()
@@ -225,7 +225,7 @@ def test_names_are_found_by_typing(tab: Tab, client: Client) -> None:
 
 
 def test_a_typed_address_leads_to_its_page(tab: Tab, client: Client) -> None:
-    """Paths without a `#` are pages, names with slashes included; filters come along."""
+    """Paths without a `#` open their page, names with slashes included; filters are kept."""
     with client.locks.lock("deploy/prod", owner="ci-7"):
         for path, texts in {
             "/locks": ("Locks", "deploy/prod"),
@@ -239,7 +239,7 @@ def test_a_typed_address_leads_to_its_page(tab: Tab, client: Client) -> None:
             tab.shows(*texts)
 
 
-def test_a_lock_tells_who_had_it(tab: Tab, client: Client) -> None:
+def test_a_lock_shows_its_former_holders(tab: Tab, client: Client) -> None:
     """The history names who took it and for how long, and who was forced off and why."""
     with client.locks.lock("told", owner="ada"):
         pass

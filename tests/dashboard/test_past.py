@@ -63,8 +63,9 @@ def test_pages_show_the_past_as_the_sdk_reads_it(
         tab.shows("There is no such key at revision")
 
 
-def test_pages_that_know_no_past_say_so(tab: Tab, contents: Contents) -> None:
-    """Pages of what is not kept say that they show the present, and change nothing meanwhile."""
+def test_pages_without_history_say_so(tab: Tab, contents: Contents) -> None:
+    """Pages of data without history say that they show the present, and change nothing
+    meanwhile."""
     tab.open(query=f"?rev={contents.revision}")
     for panel in LIVE_ONLY:
         tab.go(panel)
@@ -73,8 +74,8 @@ def test_pages_that_know_no_past_say_so(tab: Tab, contents: Contents) -> None:
         expect(tab.content.locator("button.danger")).to_have_count(0)
 
 
-def test_the_slider_goes_by_keyboard(tab: Tab, client: Client, contents: Contents) -> None:
-    """Arrow keys and brackets step through revisions; the address keeps the place."""
+def test_the_slider_works_by_keyboard(tab: Tab, client: Client, contents: Contents) -> None:
+    """Arrow keys and brackets step through revisions; the URL keeps the position."""
     head = client.kv.put("slider", b"1").revision
     tab.open("keys")
     expect(tab.fact("revision")).to_have_text(f"{head:,}")
@@ -89,7 +90,7 @@ def test_the_slider_goes_by_keyboard(tab: Tab, client: Client, contents: Content
     assert "rev=" not in tab.page.url
 
 
-def test_brackets_go_from_change_to_change_of_a_key(tab: Tab, client: Client) -> None:
+def test_brackets_step_through_the_changes_of_a_key(tab: Tab, client: Client) -> None:
     """While a key is shown the slider marks its changes, and brackets stop at each of them."""
     changes = [client.kv.put("stepped", text).revision for text in (b"1", b"2", b"3")]
     client.kv.put("stepped/behind", b"1")
@@ -104,8 +105,9 @@ def test_brackets_go_from_change_to_change_of_a_key(tab: Tab, client: Client) ->
     expect(tab.content.locator(".banner strong")).to_have_text(f"{changes[1]:,}")
 
 
-def test_a_time_is_a_revision(tab: Tab, client: Client, contents: Contents) -> None:
-    """A time that is chosen leads to the newest revision of then; one before all says so."""
+def test_a_chosen_time_selects_a_revision(tab: Tab, client: Client, contents: Contents) -> None:
+    """A chosen time selects the newest revision at that time; a time before all of them is
+    reported."""
     tab.open("keys")
     field = tab.page.get_by_label("Revision at a time")
     field.fill("2001-01-01T00:00:00")
@@ -116,7 +118,7 @@ def test_a_time_is_a_revision(tab: Tab, client: Client, contents: Contents) -> N
 
 
 def test_a_former_value_is_compared_and_restored(tab: Tab, client: Client) -> None:
-    """The history of a key tells deletions too; an old value is compared and written again."""
+    """The history of a key shows deletions too; an old value is compared and written again."""
     first = client.kv.put("restored", b'{"a": 1, "b": 2}').revision
     client.kv.delete("restored")
     last = client.kv.put("restored", b'{"a": 1, "b": 3}').revision
@@ -134,8 +136,8 @@ def test_a_former_value_is_compared_and_restored(tab: Tab, client: Client) -> No
     assert client.kv.range("restored").kvs[0].value == b'{"a": 1, "b": 2}'
 
 
-def test_an_edit_overwrites_nobody_unseen(tab: Tab, client: Client) -> None:
-    """A value that somebody else has changed meanwhile is not written over."""
+def test_an_edit_does_not_overwrite_a_concurrent_change(tab: Tab, client: Client) -> None:
+    """A value that somebody else has changed meanwhile is not overwritten."""
     client.kv.put("contested", b"first")
     tab.open("keys", "key", "contested")
     tab.page.get_by_role("button", name="Edit…").click()

@@ -1,4 +1,4 @@
-"""The pictures that the pages show are those that can be taken."""
+"""The screenshots in the docs are those that `make pictures` takes."""
 
 from __future__ import annotations
 
