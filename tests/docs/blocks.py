@@ -39,7 +39,7 @@ def need_free(ports: Iterable[int]) -> None:
 
 @contextmanager
 def own_ports(ports: Iterable[int]) -> Iterator[None]:
-    """Have ports that a page prints alone: tests that run side by side take turns.
+    """Reserve the ports that a page prints: parallel tests take turns.
 
     The test skips if another program has one of them.
     """

@@ -32,7 +32,7 @@ def wait_for(ports: tuple[int, ...], names: set[str]) -> None:
 
 
 def test_members_form_a_cluster_by_their_addresses(repository: Path, tmp_path: Path) -> None:
-    """Members that are told all addresses form a cluster."""
+    """Members that are given all addresses form a cluster."""
     block = blocks(repository / "docs/howto/cluster.md")["static.sh"]
     ports = (12379, 22379, 32379)
     with started(block, tmp_path, ports):

@@ -1,4 +1,4 @@
-"""Every command and flag of coordctl that pages and alerts name is one."""
+"""Every coordctl command and flag that pages and alerts name exists."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def code(repository: Path) -> list[tuple[str, str]]:
 def test_named_commands_exist(
     code: list[tuple[str, str]], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Whoever types what a page or an alert says gets no `invalid choice`."""
+    """No command from a page or an alert fails with `invalid choice`."""
     named = {words: page for page, text in code for words in COMMAND.findall(text)}
     assert len(named) > 50
     wrong = {f"coordctl{words}": page for words, page in named.items() if _status(words.split())}
@@ -45,7 +45,7 @@ def test_named_commands_exist(
 
 
 def test_named_flags_exist(code: list[tuple[str, str]], capsys: pytest.CaptureFixture[str]) -> None:
-    """Whoever types a line of a page gets no `unrecognized arguments`."""
+    """No command line from a page fails with `unrecognized arguments`."""
 
     @cache
     def flags_of(*words: str) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""Each drill is typed as the page prints it, and shows what the page says one sees."""
+"""Each drill runs as the page prints it, and has the results that the page describes."""
 
 from __future__ import annotations
 
@@ -104,14 +104,16 @@ def signs(page: Path, heading: str) -> list[str]:
         ("Runaway client", ["runaway_client", "runaway_client_find", "runaway_client_mend"]),
     ],
 )
-def test_a_drill_ends_well(page: Path, tmp_path: Path, heading: str, names: list[str]) -> None:
-    """One sees what the page says, and after its commands all members serve."""
+def test_a_drill_ends_with_all_members_serving(
+    page: Path, tmp_path: Path, heading: str, names: list[str]
+) -> None:
+    """A drill shows what the page says, and after its commands all members serve."""
     printed = typed(page, tmp_path, *names)
     assert [sign for sign in signs(page, heading) if sign not in printed] == [], printed
 
 
-def test_a_survivor_goes_on_alone(page: Path, tmp_path: Path) -> None:
-    """With the disks of the others gone the survivor has everything, and takes new members."""
+def test_a_lone_survivor_rebuilds_the_cluster(page: Path, tmp_path: Path) -> None:
+    """With the other members' disks lost, the survivor has all data and accepts new members."""
     first = "until coordctl endpoint ready --cluster; do sleep 1; done; coordctl get greeting"
     printed = typed(page, tmp_path, "lost_disks", after=first)
     assert printed.rstrip().endswith("greeting\nalone"), printed
@@ -128,8 +130,8 @@ def test_a_corrupt_member_is_replaced(page: Path, tmp_path: Path) -> None:
 @pytest.mark.skipif(
     sys.platform != "linux" or os.geteuid() != 0, reason="needs root to mount a small file system"
 )
-def test_a_full_disk_ends_by_itself(page: Path, tmp_path: Path) -> None:
-    """The alarm comes with the full disk, and ends once there is space."""
+def test_a_full_disk_alarm_clears_by_itself(page: Path, tmp_path: Path) -> None:
+    """A full disk raises the alarm, which clears once there is space."""
     try:
         printed = typed(page, tmp_path, "full_disk", "full_disk_mend")
     finally:
@@ -138,7 +140,7 @@ def test_a_full_disk_ends_by_itself(page: Path, tmp_path: Path) -> None:
 
 
 def test_expired_certificates_are_renewed(page: Path, repository: Path, tmp_path: Path) -> None:
-    """While certificates are expired nobody gets in, and the page's command mends it at once."""
+    """Expired certificates lock everybody out, and the page's command repairs that at once."""
     block = blocks(repository / "docs/howto/tls.md")["tls.sh"]
     ports = (14379, 24379, 34379)
     certs = tmp_path / ".data/certs"
@@ -158,8 +160,9 @@ def test_expired_certificates_are_renewed(page: Path, repository: Path, tmp_path
         until("the cluster again", lambda: not ctl.run("put", "a", "2", *flags).returncode)
 
 
-def test_a_wrong_clock_is_seen(page: Path, tmp_path: Path) -> None:
-    """A clock that is an hour ahead is told, and another member leads after the page's command."""
+def test_a_wrong_clock_is_reported(page: Path, tmp_path: Path) -> None:
+    """A clock that is an hour ahead is reported, and another member leads after the page's
+    command."""
     leads = (
         'test "$(coordctl endpoint status -w json --cluster | grep -o "leader" | wc -l)" -gt 0\n'
     )
@@ -170,7 +173,7 @@ def test_a_wrong_clock_is_seen(page: Path, tmp_path: Path) -> None:
 
 
 def test_a_wrong_deletion_is_undone(page: Path, tmp_path: Path) -> None:
-    """What was deleted is there again, and what came later is not."""
+    """The deleted keys are back, and later writes are gone."""
     names = ("wrong_deletion", "wrong_deletion_find", "wrong_deletion_mend")
     printed = typed(page, tmp_path, *names, after="echo; echo now; coordctl get shop/ --prefix")
     assert printed.rstrip().endswith("now\nshop/1\ntea\nshop/2\njam"), printed

@@ -6,6 +6,6 @@ from tests.bench.report import PAGE, README, headline_part
 
 
 def test_the_readme_shows_figures_of_the_performance_page() -> None:
-    """Every headline figure stands in the table that a measurement has written."""
+    """Every headline figure appears in the table that a measurement has written."""
     part = headline_part(PAGE.read_text(encoding="utf-8"))
     assert part in README.read_text(encoding="utf-8")

@@ -43,8 +43,8 @@ def places(entries: object) -> Iterator[str]:
         yield from places(list(entries.values()))
 
 
-def test_every_page_has_its_place(tmp_path: Path) -> None:
-    """Each page stands in the navigation once, in one of the known sections."""
+def test_every_page_is_in_the_navigation_once(tmp_path: Path) -> None:
+    """Each page appears in the navigation once, in one of the known sections."""
     pages = write_pages(tmp_path)
     assert "# Locks" in (tmp_path / "docs/reference/locks.md").read_text(encoding="utf-8")
     entries = navigation(pages, {})
@@ -52,8 +52,8 @@ def test_every_page_has_its_place(tmp_path: Path) -> None:
     assert sorted(places(entries)) == sorted(map(str, pages))
 
 
-def test_every_public_name_has_its_place(tmp_path: Path) -> None:
-    """Each public name of the SDK is on a page, and each class of the client for threads."""
+def test_every_public_name_is_on_a_page(tmp_path: Path) -> None:
+    """Each public name of the SDK is on a page, as is each class of the synchronous client."""
     groups = write_sdk(tmp_path)
     text = "\n".join(
         (tmp_path / page).read_text(encoding="utf-8") for group in groups.values() for page in group
@@ -65,7 +65,7 @@ def test_every_public_name_has_its_place(tmp_path: Path) -> None:
 
 
 def test_every_setting_has_its_row(tmp_path: Path) -> None:
-    """Each setting stands in the reference with its flag and its variable."""
+    """Each setting appears in the reference with its flag and its variable."""
     (tmp_path / "docs/reference").mkdir(parents=True)
     (page,) = write_settings(tmp_path)
     text = (tmp_path / page).read_text(encoding="utf-8")
@@ -73,7 +73,7 @@ def test_every_setting_has_its_row(tmp_path: Path) -> None:
         assert f"| `--{flag}`<br>`COORDINATOR_{setting.name.upper()}` |" in text
 
 
-def test_it_is_built_once_beside_a_member(tmp_path: Path) -> None:
+def test_the_manual_is_built_by_one_process_at_a_time(tmp_path: Path) -> None:
     """`make run` has the manual built by one process at a time, whose output is kept."""
     folder, log = tmp_path / "tools/manual", tmp_path / ".venv/.manual.log"
     folder.mkdir(parents=True)
@@ -90,7 +90,7 @@ def test_it_is_built_once_beside_a_member(tmp_path: Path) -> None:
     assert log.read_text() == "built\n"
 
 
-def test_its_packages_wait_for_those_of_the_tests(tmp_path: Path) -> None:
+def test_the_manual_and_the_tests_install_packages_in_turn(tmp_path: Path) -> None:
     """`make test` in a second terminal and the manual's packages take turns in the one `.venv`."""
     folder, log = tmp_path / "tools/manual", tmp_path / ".venv/.manual.log"
     folder.mkdir(parents=True)
@@ -141,7 +141,7 @@ def site() -> Path:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_every_link_leads_somewhere(site: Path) -> None:
+def test_every_link_resolves(site: Path) -> None:
     """Every link of the built pages has its file and its anchor, and none loads foreign files."""
     pages = {
         path: _Page(path.read_text(encoding="utf-8"))
@@ -166,8 +166,8 @@ def test_every_link_leads_somewhere(site: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(600)
-def test_a_member_serves_it_with_search(site: Path) -> None:
-    """On a member, without the internet, somebody searches for "lock" and reads what a lock is."""
+def test_a_member_serves_the_manual_with_search(site: Path) -> None:
+    """On a member, without the internet, a search for "lock" leads to what a lock is."""
     index = json.loads((site / "search.json").read_text(encoding="utf-8"))
     assert index
     with running() as member, headless() as browser, tab_of(browser, member.url) as tab:

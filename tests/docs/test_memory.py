@@ -1,4 +1,4 @@
-"""The buffers on the page about storage are those of the program."""
+"""The buffer sizes on the storage page match the code."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ PAGE = Path(__file__).parents[2] / "docs" / "reference" / "storage.md"
 ROW = re.compile(r"^\| (.+?) \| (\d+) MiB \|$", re.MULTILINE)
 
 
-def test_the_page_names_the_bounds_of_the_program():
-    """Each buffer is shown with the bytes that bound it."""
+def test_the_page_lists_the_real_buffer_limits():
+    """Each buffer is shown with its limit in bytes."""
     section = PAGE.read_text(encoding="utf-8").partition("## Memory")[2].partition("##")[0]
     shown = {name: int(size) << 20 for name, size in ROW.findall(section)}
     limits = TransportLimits()

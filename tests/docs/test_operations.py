@@ -1,4 +1,4 @@
-"""What the reference tells of operations, errors and formats is what the program does."""
+"""The reference of operations, errors and formats matches the code."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def code(cell: str) -> list[str]:
 
 
 def test_every_operation_has_its_route(reference: str) -> None:
-    """Each operation of a domain stands in a table, beside the route that serves it."""
+    """Each operation of a domain appears in a table, beside the route that serves it."""
     operations: dict[type[Any], Operation] = dict(sessions.operations(apis()))
     for api in apis():
         operations |= api.operations
@@ -57,7 +57,7 @@ def test_every_operation_has_its_route(reference: str) -> None:
 
 
 def test_errors_have_their_status(reference: str) -> None:
-    """Each error that a page lists exists, and has the status that stands beside it."""
+    """Each error that a page lists exists, and has the status listed beside it."""
     statuses = {error.code: error.http_status for error, _ in tree()}
     shown = {(name, int(status)) for name, status in ERRORS.findall(reference)}
     assert len(shown) > 10
@@ -65,7 +65,7 @@ def test_errors_have_their_status(reference: str) -> None:
 
 
 def test_the_protocol_names_every_stream(repository: Path) -> None:
-    """Whoever writes a client finds each request that opens a stream."""
+    """The protocol page lists each request that opens a stream."""
     page = (repository / "docs/protocol.md").read_text(encoding="utf-8")
     streams = {
         str(kind.__struct_config__.tag)
@@ -76,8 +76,9 @@ def test_the_protocol_names_every_stream(repository: Path) -> None:
     assert streams - set(re.findall(r"`([a-z_]+\.[a-z_]+)`", section)) == set()
 
 
-def test_what_needs_a_format_is_told(repository: Path) -> None:
-    """The row of a format leads to the page of each domain of which something needs that format."""
+def test_each_format_links_to_the_domains_that_need_it(repository: Path) -> None:
+    """The row of a format links to the page of each domain with a request that needs that
+    format."""
     page = (repository / "docs/operating.md").read_text(encoding="utf-8")
     rows = {int(number): row for number, row in FORMATS.findall(page.partition("## Formats")[2])}
     assert {

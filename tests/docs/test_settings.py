@@ -1,4 +1,4 @@
-"""The page of settings knows every setting, and no other."""
+"""The settings page lists every setting, and no other."""
 
 import re
 from pathlib import Path

@@ -166,10 +166,10 @@ def test_a_service_is_called_by_name(
         http.shutdown()
 
 
-def test_a_channel_goes_on_when_an_instance_dies(
+def test_a_grpc_channel_survives_the_death_of_an_instance(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """The program for gRPC is answered by both instances, and then by the one that is left."""
+    """The gRPC program is answered by both instances, and then by the one that is left."""
     files_of(repository / "docs/howto/call-by-name.md", tmp_path)
     first, second = free_port(), free_port()
     with ExitStack() as stack:
@@ -196,10 +196,10 @@ def test_a_channel_goes_on_when_an_instance_dies(
             program.until(f"{second} has 100")
 
 
-def test_a_program_goes_on_without_the_cluster(
+def test_a_program_reads_its_local_copy_without_the_cluster(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """The program has the same while nobody answers as when it ran before."""
+    """While the cluster does not answer, the program reads from disk what it read live before."""
     files_of(repository / "docs/howto/local-copy.md", tmp_path)
     with Client(server.url) as client:
         client.kv.put("config/limit", "5")
@@ -239,7 +239,7 @@ def test_the_program_about_semaphores_runs(
 def test_the_program_about_shared_locks_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """Two readers come in while the writer still has the lock, and see what it wrote."""
+    """Two readers enter while the writer still has the lock, and see what it wrote."""
     files = files_of(repository / "docs/reference/locks.md", tmp_path)
     assert files == ["readers.py", "transfer.py"]
     lines = run(tmp_path, environment, "readers.py").splitlines()
@@ -249,7 +249,8 @@ def test_the_program_about_shared_locks_runs(
 def test_the_program_about_deadlocks_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """Of two transfers that take their locks crosswise one is done, the other hears why not."""
+    """Of two transfers that lock in opposite order one completes, and the other learns why it
+    cannot."""
     assert "transfer.py" in files_of(repository / "docs/reference/locks.md", tmp_path)
     done, refused = run(tmp_path, environment, "transfer.py").splitlines()
     assert done.endswith(": done")
@@ -260,8 +261,8 @@ def test_the_program_about_deadlocks_runs(
 def test_the_programs_about_groups_run(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """Each of four members gets a rank, and all come to the end; two processes that share parts
-    have half each, and whoever stays has them all."""
+    """Each of four members gets a rank, and all finish; two processes that share parts have half
+    each, and the one that stays gets them all."""
     files = files_of(repository / "docs/reference/groups.md", tmp_path)
     assert files == ["group.py", "shards.py"]
     printed = run(tmp_path, environment, "group.py").splitlines()
@@ -280,7 +281,7 @@ def test_the_programs_about_groups_run(
 def test_the_program_about_latches_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """Whoever waits goes on when all three are warm."""
+    """The waiter continues when all three are warm."""
     assert files_of(repository / "docs/reference/latches.md", tmp_path) == ["latch.py"]
     assert run(tmp_path, environment, "latch.py") == "warm: a b c\n"
 
@@ -288,7 +289,7 @@ def test_the_program_about_latches_runs(
 def test_the_program_about_rate_limits_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """A call takes tokens, and gives back what it did not use."""
+    """A call takes tokens, and returns those it did not use."""
     assert files_of(repository / "docs/reference/limits.md", tmp_path) == ["budget.py"]
     printed = run(tmp_path, environment, "budget.py")
     assert printed == "200 of 1200 were used, the rest is there for others\n"
@@ -331,11 +332,11 @@ def test_replicas_migrate_once(
     assert answers == [{"schema": 7, "migrated_by": int(migrated)}] * 4
 
 
-def test_a_migration_that_would_stop_the_event_loop(
+def test_a_blocking_migration_is_rejected_with_advice(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """A service that passes its migration, an ordinary function, as it is does not start, and says
-    what to pass instead."""
+    """A service that passes a synchronous function as its migration does not start, and says what
+    to pass instead."""
     files_of(repository / "docs/howto/run-once.md", tmp_path)
     service = tmp_path / "service.py"
     mistaken = service.read_text().replace(", work, ", ", migrate, ")
@@ -361,7 +362,9 @@ def test_every_route_on_the_pages_exists(server: CoordinatorProcess, repository:
     assert unknown == []
 
 
-def test_addresses_of_a_member(server: CoordinatorProcess, repository: Path) -> None:
+def test_every_linked_address_of_a_member_is_served(
+    server: CoordinatorProcess, repository: Path
+) -> None:
     """Every address of a member that a page links to is served."""
     pages = [repository / "README.md", *repository.glob("docs/**/*.md")]
     paths = {
@@ -415,7 +418,7 @@ def test_the_cron_job_runs_once(
 def test_the_schedule_runs(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """The scheduled program stands ready, and writes its report when it is asked to run now."""
+    """The scheduled program waits, and writes its report when it is asked to run now."""
     files_of(repository / "docs/howto/cron.md", tmp_path)
     with Background(tmp_path, environment, "scheduled.py") as program:
         program.until("standing ready")
@@ -431,7 +434,7 @@ def test_the_schedule_runs(
 def test_the_service_drains_on_sigterm(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """The draining service drains and deregisters on SIGTERM, and ends well."""
+    """The draining service drains and deregisters on SIGTERM, and exits cleanly."""
     assert files_of(repository / "docs/howto/drain.md", tmp_path) == ["app.py", "drain.py"]
     with Background(tmp_path, environment, "drain.py") as service:
         service.until("registered")
@@ -442,7 +445,7 @@ def test_the_service_drains_on_sigterm(
 def test_a_leadership_is_handed_over(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """The leader that is asked to leave goes, and the one that waits leads."""
+    """The leader that is asked to leave resigns, and the waiting candidate leads."""
     assert files_of(repository / "docs/howto/hand-over.md", tmp_path) == ["handover.py"]
     assert run(tmp_path, environment, "handover.py").splitlines() == [
         "first leaves: deploy",
@@ -450,10 +453,10 @@ def test_a_leadership_is_handed_over(
     ]
 
 
-def test_the_watch_goes_on_where_it_was(
+def test_the_watch_resumes_where_it_stopped(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """The watch goes on where it was, the last revision included."""
+    """The watch resumes where it stopped, the last revision included."""
     assert files_of(repository / "docs/howto/watch.md", tmp_path) == ["follow.py"]
     printed = run(tmp_path, environment, "follow.py")
     assert re.findall(r"b'[\w/]*'", printed) == [

@@ -1,4 +1,4 @@
-"""The page about tests knows what there is to run."""
+"""The testing page matches the drills and benchmarks that exist."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import re
 from pathlib import Path
 
 
-def test_every_drill_is_told(repository: Path) -> None:
-    """The page says of each timed scenario what it does, and of none that does not exist."""
+def test_every_drill_is_documented(repository: Path) -> None:
+    """The page describes each timed scenario, and none that does not exist."""
     source = (repository / "tests/drill/__main__.py").read_text(encoding="utf-8")
     listed = source.partition("DRILLS: ")[2].partition("\n}")[0]
     page = (repository / "docs/testing.md").read_text(encoding="utf-8")
@@ -17,8 +17,8 @@ def test_every_drill_is_told(repository: Path) -> None:
     assert re.findall(r"^\| `([a-z-]+)` \|", section, re.MULTILINE) == drills
 
 
-def test_measurements_can_be_made(repository: Path) -> None:
-    """Each `NAME=` of `make bench` that a page tells is a program."""
+def test_every_documented_benchmark_exists(repository: Path) -> None:
+    """Each `NAME=` of `make bench` that a page mentions is a program."""
     text = "\n".join(page.read_text(encoding="utf-8") for page in repository.glob("docs/**/*.md"))
     names = set(re.findall(r"bench NAME=([a-z]+)", text))
     assert "toolbox" in names
