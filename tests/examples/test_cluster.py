@@ -68,7 +68,7 @@ def test_three_members_with_one_log_view(repository: Path, tmp_path: Path) -> No
 
 
 def test_a_port_that_is_in_use_is_named(repository: Path, tmp_path: Path) -> None:
-    """Where another program has a port of the members, none is started, and the port is named."""
+    """If another program uses one of the members' ports, none is started, and the port is named."""
     port = free_port((0, 1))
     with socket.socket() as other:
         other.bind(("127.0.0.1", port + 1))

@@ -1,4 +1,4 @@
-"""The examples of frameworks run with the real ones, as the pages print them."""
+"""The framework examples run with the real frameworks, as the pages print them."""
 
 from __future__ import annotations
 
@@ -107,8 +107,8 @@ def celery(tmp_path: Path, environment: dict[str, str]) -> dict[str, str]:
 def test_celery_tasks_take_turns(
     tmp_path: Path, celery: dict[str, str], client: Client, pool: str
 ) -> None:
-    """Workers do the tasks of the example; what a task holds when it passes its soft time limit is
-    given back at once, and after the TTL if its process is killed."""
+    """Workers run the example's tasks; what a task holds is released at once when it exceeds its
+    soft time limit, and after the TTL if its process is killed."""
     send = "import shop; shop.app.send_task('tasks.report');"
     send += f"shop.app.send_task('tasks.render', ['{pool}'])"
     late = "import shop; shop.late.delay(); shop.stuck.delay()"
@@ -159,7 +159,7 @@ def test_celery_has_one_beat(tmp_path: Path, celery: dict[str, str], client: Cli
 
 @pytest.mark.slow
 def test_taskiq_workers_do_the_tasks(repository: Path, environment: dict[str, str]) -> None:
-    """The program gets its result from a worker of Taskiq's own command."""
+    """The program gets its result from a worker started by Taskiq's own command."""
     folder = repository / "examples" / "with_taskiq"
     worker = ("-m", "taskiq", "worker", "tasks:broker", "--workers", "1")
     with Background(folder, environment, *worker) as working:
@@ -234,8 +234,8 @@ def test_django_migrates_once_and_serves(
 def test_apscheduler_runs_in_one_process(
     tmp_path: Path, environment: dict[str, str], client: Client
 ) -> None:
-    """Of two processes one runs the jobs, and the other one makes up for what was due when it
-    takes over."""
+    """One of two processes runs the jobs, and the other catches up on what was due when it takes
+    over."""
     client.kv.delete("reports/last")
     with (
         Background(tmp_path, environment, "-m", "reports") as first,

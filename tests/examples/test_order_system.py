@@ -185,7 +185,7 @@ async def statuses_until_gone(client: Client, ready: Callable[[], None]) -> dict
     return shown
 
 
-async def test_it_ends_cleanly(whole_demo: Demo, client: Client) -> None:
+async def test_the_demo_exits_cleanly_on_ctrl_c(whole_demo: Demo, client: Client) -> None:
     """On Ctrl-C the instances drain and deregister, and no process is left."""
     demo = whole_demo
     shown = await statuses_until_gone(client, lambda: demo.process.send_signal(signal.SIGINT))
@@ -199,7 +199,7 @@ async def test_it_ends_cleanly(whole_demo: Demo, client: Client) -> None:
 
 @pytest.mark.slow
 async def test_orders_of_a_killed_worker_are_settled_once(demo: Demo, client: Client) -> None:
-    """What a worker had when its process was killed is settled by the others, once."""
+    """The orders that a killed worker held are settled by the others, once."""
     (first, *_) = await instances(demo, client, 2)
     names = [f"kill-{number}" for number in range(60)]
     for number, name in enumerate(names):
@@ -236,7 +236,7 @@ async def test_another_scheduler_takes_over(demo: Demo, client: Client) -> None:
 
 @pytest.mark.slow
 async def test_a_killed_instance_disappears(demo: Demo, client: Client) -> None:
-    """An instance whose process is killed is not found any more; the other takes orders."""
+    """An instance whose process is killed is no longer found; the other takes orders."""
     both = await instances(demo, client, 2)
     victim, other = both
     session = await client.sessions.get(victim.session)
@@ -253,7 +253,7 @@ async def test_a_killed_instance_disappears(demo: Demo, client: Client) -> None:
 
 
 @pytest.mark.slow
-def test_it_ends_when_its_time_is_up(
+def test_the_demo_ends_when_its_time_is_up(
     server: CoordinatorProcess, repository: Path, tmp_path: Path
 ) -> None:
     """With --seconds the demo ends by itself."""
@@ -266,7 +266,7 @@ def test_it_ends_when_its_time_is_up(
 
 
 @pytest.mark.slow
-def test_without_a_coordinator_it_says_what_to_do(repository: Path, tmp_path: Path) -> None:
+def test_without_a_coordinator_the_demo_says_what_to_do(repository: Path, tmp_path: Path) -> None:
     """With nobody listening the demo starts nothing and says how to start a coordinator."""
     address = f"http://127.0.0.1:{free_port()}"
     demo = Demo(repository, tmp_path, address)
@@ -280,8 +280,9 @@ def test_without_a_coordinator_it_says_what_to_do(repository: Path, tmp_path: Pa
     assert demo.pids == {}
 
 
-def test_a_part_ends_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where another cluster has taken the place of its own, a part says so in one line."""
+def test_a_process_reports_a_cluster_mismatch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """If another cluster has replaced its own, a process of the demo exits with a one-line
+    reason."""
 
     async def work(_: object) -> None:
         raise ExceptionGroup("two", [ExceptionGroup("one", [ClusterMismatch("another cluster")])])

@@ -57,8 +57,7 @@ def order(port: int) -> int:
 def test_a_service_is_called_by_name_while_it_is_replaced(
     server: CoordinatorProcess, start: Start
 ) -> None:
-    """Of two instances of the catalog each is stopped after the other and replaced, while orders
-    are placed: none fails."""
+    """No order fails while the two instances of the catalog are stopped and replaced in turn."""
 
     def serve(name: str) -> "tuple[subprocess.Popen[bytes], int]":
         port = free_port()
@@ -83,7 +82,7 @@ def test_a_service_is_called_by_name_while_it_is_replaced(
     assert set(answers) == {200}
 
 
-def test_every_planned_time_is_counted_whoever_is_killed(
+def test_no_planned_time_is_missed_when_workers_are_killed(
     server: CoordinatorProcess, start: Start
 ) -> None:
     """Three processes have the same schedule. The one that served last is killed, twice; no planned
@@ -109,7 +108,7 @@ def test_every_planned_time_is_counted_whoever_is_killed(
     assert {b - a for a, b in zip(times, times[1:], strict=False)} == {timedelta(seconds=1)}
 
 
-def test_prices_are_told_while_one_process_is_left(
+def test_price_requests_are_answered_while_one_process_is_left(
     server: CoordinatorProcess, start: Start
 ) -> None:
     """Two processes share the requests for prices. One is killed: the other answers them all."""
