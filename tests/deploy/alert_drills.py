@@ -31,7 +31,7 @@ DAY_MS: Final = 86_400_000
 
 
 def nothing() -> None:
-    """What is wrong stays so by itself."""
+    """Do nothing: the fault persists by itself."""
 
 
 # ---------------------------------------------------------------- programs
@@ -47,7 +47,7 @@ def critical_instance(scene: Scene) -> Iterator[GoOn]:
 
 @contextmanager
 def stuck_lock(scene: Scene) -> Iterator[GoOn]:
-    """Somebody waits for a lock that is not given back."""
+    """Somebody waits for a lock that is never released."""
 
     def wait_for_it() -> None:
         with Client(*scene.cluster.urls) as waiter, waiter.locks.lock("stuck"):
@@ -102,7 +102,7 @@ def failing_job(scene: Scene) -> Iterator[GoOn]:
 
 @contextmanager
 def lost_programs(scene: Scene) -> Iterator[GoOn]:
-    """Many programs end without a goodbye."""
+    """Many programs end without closing their sessions."""
     connection = http.client.HTTPConnection("127.0.0.1", scene.cluster.leader().port)
     body, headers = json.dumps({"ttl_ms": 1000}), {"content-type": "application/json"}
     for _ in range(20):
@@ -155,7 +155,7 @@ def much_data(scene: Scene) -> Iterator[GoOn]:
 
 @contextmanager
 def too_much_data(scene: Scene) -> Iterator[GoOn]:
-    """All of the quota is used, and people try on."""
+    """All of the quota is used, and clients keep writing."""
     numbers = count()
 
     def try_on() -> None:
@@ -304,7 +304,7 @@ class Drill:
     """What makes an alert fire.
 
     Attributes:
-        cause: Does it.
+        cause: Causes the fault.
         also: Alerts that the same cause may bring.
     """
 

@@ -84,7 +84,7 @@ class Containers:
         return process
 
     def execute(self, member: Container, *command: str, wanted: int | None = 0) -> str:
-        """Run a command in a container, as `docker exec` does; gives what it prints.
+        """Run a command in a container, as `docker exec` does; return its output.
 
         Args:
             wanted: The exit status that it has to have; None for any but 0.
@@ -103,7 +103,7 @@ class Containers:
         return self.execute(member, "python", "-c", ASK, url)
 
     def stop(self) -> list[str]:
-        """End every container as engines do; gives what each printed."""
+        """End every container as engines do; return the output of each."""
         for process in self.processes:
             process.terminate()
         printed = [process.communicate(timeout=WAIT_SECONDS)[0] for process in self.processes]

@@ -23,7 +23,7 @@ SLOW_DISK, WRONG_MEMORY = "slow_disk", "wrong_memory"
 
 
 def path_of(fault: str) -> Path:
-    """Give the file by which a test asks for a fault."""
+    """Return the file by which a test asks for a fault."""
     return Path(os.environ["FAULTS"], fault)
 
 

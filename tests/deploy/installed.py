@@ -1,4 +1,4 @@
-"""Runs commands and a server outside the checkout, as somebody has who installed them."""
+"""Runs commands and a server outside the checkout, as installed by a user."""
 
 import os
 import shutil
@@ -15,7 +15,7 @@ from tests.shape.source import ROOT, files
 
 
 def run(*command: str | Path, cwd: Path) -> str:
-    """Run a command that must succeed, without this process's packages; give its output."""
+    """Run a command that must succeed, without this process's packages; return its output."""
     environment = {k: v for k, v in os.environ.items() if k not in {"PYTHONPATH", "VIRTUAL_ENV"}}
     result = subprocess.run(
         command, cwd=cwd, env=environment, capture_output=True, text=True, check=False, timeout=1200

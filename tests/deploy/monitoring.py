@@ -56,7 +56,7 @@ class Prometheus:
         return bool(self.ask("query", query=written)["result"])
 
     def firing(self) -> set[str]:
-        """Name the alerts that fire; what they say must be whole."""
+        """Name the alerts that fire; their texts must be complete."""
         alerts = self.ask("alerts")["alerts"]
         texts = [text for alert in alerts for text in alert["annotations"].values()]
         assert not [text for text in texts if "<no value>" in text or "<error" in text]
@@ -74,7 +74,7 @@ def hasty(rules: str) -> str:
 def prometheus_beside(
     urls: list[str], lone_url: str, repository: Path, folder: Path, program: Path
 ) -> Iterator[Prometheus]:
-    """Start a Prometheus with the project's settings and rules, in a hurry.
+    """Start a Prometheus with the project's settings and rules, sped up.
 
     Args:
         urls: The members of the cluster.

@@ -17,7 +17,7 @@ FOLDER = ROOT / ".data" / "pythons"
 
 
 def versions() -> list[str]:
-    """Give the versions that the server's package names, such as 3.12."""
+    """Return the versions that the server's package names, such as 3.12."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     named = (re.fullmatch(r".* :: (3\.\d+)", line) for line in project["classifiers"])
     return [found[1] for found in named if found]

@@ -122,7 +122,7 @@ def rules(repository: Path) -> dict[str, Any]:
 def test_each_alert_fires_in_its_drill_alone(
     repository: Path, tmp_path: Path, rules: dict[str, Any]
 ) -> None:
-    """Prometheus fires an alert when its figures are bad, no other, and none when all is well."""
+    """Prometheus fires an alert when its metrics are bad, no other, and none when all is well."""
     promtool = program(repository, "prometheus/usr/bin/promtool")
     assert DRILLS.keys() == rules.keys()
     drills = [
@@ -158,12 +158,12 @@ def test_each_alert_fires_in_its_drill_alone(
 
 
 def test_each_alert_has_a_drill_in_a_cluster(rules: dict[str, Any]) -> None:
-    """What an alert is about can be caused, and is, beside a real Prometheus."""
+    """Each alert has a drill that causes its condition beside a real Prometheus."""
     assert alert_drills.DRILLS.keys() == rules.keys()
 
 
-def test_each_alert_tells_what_to_do(repository: Path, rules: dict[str, Any]) -> None:
-    """An alert says what it means and what to do, and leads to a section of a page."""
+def test_each_alert_says_what_to_do(repository: Path, rules: dict[str, Any]) -> None:
+    """An alert says what it means and what to do, and links to a section of a page."""
     for name, rule in rules.items():
         notes = rule["annotations"]
         assert all(notes[part] for part in ("summary", "description", "action"))

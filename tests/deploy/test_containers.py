@@ -1,4 +1,4 @@
-"""The image of deploy/Dockerfile, and clusters made of it, without a container engine."""
+"""The image of deploy/Dockerfile, and clusters that run it, without a container engine."""
 
 import os
 import re
@@ -21,8 +21,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
 
 def test_the_image_serves(image: Image, tmp_path: Path) -> None:
-    """The image serves with dashboard and manual, without root, on a read-only root; its health
-    check passes, SIGTERM ends it well, and the volume keeps what was written."""
+    """The image serves with dashboard and manual, as non-root, on a read-only root; its health
+    check passes, SIGTERM stops it cleanly, and the volume keeps the data."""
     volume = image.new_volume(tmp_path / "volume")
     member = Container(
         "10.0.0.1",
@@ -53,8 +53,8 @@ def test_the_image_serves(image: Image, tmp_path: Path) -> None:
         running.stop()
 
 
-def test_the_image_asks_who_may_come(image: Image, tmp_path: Path) -> None:
-    """Without a word about access the image does not start, and says which flags there are."""
+def test_the_image_does_not_start_without_an_access_flag(image: Image, tmp_path: Path) -> None:
+    """Without an access setting the image does not start, and lists the flags to choose from."""
     member = Container("10.0.0.1", [], {}, [], {image.volume: image.new_volume(tmp_path / "a")})
     with containers(image, [member], tmp_path) as running:
         (process,) = running.processes
@@ -153,8 +153,8 @@ def pods(
 def test_the_pods_form_a_cluster(
     image: Image, manifests: dict[tuple[str, str], Any], tmp_path: Path
 ) -> None:
-    """The pods become ready, and serve nobody else until authentication is on; then clients log in
-    by the names that the certificates have."""
+    """The pods become ready, and reject remote clients until authentication is on; then clients log
+    in at the host names in the certificates."""
     members = pods(image, manifests, tmp_path)
     (pod, url), *_ = members
     with containers(image, [member for member, _ in members], tmp_path) as running:

@@ -1,4 +1,4 @@
-"""The files of deploy/ are what their readers expect."""
+"""The files of deploy/ are valid for the tools that read them."""
 
 import re
 import shutil
@@ -25,7 +25,7 @@ def run(*command: str | Path) -> str:
     return done.stdout + done.stderr
 
 
-def test_the_dockerfile_is_sound(repository: Path) -> None:
+def test_the_dockerfile_passes_the_linter(repository: Path) -> None:
     """A linter finds nothing in the Dockerfile."""
     run(program(repository, "deploy/bin/hadolint"), repository / "deploy/Dockerfile")
 
@@ -41,8 +41,8 @@ def test_every_setting_of_a_container_exists(repository: Path) -> None:
     assert names - flags <= {"ENDPOINTS"}
 
 
-def test_the_image_is_no_root(repository: Path) -> None:
-    """The last stage ends as a numbered user, who owns the volume."""
+def test_the_image_does_not_run_as_root(repository: Path) -> None:
+    """The last stage ends as a numeric user, who owns the volume."""
     steps = list(instructions((repository / "deploy/Dockerfile").read_text()))
     last = dict(steps[max(at for at, (name, _) in enumerate(steps) if name == "FROM") :])
     user = int(last["USER"].partition(":")[0])
@@ -65,7 +65,7 @@ def test_compose_reads_its_file(repository: Path) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="SYSTEMD-ANALYZE IS NOT INSTALLED")
-def test_the_unit_is_sound(repository: Path, tmp_path: Path) -> None:
+def test_the_systemd_unit_is_valid_and_hardened(repository: Path, tmp_path: Path) -> None:
     """systemd understands every line of the unit, and finds it well protected."""
     text = (repository / "deploy/systemd/coordinator.service").read_text()
     unit = tmp_path / "coordinator.service"
@@ -77,8 +77,9 @@ def test_the_unit_is_sound(repository: Path, tmp_path: Path) -> None:
     assert "Overall exposure level" in printed
 
 
-def test_the_unit_waits_for_a_stop(repository: Path) -> None:
-    """The unit says when it serves, and starts again what failed, but for wrong settings."""
+def test_the_systemd_unit_notifies_and_restarts_on_failure(repository: Path) -> None:
+    """The unit reports readiness, allows time to stop, and restarts after any failure but invalid
+    settings."""
     text = (repository / "deploy/systemd/coordinator.service").read_text()
     settings = dict(re.findall(r"^(\w+)=(.*)$", text, re.MULTILINE))
     assert settings["Type"] == "notify"
@@ -89,13 +90,13 @@ def test_the_unit_waits_for_a_stop(repository: Path) -> None:
 
 
 def test_nothing_is_published_beyond_this_machine(services: dict[str, Any]) -> None:
-    """As whoever reaches it may do everything, each port is that of a loopback address."""
+    """Each port is bound to a loopback address, as anyone who reaches it has full access."""
     ports = [port for service in services.values() for port in service["ports"]]
     assert len(ports) == 5
     assert all(port.startswith("127.0.0.1:") for port in ports)
 
 
-def test_what_is_mounted_exists(repository: Path, services: dict[str, Any]) -> None:
+def test_every_mounted_file_exists(repository: Path, services: dict[str, Any]) -> None:
     """Every file that a container gets from the project is there."""
     mounts = [mount for service in services.values() for mount in service["volumes"]]
     sources = [mount.partition(":")[0] for mount in mounts if mount.startswith(".")]
@@ -103,8 +104,8 @@ def test_what_is_mounted_exists(repository: Path, services: dict[str, Any]) -> N
     assert [one for one in sources if not (repository / "deploy" / one).exists()] == []
 
 
-def test_the_parts_fit_together(manifests: dict[tuple[str, str], Any]) -> None:
-    """Service, budget and pods mean each other, and every secret is that of a certificate."""
+def test_the_manifests_refer_to_each_other(manifests: dict[tuple[str, str], Any]) -> None:
+    """Service, disruption budget and pods match, and every secret belongs to a certificate."""
     members = manifests["StatefulSet", "coordinator"]["spec"]
     labels = members["template"]["metadata"]["labels"]
     assert manifests["Service", members["serviceName"]]["spec"]["selector"] == labels
@@ -121,8 +122,8 @@ def test_the_parts_fit_together(manifests: dict[tuple[str, str], Any]) -> None:
     assert flags <= set(setting_fields())
 
 
-def test_probes_ask_what_any_name_may(manifests: dict[tuple[str, str], Any]) -> None:
-    """Every probe asks at a port that the pod names, for what a member answers by any name."""
+def test_probes_use_paths_served_under_any_host_name(manifests: dict[tuple[str, str], Any]) -> None:
+    """Every probe uses a port that the pod names, and a path that is served under any host name."""
     (pod,) = manifests["StatefulSet", "coordinator"]["spec"]["template"]["spec"]["containers"]
     probes = [pod[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
     assert {probe["port"] for probe in probes} == {"client"} < {one["name"] for one in pod["ports"]}

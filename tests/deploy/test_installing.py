@@ -77,10 +77,10 @@ def check(programs: Path, folder: Path) -> None:
 
 
 @pytest.mark.parametrize("tool", WAYS)
-def test_from_the_repository(
+def test_install_from_the_repository(
     tool: str, address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The README's command installs out of git, without a checkout, and the quick start runs."""
+    """The README's command installs from git, without a checkout, and the quick start runs."""
     page = (ROOT / "README.md").read_text(encoding="utf-8")
     (command,) = set(re.findall(rf"\b({tool} (?:tool )?install {re.escape(ADDRESS)})", page))
     monkeypatch.setenv("UV_TOOL_DIR", str(tmp_path / "uv"))
@@ -91,7 +91,7 @@ def test_from_the_repository(
     check(WAYS[tool](tmp_path, words), tmp_path)
 
 
-def test_from_a_source_archive(tmp_path: Path) -> None:
+def test_install_from_a_source_archive(tmp_path: Path) -> None:
     """A source archive has the dashboard, and the wheel that pip makes of it needs nothing else."""
     command = (sys.executable, "-m", "build", "--no-isolation", "--sdist", "--outdir", tmp_path)
     run(*command, ROOT, cwd=tmp_path)

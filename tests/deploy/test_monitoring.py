@@ -59,7 +59,7 @@ def queries(repository: Path) -> dict[str, str]:
     }
 
 
-def test_all_is_well_under_plain_load(
+def test_panels_have_data_and_no_alert_fires_under_normal_load(
     scene: Scene, prometheus: Prometheus, repository: Path
 ) -> None:
     """While clients work, each query of each panel finds something, and no alert fires, also once
@@ -91,7 +91,7 @@ def test_all_is_well_under_plain_load(
 def test_an_alert_fires_in_its_drill(
     scene: Scene, prometheus: Prometheus, fired: set[str], alert: str
 ) -> None:
-    """What an alert is about makes it fire, and no other that is not about the same."""
+    """An alert's cause makes it fire, and no unrelated alert."""
     drill = DRILLS[alert]
     expected = fired | {alert} | drill.also
     with drill.cause(scene) as go_on:
@@ -107,7 +107,7 @@ def test_an_alert_fires_in_its_drill(
 
 
 def test_alerts_end_with_their_cause(prometheus: Prometheus) -> None:
-    """Once everything is mended, no alert is left."""
+    """Once every cause is repaired, no alert is left."""
     left: set[str] = set()
 
     def have_ended() -> bool:

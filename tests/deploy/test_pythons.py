@@ -1,4 +1,4 @@
-"""The locks and the release's wheels on every Python that they say they run on."""
+"""The lock files and the release's wheels on every supported Python."""
 
 from __future__ import annotations
 
@@ -47,7 +47,9 @@ def locked(name: str) -> str:
 
 
 @pytest.mark.parametrize("version", pythons.versions())
-def test_on_every_python(version: str, wheels: list[Path], tmp_path: Path) -> None:
+def test_the_release_runs_on_every_supported_python(
+    version: str, wheels: list[Path], tmp_path: Path
+) -> None:
     """Every locked package has a wheel; the release serves there, and a client and tests pass."""
     python = pythons.find(version)
     if python is None:

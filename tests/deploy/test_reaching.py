@@ -1,4 +1,4 @@
-"""Members as others reach them: a proxy, IPv6, names that they do not have, Grafana."""
+"""Reaching members: through a proxy, over IPv6, by unknown host names, from Grafana."""
 
 import re
 import socket
@@ -81,9 +81,7 @@ def test_a_member_is_reached_by_ipv6_alone(tmp_path: Path) -> None:
         assert listed.client_urls == [member.url]
 
 
-def test_every_panel_asks_for_metrics_that_there_are(
-    server: CoordinatorProcess, repository: Path
-) -> None:
+def test_every_panel_queries_existing_metrics(server: CoordinatorProcess, repository: Path) -> None:
     """A member has every metric that the dashboards and alerts for Grafana ask for."""
     folder = repository / "dashboards/grafana"
     asked = "".join(path.read_text() for path in [*folder.glob("*.json"), folder / "alerts.yaml"])
@@ -95,8 +93,9 @@ def test_every_panel_asks_for_metrics_that_there_are(
     assert drawn <= series
 
 
-def test_a_refused_name_is_told_with_its_flag(server: CoordinatorProcess) -> None:
-    """A client that calls a member by a name it does not have hears which flag adds it."""
+def test_a_rejected_host_name_is_reported_with_its_flag(server: CoordinatorProcess) -> None:
+    """A client that uses a host name unknown to the member gets an error with the flag that adds
+    it."""
     name = "127.1"  # Leads to 127.0.0.1 on every machine, without being written as an address.
 
     def refusal() -> str:

@@ -1,4 +1,4 @@
-"""The files for replicas on PostgreSQL are what their readers expect."""
+"""The deployment files for replicas on PostgreSQL are valid for the tools that read them."""
 
 from __future__ import annotations
 
@@ -26,8 +26,10 @@ def test_the_manifests_fit_their_schemas(repository: Path, folder: Path) -> None
     assert run(judge, "--strict", folder / "kubernetes.yaml").count(" passed ") == 3
 
 
-def test_the_parts_fit_together(folder: Path, manifests: dict[tuple[str, str], Any]) -> None:
-    """Service, budget and pods mean each other; no volume has to last; every flag exists."""
+def test_the_manifests_refer_to_each_other(
+    folder: Path, manifests: dict[tuple[str, str], Any]
+) -> None:
+    """Service, disruption budget and pods match; no volume is persistent; every flag exists."""
     service, budget, deployment = yaml.safe_load_all((folder / "kubernetes.yaml").read_text())
     pods = deployment["spec"]["template"]
     labels = pods["metadata"]["labels"]
@@ -47,8 +49,8 @@ def test_the_parts_fit_together(folder: Path, manifests: dict[tuple[str, str], A
     assert {"engine", "postgres-password-file"} <= flags <= set(setting_fields())
 
 
-def test_compose_keeps_to_itself(folder: Path) -> None:
-    """Ports are those of this machine, and every setting exists."""
+def test_compose_publishes_only_local_ports(folder: Path) -> None:
+    """Ports are reachable only from this machine, and every setting exists."""
     text = (folder / "compose.yaml").read_text()
     services = yaml.safe_load(text)["services"]
     ports = [port for service in services.values() for port in service.get("ports", [])]
