@@ -39,7 +39,7 @@ def test_defaults_are_valid() -> None:
     assert set(config.origins.values()) == {"default"}
 
 
-def test_order_of_sources(tmp_path: Path) -> None:
+def test_flags_override_environment_file_and_default(tmp_path: Path) -> None:
     """The command line wins over the environment, that over the file, that over the default."""
     file = tmp_path / "c.toml"
     file.write_text('name = "file"\nmax-txn-ops = 5\nheartbeat_interval = "200ms"\n')
@@ -56,7 +56,7 @@ def test_order_of_sources(tmp_path: Path) -> None:
     assert named.name == "file"
 
 
-def test_file_speaks_toml(tmp_path: Path) -> None:
+def test_the_config_file_is_toml(tmp_path: Path) -> None:
     """Lists, numbers and switches of TOML are understood."""
     file = tmp_path / "c.toml"
     file.write_text(
@@ -69,8 +69,9 @@ def test_file_speaks_toml(tmp_path: Path) -> None:
     assert config.quota_backend_bytes == 1 << 30
 
 
-def test_wrong_file(tmp_path: Path) -> None:
-    """A file that is absent, no TOML, or has unknown settings is refused; near names are told."""
+def test_an_invalid_config_file_is_rejected(tmp_path: Path) -> None:
+    """A file that is missing, is not TOML, or has unknown settings is rejected; similar names are
+    suggested."""
     assert "No such file" in problems(config_file=str(tmp_path / "none"))[0]
     file = tmp_path / "c.toml"
     file.write_text("= 1")
@@ -95,8 +96,8 @@ def test_every_setting_has_all_its_sources() -> None:
         assert resolve({}, {variable: text}).origins[one.name] == origin
 
 
-def test_what_is_empty_says_nothing(tmp_path: Path) -> None:
-    """No empty variable, and no empty line of a file, is refused or takes another's place."""
+def test_empty_values_count_as_unset(tmp_path: Path) -> None:
+    """An empty variable or an empty value in the file is not rejected, and overrides nothing."""
     variables = {"COORDINATOR_" + one.name.upper(): "" for one in setting_fields().values()}
     assert resolve({}, variables) == resolve({}, {}) == resolve({}, dict.fromkeys(variables, " "))
     file = tmp_path / "c.toml"
@@ -108,22 +109,23 @@ def test_what_is_empty_says_nothing(tmp_path: Path) -> None:
         assert config.origins["initial_cluster"] == f"file {file}"
 
 
-def test_an_empty_switch_on_the_command_line_is_a_mistake() -> None:
-    """A switch or number whose flag has an empty value is refused, not passed over."""
+def test_an_empty_switch_or_number_flag_is_rejected() -> None:
+    """A switch or number whose flag has an empty value is rejected, not ignored."""
     assert "true or false" in problems(require_auth="")[0]
     assert "whole number" in problems(max_leases="")[0]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_file_of_a_windows_editor(tmp_path: Path, encoding: str) -> None:
-    """The settings file may begin with a mark, be in UTF-16, and have lines that end in CRLF."""
+def test_the_config_file_may_use_windows_encodings(tmp_path: Path, encoding: str) -> None:
+    """The settings file may have a byte order mark, be in UTF-16, and have CRLF line ends."""
     file = tmp_path / "c.toml"
     file.write_bytes('# größer\r\nname = "a"\r\n'.encode(encoding))
     assert resolve({"config-file": str(file)}, {}).name == "a"
 
 
-def test_words_are_taken_as_people_type_them(tmp_path: Path) -> None:
-    """Letter case, a whole number with a point, and a line end behind a variable do not matter."""
+def test_values_are_parsed_leniently(tmp_path: Path) -> None:
+    """Letter case, a decimal point in a whole number, and a newline after a variable do not
+    matter."""
     file = tmp_path / "c.toml"
     file.write_text('election-timeout = 1500.0\nquota-backend-bytes = "1gib"\n')
     environment = {"COORDINATOR_LOG_LEVEL": "INFO\r", "COORDINATOR_TLS_MIN_VERSION": "tls1.3"}
@@ -141,14 +143,14 @@ def test_words_are_taken_as_people_type_them(tmp_path: Path) -> None:
     ("text", "value"),
     [("100", 100), ("100ms", 100), ("1.5s", 1500), ("5m", 300_000), ("1h30m", 5_400_000)],
 )
-def test_durations(text: str, value: int) -> None:
+def test_durations_are_parsed(text: str, value: int) -> None:
     """A duration is a bare number of milliseconds, or has units."""
     assert duration_ms(text) == value
 
 
 @pytest.mark.parametrize("text", ["", "-1", "1x", "s", "1e3", "1 s", "NaN", "9" * 16, "١"])
-def test_wrong_durations(text: str) -> None:
-    """Anything else is no duration."""
+def test_invalid_durations_are_rejected(text: str) -> None:
+    """Text that is not a duration is rejected."""
     with pytest.raises(ValueError, match="duration"):
         duration_ms(text)
 
@@ -156,14 +158,14 @@ def test_wrong_durations(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "value"), [("0", 0), ("512", 512), ("512MiB", 512 << 20), ("2 GiB", 2 << 30)]
 )
-def test_sizes(text: str, value: int) -> None:
+def test_sizes_are_parsed(text: str, value: int) -> None:
     """A size is a bare number of bytes, or has a binary unit."""
     assert size_bytes(text) == value
 
 
 @pytest.mark.parametrize("text", ["", "-1", "1.5GiB", "1GB", "1e9"])
-def test_wrong_sizes(text: str) -> None:
-    """Anything else is no size."""
+def test_invalid_sizes_are_rejected(text: str) -> None:
+    """Text that is not a size is rejected."""
     with pytest.raises(ValueError, match="size"):
         size_bytes(text)
 
@@ -209,20 +211,20 @@ WRONG = [
 
 
 @pytest.mark.parametrize(("flag", "text", "rule"), WRONG)
-def test_wrong_values(flag: str, text: str, rule: str) -> None:
+def test_invalid_values_are_rejected_with_flag_and_rule(flag: str, text: str, rule: str) -> None:
     """A wrong value is refused; the problem names the flag and the rule."""
     found = problems(**{flag: text})
     assert any(f"--{flag}" in one and rule in one for one in found), found
 
 
-def test_all_problems_at_once() -> None:
-    """Every problem is told, not only the first."""
+def test_all_problems_are_reported_at_once() -> None:
+    """Every problem is reported, not only the first."""
     found = problems(name="", heartbeat_interval="x", max_txn_ops="0", log_level="loud")
     assert len(found) == 4
 
 
-def test_numbers_of_revisions() -> None:
-    """In the mode of revisions the retention is their number; 0 keeps all."""
+def test_retention_counts_revisions_in_revision_mode() -> None:
+    """In revision mode the retention is a number of revisions; 0 keeps all."""
     config = resolve({"auto-compaction-mode": "revision", "auto-compaction-retention": "1000"}, {})
     assert (config.auto_compaction_revisions, config.auto_compaction_age_ms) == (1000, 0)
     hours = resolve({"auto-compaction-retention": "2"}, {})
@@ -232,8 +234,8 @@ def test_numbers_of_revisions() -> None:
 
 
 @pytest.mark.parametrize("url", ["http://0.0.0.0:1", "http://192.0.2.1:1", "http://[::]:1"])
-def test_nothing_is_open_by_accident(url: str) -> None:
-    """An address that others reach needs a reason; the problem tells the three ways out."""
+def test_a_public_address_needs_an_access_setting(url: str) -> None:
+    """A non-loopback client address needs an access setting; the error lists the ways out."""
     (found,) = problems(listen_client_urls=f"http://127.0.0.1:2,{url}")
     for way in ("127.0.0.1", "--require-auth", "--client-cert-auth", "--insecure-open"):
         assert way in found
@@ -241,8 +243,8 @@ def test_nothing_is_open_by_accident(url: str) -> None:
     assert resolve({"listen-client-urls": url, "require-auth": "true"}, {}).require_auth
 
 
-def test_what_is_dangerous_is_said_at_every_start() -> None:
-    """What is open to others, or travels in clear, is warned about; what is safe is not."""
+def test_insecure_settings_warn_at_every_start() -> None:
+    """Open or unencrypted addresses cause a warning; safe ones do not."""
     far = {"listen-client-urls": "http://10.0.0.1:1"}
     assert auth_rules.warnings(resolve({}, {})) == []
     (said,) = auth_rules.warnings(resolve({**far, "insecure-open": "true"}, {}))
@@ -254,8 +256,8 @@ def test_what_is_dangerous_is_said_at_every_start() -> None:
     assert "pass for a member" in said
 
 
-def test_clients_are_told_an_address_that_leads_somewhere() -> None:
-    """A member that listens everywhere warns as long as it tells clients no address of its own."""
+def test_a_wildcard_listener_warns_without_an_advertised_url() -> None:
+    """A member that listens on all interfaces warns until it advertises an address of its own."""
     for everywhere in ("http://0.0.0.0:1", "http://[::]:1"):
         flags = {"listen-client-urls": everywhere, "require-auth": "true"}
         assert "--advertise-client-urls" in rules.warnings(resolve(flags, {}))[-1]
@@ -270,16 +272,16 @@ def test_clients_are_told_an_address_that_leads_somewhere() -> None:
         ("allowed-origins", "db.example,*.example", "*,https://db.example,null"),
     ],
 )
-def test_what_allows_nothing_is_said(flag: str, useless: str, useful: str) -> None:
-    """A name or origin that no request can have is warned about, with how it is written."""
+def test_a_host_or_origin_that_cannot_match_warns(flag: str, useless: str, useful: str) -> None:
+    """A name or origin that no request can have causes a warning that shows how to write it."""
     first, second = rules.warnings(resolve({flag: useless}, {}))
     for value, text in zip(useless.split(","), (first, second), strict=True):
         assert text.startswith(f"--{flag} {value}: ")
     assert rules.warnings(resolve({flag: useful}, {})) == []
 
 
-def test_peers_prove_who_they_are(tmp_path: Path) -> None:
-    """A peer URL that other machines reach needs TLS, or the word that everybody may use it."""
+def test_a_public_peer_url_needs_tls_or_an_opt_out(tmp_path: Path) -> None:
+    """A peer URL that other machines reach needs TLS, or must be explicitly declared open."""
     url = "http://10.0.0.1:2380"
     (found,) = problems(listen_peer_urls=url)
     for way in ("--peer-cert-file", "--insecure-open"):
@@ -292,8 +294,8 @@ def test_peers_prove_who_they_are(tmp_path: Path) -> None:
     assert resolve(secure, {}).listen_peer_urls == ("https://10.0.0.1:2380",)
 
 
-def test_certificates_of_clients_open_it(tmp_path: Path) -> None:
-    """With certificates of clients an https address may be reached by others, http may not."""
+def test_client_certificates_allow_a_public_https_address(tmp_path: Path) -> None:
+    """With client certificates an https address may be public, but not an http one."""
     file = tmp_path / "a.pem"
     file.write_text("x")
     flags = {"cert-file": str(file), "key-file": str(file), "trusted-ca-file": str(file)}
@@ -308,27 +310,27 @@ def test_certificates_of_clients_open_it(tmp_path: Path) -> None:
     [("127.0.0.1", True), ("127.9.9.9", True), ("[::1]", True), ("localhost", True)]
     + [("0.0.0.0", False), ("10.0.0.1", False), ("[::]", False)],
 )
-def test_loopback(host: str, is_loopback: bool) -> None:
-    """Loopback addresses are told apart."""
+def test_loopback_addresses_are_recognized(host: str, is_loopback: bool) -> None:
+    """Loopback addresses are distinguished from others."""
     assert parse_url(f"http://{host}:1").is_loopback is is_loopback
 
 
-def test_settings_do_not_change() -> None:
+def test_the_configuration_is_frozen() -> None:
     """The configuration is frozen."""
     with pytest.raises(dataclasses.FrozenInstanceError):
         Config().name = "x"  # type: ignore[misc]
 
 
 def test_secrets_are_hidden() -> None:
-    """What is secret shows neither in the representation nor in what is printed."""
+    """Secrets appear neither in the repr nor in the printed settings."""
     config = resolve({"initial-cluster-token": "planted"}, {})
     assert config.initial_cluster_token == "planted"
     assert "planted" not in repr(config)
     assert display_value(config, "initial-cluster-token") == "***"
 
 
-def test_zones_of_dns() -> None:
-    """A zone is a domain, with a namespace behind it or not; none lies in another one."""
+def test_dns_zones_are_parsed_and_may_not_nest() -> None:
+    """A zone is a domain with an optional namespace; none may lie inside another."""
     config = resolve({"dns-zones": "Svc.Example., dev.example=staging"}, {})
     assert [dns_zone(text) for text in config.dns_zones] == [
         DnsZone("svc.example", "default"),

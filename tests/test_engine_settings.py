@@ -1,4 +1,4 @@
-"""Which settings have a meaning for which engine, and where passwords for it come from."""
+"""Which settings apply to which engine, and where engine passwords come from."""
 
 from pathlib import Path
 
@@ -27,19 +27,19 @@ def problems(flags: dict[str, str], environment: dict[str, str] | None = None) -
     ],
 )
 def test_flags_of_another_engine_are_refused_by_name(flags: dict[str, str], text: str) -> None:
-    """What would do nothing is refused, with its name and where it came from."""
+    """A setting that would have no effect is rejected, with its name and its source."""
     (problem,) = problems(flags)
     assert problem.startswith(f"--{list(flags)[-1]} (flag)")
     assert text in problem
 
 
-def test_what_holds_anyway_is_no_mistake() -> None:
+def test_a_flag_of_another_engine_may_repeat_its_default() -> None:
     """A flag of another engine may repeat its default, as generated files do."""
     config = resolve(POSTGRES | {"max-learners": "1"}, {"COORDINATOR_ETCD_PREFIX": "coordinator/"})
     assert config.engine == "postgres"
 
 
-def test_defaults_fit_into_another_system() -> None:
+def test_shared_log_engines_have_smaller_default_limits() -> None:
     """Quota and requests are smaller by default where another system keeps the log."""
     own, shared = resolve({}, {}), resolve(POSTGRES, {})
     for name, size in SMALLER.items():
@@ -51,7 +51,7 @@ def test_defaults_fit_into_another_system() -> None:
 
 
 def test_passwords_come_from_the_environment(tmp_path: Path) -> None:
-    """They stand in a variable, or in the file that it names, and are shown nowhere."""
+    """Passwords come from a variable, or from the file that it names, and are never shown."""
     (tmp_path / "password").write_text("planted-a\n")
     environment = {
         "COORDINATOR_ETCD_PASSWORD_FILE": str(tmp_path / "password"),

@@ -1,4 +1,4 @@
-"""Distributions, as Prometheus reads them."""
+"""Histograms and link metrics, as Prometheus reads them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from coordinator.metrics import DISK_BOUNDS, Histogram, Metrics
 from coordinator.transport.traffic import LinkState, Traffic, register
 
 
-def test_a_distribution_counts_what_is_no_longer_than_each_bound() -> None:
+def test_histogram_buckets_are_inclusive_and_cumulative() -> None:
     """A duration belongs to the first bucket whose bound it does not exceed; buckets add up."""
     histogram = Histogram((0.001, 0.01))
     for seconds in (0.0005, 0.001, 0.0011, 5.0):
@@ -24,7 +24,7 @@ def test_a_distribution_counts_what_is_no_longer_than_each_bound() -> None:
     ]
 
 
-def test_disks_are_counted_in_etcds_buckets() -> None:
+def test_disk_histograms_use_etcds_buckets() -> None:
     """The bounds of a disk's durations are those that dashboards made for etcd expect."""
     assert [f"{bound:g}" for bound in DISK_BOUNDS] == (
         "0.001 0.002 0.004 0.008 0.016 0.032 0.064 0.128 0.256 0.512 1.024 2.048 4.096 8.192"
