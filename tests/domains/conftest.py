@@ -1,4 +1,4 @@
-"""A member in miniature for every test that wants one."""
+"""The fixture for an in-memory member."""
 
 import pytest
 

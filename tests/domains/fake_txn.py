@@ -1,7 +1,7 @@
-"""A machine in miniature: applies a domain's commands to a dict, with leases and timers.
+"""An in-memory state machine: applies a domain's commands to a dict, with leases and timers.
 
 It does what the state machine does, without a log: one revision per command that changes a
-key, nothing changed by a command that is refused, hooks after a lease's keys are gone.
+key, nothing changed by a rejected command, hooks after a lease's keys are gone.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ ItemT = TypeVar("ItemT")
 
 
 def whole(portions: Iterable[list[ItemT]]) -> list[ItemT]:
-    """Give everything that a list consists of."""
+    """Return all items of a list."""
     return [item for portion in portions for item in portion]
 
 
@@ -67,7 +67,7 @@ class FakeMachine(FakeView):
     """The records, as one entry after the other changes them; also its own `DomainTxn`.
 
     Args:
-        domains: Those whose commands it applies.
+        domains: The domains whose commands it applies.
         sessions: How many sessions are open at first, numbered from 1.
 
     Attributes:
@@ -180,7 +180,7 @@ class FakeMachine(FakeView):
         return session
 
     def end_lease(self, lease: int) -> list[KeyValue]:
-        """Take a lease and its records away, and give what the hooks are still to see."""
+        """Remove a lease and its records, and return what the hooks still have to process."""
         with self.entry():
             keys = list(self.leases.pop(lease))
             gone = [record for key in keys if (record := self.delete(key)) is not None]
@@ -205,7 +205,7 @@ class FakeMachine(FakeView):
                     domain.on_lease_end(self, record)
 
     def run_timer(self, key: bytes) -> None:
-        """Let a timer run out."""
+        """Fire a timer."""
         with self.entry():
             del self.timers[key]
             on_timer = self.domains[str(systemkey.unpack(key)[1])].on_timer

@@ -1,6 +1,6 @@
 """A member without a log and a disk: the real machine, hub, operations and routes.
 
-What is proposed is applied at once, on the caller's stack. Timers and the ends of leases come
+What is proposed is applied at once, on the caller's stack. Timers fire and leases expire
 when a test says so.
 """
 
@@ -116,7 +116,7 @@ class SmallNode:
         done(applied.outcome)
 
     def execute(self, body: Any, **who: Any) -> Any:
-        """Apply a command and give its result."""
+        """Apply a command and return its result."""
         outcomes: list[Outcome] = []
         self.propose(body, done=outcomes.append, **who)
         (outcome,) = outcomes
@@ -141,7 +141,7 @@ class SmallNode:
         return []
 
     async def old_values(self, wanted: list[tuple[int, int]]) -> list[bytes]:
-        """Give values of the past; here all are in the tail of history."""
+        """Return past values; here all are in the tail of history."""
         found: dict[tuple[int, int], bytes] = {}
         for revision in {place[0] for place in wanted}:
             for sub, (_, event) in enumerate(self.keyspace.log.events(revision) or []):
@@ -251,7 +251,7 @@ class TestedConnection(Connection):
         self.node.catch_up()
 
     def send_request(self, body: Struct, id: int = 0) -> int:
-        """Send a request; gives its id."""
+        """Send a request and return its id."""
         if not id:
             self.ids += 1
             id = self.ids
@@ -262,7 +262,7 @@ class TestedConnection(Connection):
         return id
 
     def ask(self, body: Struct) -> Any:
-        """Send a request and give the result; raises what it was refused with."""
+        """Send a request and return its result, or raise its error."""
         id = self.send_request(body)
         if id in self.failures:
             raise self.failures[id]
@@ -275,7 +275,7 @@ class TestedConnection(Connection):
         self.send_request(Cancel(stream))
 
     def items(self, id: int, kind: Any) -> list[Any]:
-        """Give the items of a stream."""
+        """Return the items of a stream."""
         return [msgspec.msgpack.decode(batch, type=kind) for batch in self.raw.get(id, [])]
 
 
@@ -312,6 +312,6 @@ class Small:
 
 
 async def turns(count: int = 20) -> None:
-    """Let the loop turn."""
+    """Let the event loop run."""
     for _ in range(count):
         await asyncio.sleep(0)

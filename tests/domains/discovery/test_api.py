@@ -1,4 +1,4 @@
-"""Discovery as clients use it: the token's URL, registration, what is refused, past states."""
+"""The discovery API: the token's URL, registration, rejected requests, past revisions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MEMBER = "00000000000000a1"
 BODY = {"name": "a", "peer_urls": ["http://10.0.0.5:2380"]}
 
 
-async def test_curl_gets_a_url(small):
+async def test_a_new_token_is_returned_as_a_plain_text_url(small):
     """A GET of /v1/discovery/new answers with the token's URL alone, as plain text."""
     async with small.http() as http:
         answer = await http.get("/v1/discovery/new?size=3")
@@ -29,8 +29,8 @@ async def test_curl_gets_a_url(small):
         assert (await http.get("/v1/discovery/new")).text != answer.text
 
 
-async def test_members_come_by_http(small):
-    """Members register under the token's URL; the answer and a GET tell who has come, in order."""
+async def test_members_register_over_http(small):
+    """Members register under the token's URL; the response and a GET list them in order."""
     async with small.http() as http:
         url = (await http.get("/v1/discovery/new?size=2")).text
         first = await http.put(f"{url}/{MEMBER}", json=BODY)
@@ -49,7 +49,7 @@ async def test_members_come_by_http(small):
 
 
 async def test_a_namespace_is_part_of_the_url(small):
-    """The URL of a token in another namespace says so."""
+    """The URL of a token in another namespace names that namespace."""
     async with small.http() as http:
         url = (await http.get("/v1/discovery/new?namespace=blue%2Fgreen")).text
         assert url.endswith("?namespace=blue%2Fgreen")
@@ -57,8 +57,8 @@ async def test_a_namespace_is_part_of_the_url(small):
         assert (await http.get(url.partition("?")[0])).status_code == 404
 
 
-async def test_pages_of_other_sites_make_no_tokens(small):
-    """A token's URL is refused to a page of another site, which a browser tells of."""
+async def test_a_cross_site_request_creates_no_token(small):
+    """A request for a token's URL is rejected if the browser marks it as cross-site."""
     async with small.http() as http:
         for site, status in (("cross-site", 403), ("same-site", 403), ("none", 200)):
             answer = await http.get("/v1/discovery/new", headers={"sec-fetch-site": site})
@@ -66,8 +66,8 @@ async def test_pages_of_other_sites_make_no_tokens(small):
 
 
 @pytest.mark.parametrize("size", ["0", "10", "-1", "x", "2.5", "9223372036854775808"])
-async def test_a_wrong_size_is_refused(small, size: str):
-    """A size that is no number from 1 to 9 is refused by name, whichever way it comes."""
+async def test_an_invalid_cluster_size_is_rejected(small, size: str):
+    """A size that is not a number from 1 to 9 is rejected by field name, however it is passed."""
     async with small.http() as http:
         answer = await http.get(f"/v1/discovery/new?size={size}")
         assert (answer.status_code, answer.json()["error"]["details"]["field"]) == (400, "size")
@@ -89,8 +89,8 @@ async def test_a_wrong_size_is_refused(small, size: str):
         ({"more": 1}, "more"),
     ],
 )
-async def test_a_wrong_registration_is_refused(small, change: dict[str, Any], field: str):
-    """A registration with a wrong name or URL is refused by the name of the field."""
+async def test_an_invalid_registration_is_rejected(small, change: dict[str, Any], field: str):
+    """A registration with an invalid name or URL is rejected, naming the field."""
     async with small.http() as http:
         url = (await http.get("/v1/discovery/new")).text
         answer = await http.put(f"{url}/{MEMBER}", json=BODY | change)
@@ -99,8 +99,8 @@ async def test_a_wrong_registration_is_refused(small, change: dict[str, Any], fi
 
 
 @pytest.mark.parametrize("token", ["new1", "F" * 32, "0" * 31, "0" * 33, "%00"])
-async def test_a_wrong_token_is_refused(small, token: str):
-    """What is no token is refused as such; a token that nobody made is not found."""
+async def test_a_malformed_or_unknown_token_is_rejected(small, token: str):
+    """A malformed token is rejected as invalid; one that was never created is not found."""
     async with small.http() as http:
         answer = await http.get(f"/v1/discovery/{token}")
         assert (answer.status_code, answer.json()["error"]["details"]["field"]) == (400, "token")
@@ -112,7 +112,7 @@ async def test_a_wrong_token_is_refused(small, token: str):
 
 
 async def test_an_expired_token_is_gone(small):
-    """A token that has ended is answered with 410 for a day, then with 404."""
+    """An expired token is answered with 410 for a day, then with 404."""
     async with small.http() as http:
         url = (await http.get("/v1/discovery/new")).text
         timer = model.timer_key(NS, url.rpartition("/")[2])
@@ -124,8 +124,8 @@ async def test_an_expired_token_is_gone(small):
         assert (await http.get(url)).status_code == 404
 
 
-async def test_a_retry_gives_the_same_token(small):
-    """A client that asks again with the same request gets the token it was given before."""
+async def test_a_retry_returns_the_same_token(small):
+    """A client that retries the same request gets the token of its first try."""
     connection = small.connect()
     first = connection.send_request(DiscoveryNew(NS, 3), 7)
     token = connection.answers[first][1].token
@@ -136,7 +136,7 @@ async def test_a_retry_gives_the_same_token(small):
         connection.ask(DiscoveryNew(NS, 3, "guess me"))
 
 
-async def test_the_past_can_be_read(small):
+async def test_a_token_is_readable_at_a_past_revision(small):
     """A token is read as it was at an earlier revision."""
     connection = small.connect()
     token = connection.ask(DiscoveryNew(NS, 2)).token

@@ -1,4 +1,4 @@
-"""What changes discovery tokens: who comes, in which order, and what is refused."""
+"""Discovery commands: registration, its order, and what is rejected."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ def machine() -> FakeMachine:
     return made
 
 
-def test_the_first_that_come_are_the_cluster(machine: FakeMachine):
-    """The first N are the cluster, in the order of their registrations and not of their ids."""
+def test_the_first_members_to_register_form_the_cluster(machine: FakeMachine):
+    """The first N form the cluster, in the order of their registrations and not of their ids."""
     for number in (7, 2):
         assert not come(machine, number).complete
     found = come(machine, 5)
@@ -41,8 +41,8 @@ def test_the_first_that_come_are_the_cluster(machine: FakeMachine):
     assert [one.revision for one in found.members] == sorted(one.revision for one in found.members)
 
 
-def test_later_ones_are_told_precisely(machine: FakeMachine):
-    """Who comes after the last one is told that the cluster is complete, and of whom."""
+def test_a_late_member_learns_that_the_cluster_is_complete(machine: FakeMachine):
+    """A member that registers after the last one gets an error that names the cluster's members."""
     for number in (1, 2, 3):
         come(machine, number)
     revision = machine.published
@@ -52,9 +52,9 @@ def test_later_ones_are_told_precisely(machine: FakeMachine):
     assert machine.published == revision
 
 
-def test_coming_again_keeps_the_place(machine: FakeMachine):
-    """A member that comes again keeps its place, changes nothing, and may change its URLs until
-    the cluster is complete."""
+def test_registering_again_keeps_the_position(machine: FakeMachine):
+    """A member that registers again keeps its position, changes nothing, and may change its URLs
+    until the cluster is complete."""
     come(machine, 1)
     come(machine, 2)
     revision = machine.published
@@ -72,8 +72,8 @@ def test_coming_again_keeps_the_place(machine: FakeMachine):
         come(machine, 2, "m2", url(99))
 
 
-def test_two_members_share_neither_name_nor_url(machine: FakeMachine):
-    """A second member with the name or a peer URL of another one is refused, with the field."""
+def test_a_duplicate_name_or_peer_url_is_rejected(machine: FakeMachine):
+    """A member with the name or a peer URL of another one is rejected, naming the field."""
     come(machine, 1)
     with pytest.raises(AlreadyExists, match="--name must differ") as refused:
         come(machine, 2, "m1")
@@ -83,9 +83,9 @@ def test_two_members_share_neither_name_nor_url(machine: FakeMachine):
     assert refused.value.details == {"field": "peer_urls[1]"}
 
 
-def test_a_token_ends_and_is_remembered(machine: FakeMachine):
-    """A token ends by its timer with everything that came, is known to have ended for a while,
-    and is then forgotten."""
+def test_an_expired_token_is_remembered_for_a_while(machine: FakeMachine):
+    """A token expires by its timer with all its registrations, is known as expired for a while, and
+    is then forgotten."""
     timer = model.timer_key(NS, TOKEN)
     assert machine.timers == {timer: model.LIFE_MS}
     come(machine, 1)
@@ -102,8 +102,8 @@ def test_a_token_ends_and_is_remembered(machine: FakeMachine):
     assert (machine.live, machine.timers) == ({}, {})
 
 
-def test_tokens_are_distinct(machine: FakeMachine):
-    """A token can't be made twice, and those of two namespaces have nothing to do with another."""
+def test_tokens_are_unique_per_namespace(machine: FakeMachine):
+    """A token can't be created twice, and tokens of two namespaces are independent."""
     with pytest.raises(AlreadyExists):
         machine.apply(DiscoveryNew(NS, 5, TOKEN))
     machine.apply(DiscoveryNew("other", 1, TOKEN))
@@ -111,8 +111,8 @@ def test_tokens_are_distinct(machine: FakeMachine):
     assert model.token_view(machine, "other", TOKEN).members == []
 
 
-def test_tokens_have_a_limit(machine: FakeMachine, monkeypatch: pytest.MonkeyPatch):
-    """There are so many tokens and no more."""
+def test_the_number_of_tokens_is_limited(machine: FakeMachine, monkeypatch: pytest.MonkeyPatch):
+    """No token can be created beyond the limit."""
     monkeypatch.setattr(commands, "TOKENS_MAX", 2)
     machine.apply(DiscoveryNew(NS, 1, "f" * 32))
     with pytest.raises(Exhausted) as refused:
@@ -120,15 +120,15 @@ def test_tokens_have_a_limit(machine: FakeMachine, monkeypatch: pytest.MonkeyPat
     assert refused.value.details == {"limit": "discovery_tokens"}
 
 
-def test_a_lone_member_is_a_cluster(machine: FakeMachine):
-    """A token for one is complete when that one has come."""
+def test_a_token_of_size_one_completes_with_one_member(machine: FakeMachine):
+    """A token of size 1 is complete once that member has registered."""
     other = "f" * 32
     machine.apply(DiscoveryNew(NS, 1, other))
     assert machine.apply(DiscoveryRegister(NS, other, 9, "a", [url(9)])).complete
 
 
-def test_what_is_shown_tells_times(machine: FakeMachine):
-    """A token shows when it was made, when it ends, and when each member first came."""
+def test_a_token_shows_its_timestamps(machine: FakeMachine):
+    """A token shows when it was created, when it expires, and when each member first registered."""
     machine.meta.clock_ms = 5_000_000
     come(machine, 1)
     machine.meta.clock_ms = 6_000_000

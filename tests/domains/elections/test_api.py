@@ -42,8 +42,8 @@ def seen(connection: TestedConnection, id: int) -> list[tuple[str, Any]]:
     return [(change.kind, change.leader.value if change.leader else None) for change in changes]
 
 
-async def test_what_cannot_be_followed_is_no_candidacy(small):
-    """A candidacy that wants a stream beyond the limit is refused before anything changes."""
+async def test_a_campaign_over_the_stream_limit_is_rejected(small):
+    """A campaign that needs a stream beyond the limit is rejected before anything changes."""
     leader, candidate = small.connect(), small.connect()
     candidate.limits = Limits(streams_per_connection=0)
     campaign(leader, 1)
@@ -53,8 +53,8 @@ async def test_what_cannot_be_followed_is_no_candidacy(small):
     assert small.node.revision == revision
 
 
-async def test_a_candidate_hears_that_it_leads(small):
-    """A candidate that follows gets the answer, then its election."""
+async def test_a_candidate_is_notified_of_its_election(small):
+    """A candidate that follows its ticket gets the response, then its election."""
     leader, candidate = small.connect(), small.connect()
     first = campaign(leader, 1)
     id = campaign(candidate, 2)
@@ -66,8 +66,9 @@ async def test_a_candidate_hears_that_it_leads(small):
     assert [item.state for item in candidate.items(follow, TicketState)] == ["released"]
 
 
-async def test_a_leader_hears_that_it_is_asked_to_leave(small):
-    """Who follows its ticket hears why, and that it may stay after all; an observer sees both."""
+async def test_a_leader_is_notified_of_a_hand_over_request(small):
+    """A leader that follows its ticket gets the reason, and later learns that it may stay; an
+    observer sees both."""
     leader, candidate, observer = small.connect(), small.connect(), small.connect()
     campaign(leader, 1)
     (ticket,) = [answer.ticket for _, answer in leader.answers.values()]
@@ -109,8 +110,8 @@ async def test_an_observer_sees_every_change(small):
     assert len(small.node.hub) == 0
 
 
-async def test_an_observer_resumes_behind_a_revision(small):
-    """An observer that names the last revision it has seen gets what came after it."""
+async def test_an_observer_resumes_after_a_revision(small):
+    """An observer that names the last revision it has seen gets the changes after it."""
     leader, observer = small.connect(), small.connect()
     first = token(leader, campaign(leader, 1, b"a"))
     leader.ask(ElectionProclaim(NS, NAME, 1, "o1", first, b"b"))
@@ -124,7 +125,7 @@ async def test_an_observer_resumes_behind_a_revision(small):
 
 
 async def test_an_observer_without_credit_gets_its_changes_later(small):
-    """Credit counts items; what came without credit comes when there is some, one by one."""
+    """Credit counts items; changes made without credit are sent one by one as credit arrives."""
     leader, observer = small.connect(), small.connect()
     id = observer.send_request(ElectionObserve(NS, NAME, credit=2))
     first = token(leader, campaign(leader, 1, b"0"))
@@ -151,7 +152,7 @@ async def test_a_slow_observer_loses_nothing(small):
     assert seen(observer, id)[1:] == [("elected", b"a"), ("proclaimed", b"b")]
 
 
-async def test_an_observer_is_told_that_history_is_gone(small):
+async def test_an_observer_gets_an_error_after_compaction(small):
     """An observer whose next change is compacted ends with an error that says so."""
     leader, observer = small.connect(), small.connect()
     id = observer.send_request(ElectionObserve(NS, NAME, credit=1))
@@ -168,13 +169,13 @@ async def test_an_observer_is_told_that_history_is_gone(small):
     assert isinstance(observer.failures[late], Compacted)
 
 
-async def test_the_future_cannot_be_resumed(small):
-    """A revision that is still to come is refused."""
+async def test_observing_from_a_future_revision_is_rejected(small):
+    """A start revision that is in the future is rejected."""
     with pytest.raises(FutureRevision):
         small.connect().ask(ElectionObserve(NS, NAME, start_revision=10_000))
 
 
-async def test_the_past_of_an_election_is_readable(small):
+async def test_an_election_is_readable_at_a_past_revision(small):
     """An election and the list of elections can be read as they were at a past revision."""
     connection = small.connect()
     first = token(connection, campaign(connection, 1, b"a"))
@@ -201,8 +202,8 @@ async def test_the_past_of_an_election_is_readable(small):
         (ElectionObserve(NS, ""), "name"),
     ],
 )
-async def test_a_wrong_request_is_refused_before_the_log(small, body, field):
-    """A request that can never be right names its field and leaves no entry."""
+async def test_an_invalid_request_is_rejected_before_the_log(small, body, field):
+    """An invalid request is rejected, naming its field, and leaves no log entry."""
     connection = small.connect()
     before = small.node.machine.index
     with pytest.raises(InvalidRequest) as refused:
@@ -235,8 +236,8 @@ async def test_every_operation_has_its_route(small):
         assert stale.status_code == 409
 
 
-async def test_a_stream_over_http_is_refused_like_any_request(small):
-    """The observer's route answers with an error as long as no stream stands."""
+async def test_observing_over_http_fails_like_any_request(small):
+    """The observer's route returns an ordinary error response until the stream is open."""
     async with small.http() as http:
         path = f"/v1/elections/jobs/{NAME}/observe"
         refused = await http.get(path, params={"start_revision": 10_000})

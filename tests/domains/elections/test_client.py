@@ -36,8 +36,8 @@ async def stand(client: Client, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     await asyncio.gather(*candidacies, return_exceptions=True)
 
 
-async def test_a_leader_ends_its_work_and_the_named_host_leads(client, stand):
-    """The leader sees that it is asked, and why; nobody leads in between."""
+async def test_a_hand_over_elects_the_named_host(client, stand):
+    """The leader sees the request and its reason; no other candidate leads in between."""
     async with client.elections.lead("planned") as term:
         assert not term.asked_to_leave
         for host in ("host-2", "host-3"):
@@ -54,8 +54,8 @@ async def test_a_leader_ends_its_work_and_the_named_host_leads(client, stand):
     assert (leader.owner, leader.asked_to_leave) == ("host-3", "")
 
 
-async def test_a_leader_that_stays_is_replaced(client, stand):
-    """Its body is cancelled as if its leadership had been lost, and it is told why."""
+async def test_a_leader_that_ignores_a_hand_over_is_replaced(client, stand):
+    """Its body is cancelled as if its leadership had been lost, and it gets the reason."""
 
     async def stay() -> None:
         async with client.elections.lead("stubborn"):
@@ -69,8 +69,8 @@ async def test_a_leader_that_stays_is_replaced(client, stand):
     assert leader.owner == "host-2"
 
 
-async def test_a_hand_over_that_cannot_be_says_why(client):
-    """Nobody is asked to leave for nobody, and mistakes have their names."""
+async def test_an_impossible_hand_over_is_rejected(client):
+    """Without a successor the leader is not asked to leave, and an invalid argument is named."""
     async with client.elections.lead("lonely") as term:
         with pytest.raises(NotFound, match="nobody waits for 'lonely'"):
             await client.elections.hand_over("lonely")
@@ -79,8 +79,8 @@ async def test_a_hand_over_that_cannot_be_says_why(client):
         assert not term.asked_to_leave
 
 
-def test_a_thread_hands_a_lock_over(server):
-    """The synchronous client has the same; whoever takes the lock next is not asked."""
+def test_the_sync_client_hands_over_a_lock(server):
+    """The sync client can hand over too; the next holder is not asked to leave."""
     with sync.Client(server.url) as client, ThreadPoolExecutor(1) as pool:
         lock, successor = client.locks.lock("plain"), client.locks.lock("plain", owner="next")
         with lock:

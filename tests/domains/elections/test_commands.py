@@ -1,4 +1,4 @@
-"""Elections as the state machine applies them, on a machine in miniature."""
+"""Election commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_resigning_elects_the_next_with_its_own_value(machine):
 
 
 def test_proclaiming_keeps_the_term(machine):
-    """A proclaimed value replaces the old one; the token and the guard stay good."""
+    """A proclaimed value replaces the old one; the token and the guard stay valid."""
     token = campaign(machine, 1, b"a").token
     machine.apply(ElectionProclaim(NS, NAME, 1, "o", token, b"new"))
     info = model.VIEW.show(machine, NS, NAME)
@@ -68,7 +68,7 @@ def test_proclaiming_keeps_the_term(machine):
 
 
 def test_only_the_leader_proclaims_and_resigns(machine):
-    """Who does not lead with this token changes nothing."""
+    """A caller that does not lead with this token changes nothing."""
     token = campaign(machine, 1).token
     campaign(machine, 2)
     for session, owner, wrong in ((2, "o", token), (1, "x", token), (1, "o", token + 1)):
@@ -80,7 +80,7 @@ def test_only_the_leader_proclaims_and_resigns(machine):
         machine.apply(ElectionCampaign(NS, NAME, 1, "o", b"", "again"))
 
 
-def test_a_candidate_withdraws(machine):
+def test_cancelling_a_ticket_withdraws_or_resigns(machine):
     """Cancelling a ticket withdraws a candidacy, or resigns."""
     campaign(machine, 1)
     campaign(machine, 2)

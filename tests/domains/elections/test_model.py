@@ -31,7 +31,7 @@ def changes(machine: FakeMachine) -> list[ElectionChange]:
     return [model.change(revision, events) for revision, events in found if events]
 
 
-def test_every_change_of_leadership_is_one_change(machine):
+def test_each_change_of_leadership_is_one_event(machine):
     """Elected, proclaimed, elected and vacant follow; a succession is a single change."""
     token = machine.apply(ElectionCampaign(NS, NAME, 1, "o", b"a", "t1")).token
     machine.apply(ElectionProclaim(NS, NAME, 1, "o", token, b"b"))
@@ -44,7 +44,7 @@ def test_every_change_of_leadership_is_one_change(machine):
     assert tokens[0] == tokens[1] < tokens[2]
 
 
-def test_an_observer_begins_with_the_state(machine):
+def test_an_observer_starts_with_the_current_state(machine):
     """The state that an observer begins with is vacant, elected or proclaimed."""
     assert model.state_change(machine, 5, NS, NAME) == ElectionChange(5, "vacant")
     token = machine.apply(ElectionCampaign(NS, NAME, 1, "o", b"a", "t1")).token
@@ -54,8 +54,9 @@ def test_an_observer_begins_with_the_state(machine):
     assert (change.kind, change.revision) == ("proclaimed", 7)
 
 
-def test_the_list_has_the_elections_with_a_leader(machine):
-    """The list gives the elections of a prefix that have a leader, and how many stand."""
+def test_the_list_shows_elections_with_a_leader(machine):
+    """The list has the elections of a prefix that have a leader, with their number of
+    candidates."""
     machine.apply(ElectionCampaign(NS, "a/x", 1, "o", b"", "t1"))
     machine.apply(ElectionCampaign(NS, "a/x", 2, "o", b"", "t2"))
     machine.apply(ElectionCampaign(NS, "b", 2, "o", b"", "t3"))

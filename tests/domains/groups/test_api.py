@@ -25,7 +25,7 @@ from tests.domains.small_node import SmallNode
 GROUP = ("default", "training/42")
 
 
-async def test_a_group_over_http(small):
+async def test_groups_work_over_http(small):
     """Members join, wait at a barrier, are shown, removed and leave over HTTP."""
     first, second = ({"session": f"{session:016x}", "owner": "me"} for session in (1, 2))
     async with small.http() as http:
@@ -54,9 +54,9 @@ async def test_a_group_over_http(small):
         assert (await http.get("/v1/groups")).json()["groups"] == []
 
 
-async def test_each_member_is_told_once_of_each_change(small):
-    """However many there are, a change is one short item for each of them, and an arrival that does
-    not pass the barrier is none."""
+async def test_each_member_is_notified_once_per_change(small):
+    """At any group size a change is one short item per member; an arrival that does not complete
+    the barrier sends none."""
     client, count = small.connect(), 50
     streams = []
     for number in range(count):
@@ -82,10 +82,10 @@ async def test_each_member_is_told_once_of_each_change(small):
     assert {state.members for state in states} == {count + 1}
 
 
-async def test_what_a_thousand_cost_that_join_grows_with_their_number(
+async def test_notifications_for_a_thousand_joins_grow_linearly(
     small, monkeypatch: pytest.MonkeyPatch
 ):
-    """Members of a large group are told of many changes together, and all learn of the last one."""
+    """Members of a large group get changes in batches, and all learn of the last one."""
     count, reads = 1000, 0
     state = model.state
 
@@ -111,7 +111,7 @@ async def test_what_a_thousand_cost_that_join_grows_with_their_number(
     assert reads < at_once + 6 * count
 
 
-async def test_a_change_costs_as_much_in_a_large_group():
+async def test_the_cost_of_a_change_is_independent_of_group_size():
     """With 1,000 members a change writes as many records as with ten, and one revision."""
     costs = []
     for count in (10, 1000):
@@ -135,8 +135,8 @@ async def test_a_change_costs_as_much_in_a_large_group():
     assert max(costs[1]) < 16
 
 
-async def test_a_reserve_is_told_its_rank(small):
-    """Whoever is too many follows the group as well, and is told when it has a rank."""
+async def test_a_reserve_member_is_notified_of_its_rank(small):
+    """A member in reserve follows the group as well, and is notified when it gets a rank."""
     client = small.connect()
     token = client.ask(GroupJoin(*GROUP, 1, "me", 1, "a")).token
     client.ask(GroupJoin(*GROUP, 2, "me", 1, "b"))
@@ -145,8 +145,9 @@ async def test_a_reserve_is_told_its_rank(small):
     assert [state.rank for state in client.items(stream, GroupState)] == [RESERVE, 0]
 
 
-async def test_who_is_no_member_is_told_so(small):
-    """The stream ends with the reason, with a rank and in reserve; others get none."""
+async def test_the_stream_of_a_removed_member_ends_with_the_reason(small):
+    """The stream ends with the reason, for ranked and reserve members; a non-member gets no
+    stream."""
     client = small.connect()
     client.ask(GroupJoin(*GROUP, 1, "me", 1, "a"))
     client.ask(GroupJoin(*GROUP, 2, "me", 1, "b"))
@@ -171,8 +172,10 @@ async def test_who_is_no_member_is_told_so(small):
         (GroupArrive(*GROUP, 1, "me", 7, 0), "number"),
     ],
 )
-async def test_bad_requests_never_reach_the_log(small, request_: msgspec.Struct, field: str):
-    """What is wrong with a request is told by field."""
+async def test_an_invalid_request_is_rejected_before_the_log(
+    small, request_: msgspec.Struct, field: str
+):
+    """An invalid request is rejected, naming its field."""
     client = small.connect()
     revision = small.node.revision
     with pytest.raises(InvalidRequest, match=field):

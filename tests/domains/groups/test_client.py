@@ -36,8 +36,9 @@ async def joined(stack: AsyncExitStack, client: Client, name: str, size: int) ->
     return sorted(members, key=lambda member: member.rank)
 
 
-async def test_members_begin_together_and_wait_for_each_other(client: Client) -> None:
-    """All have one generation, ranks without a gap, and pass a barrier when the last one comes."""
+async def test_members_start_together_and_meet_at_barriers(client: Client) -> None:
+    """All have one generation and ranks without a gap, and pass a barrier when the last one
+    arrives."""
     passed: list[int] = []
 
     async def work(number: int) -> tuple[int, int, int]:
@@ -53,8 +54,9 @@ async def test_members_begin_together_and_wait_for_each_other(client: Client) ->
     assert await client.groups.list("training") == []
 
 
-async def test_a_lost_member_ends_the_barrier_of_the_others(client: Client) -> None:
-    """Who waits gets `GenerationChanged`; with a new member all go on in another generation."""
+async def test_a_lost_member_aborts_the_barrier(client: Client) -> None:
+    """Waiting members get `GenerationChanged`; with a new member all continue in a new
+    generation."""
     async with AsyncExitStack() as stack:
         first, second, third = await joined(stack, client, "loss", 3)
         generation = first.generation
@@ -91,7 +93,7 @@ async def test_a_lost_member_ends_the_barrier_of_the_others(client: Client) -> N
 
 
 async def test_a_removed_member_is_cancelled(client: Client) -> None:
-    """The body of a member that is taken out ends, as that of a lost lock does."""
+    """The body of a removed member is cancelled, like that of a lost lock."""
 
     async def work() -> None:
         async with client.groups.join("out"):
@@ -108,7 +110,8 @@ async def test_a_removed_member_is_cancelled(client: Client) -> None:
 
 
 async def test_the_last_barrier_passes_though_others_leave_at_once(client: Client) -> None:
-    """Whoever hears late that all had arrived is not told of a change instead."""
+    """A member that learns late that all had arrived passes, and gets no generation change
+    instead."""
 
     async def work() -> None:
         async with client.groups.join("end", size=5) as member:
@@ -118,8 +121,8 @@ async def test_the_last_barrier_passes_though_others_leave_at_once(client: Clien
         await asyncio.gather(*[work() for _ in range(5)])
 
 
-async def test_a_reserve_takes_over(client: Client) -> None:
-    """Whoever is too many begins when somebody has gone."""
+async def test_a_reserve_member_replaces_one_that_left(client: Client) -> None:
+    """A member in reserve starts once another member has left."""
     async with client.groups.join("spare", size=1) as first:
         spare = client.groups.join("spare", size=1)
         beginning = asyncio.create_task(spare.__aenter__())
@@ -136,8 +139,8 @@ async def test_a_reserve_takes_over(client: Client) -> None:
     await spare.__aexit__(None, None, None)
 
 
-async def test_a_reserve_that_gives_up_is_gone(client: Client) -> None:
-    """Nobody gets a rank who does not wait for one any more."""
+async def test_a_reserve_member_that_stops_waiting_is_removed(client: Client) -> None:
+    """A member that no longer waits for a rank does not get one."""
     async with client.groups.join("no spare", size=1):
         with pytest.raises(AcquireTimeout):
             await client.groups.join("no spare", size=1, timeout=0.05).__aenter__()
@@ -146,8 +149,8 @@ async def test_a_reserve_that_gives_up_is_gone(client: Client) -> None:
                 await asyncio.sleep(0.01)
 
 
-async def test_any_number_of_members_may_come_and_go(client: Client) -> None:
-    """Without a size each member that comes or goes begins a generation for the others."""
+async def test_a_group_without_a_size_accepts_joins_and_leaves(client: Client) -> None:
+    """Without a size, each join or leave starts a new generation for the others."""
     async with client.groups.join("open") as first:
         assert (first.rank, first.size) == (0, 1)
         async with client.groups.join("open") as second:
@@ -165,8 +168,8 @@ async def test_any_number_of_members_may_come_and_go(client: Client) -> None:
             await client.kv.put("open/shard-1", "mine", guard=guard)
 
 
-async def test_a_barrier_can_be_waited_for_again(client: Client) -> None:
-    """After a timeout the same call waits on; another name or a second task is refused."""
+async def test_a_barrier_wait_can_be_resumed_after_a_timeout(client: Client) -> None:
+    """After a timeout the same call resumes waiting; another name or a second task is rejected."""
     async with AsyncExitStack() as stack:
         first, second = await joined(stack, client, "again", 2)
         with pytest.raises(AcquireTimeout, match="not all 2 members have come within 0.05 s"):
@@ -181,8 +184,9 @@ async def test_a_barrier_can_be_waited_for_again(client: Client) -> None:
         await waiting
 
 
-async def test_a_barrier_given_up_is_no_other_barrier(client: Client) -> None:
-    """Who gave up waits there first, whether the others have come since or not."""
+async def test_a_timed_out_barrier_must_be_passed_before_the_next(client: Client) -> None:
+    """After a timeout a member must wait at the same barrier first, whether or not the others have
+    arrived since."""
     async with AsyncExitStack() as stack:
         first, second = await joined(stack, client, "given up", 2)
         with pytest.raises(AcquireTimeout):
@@ -204,10 +208,11 @@ async def test_a_barrier_given_up_is_no_other_barrier(client: Client) -> None:
         await asyncio.gather(first.barrier("d"), second.barrier("d"))
 
 
-async def test_a_broken_connection_costs_no_barrier(
+async def test_a_barrier_survives_a_broken_connection(
     server: CoordinatorProcess, client: Client
 ) -> None:
-    """Who waits, or has just arrived, when its connection breaks passes with the others."""
+    """A member that waits, or has just arrived, when its connection breaks passes with the
+    others."""
 
     def cut() -> None:
         assert client._link._socket is not None
@@ -233,8 +238,9 @@ async def test_a_broken_connection_costs_no_barrier(
         await first.__aexit__(None, None, None)
 
 
-async def test_a_group_that_is_not_whole_in_time_is_left(client: Client) -> None:
-    """Who gives up waiting for the others leaves nothing; wrong sizes are refused by name."""
+async def test_a_join_that_times_out_leaves_the_group(client: Client) -> None:
+    """A member that stops waiting for the others leaves nothing; invalid sizes are rejected by
+    name."""
     with pytest.raises(AcquireTimeout, match="did not have 2 members within 0.1 s"):
         async with client.groups.join("few", size=2, timeout=0.1):
             raise AssertionError("never begins")
@@ -247,7 +253,7 @@ async def test_a_group_that_is_not_whole_in_time_is_left(client: Client) -> None
         client.groups.join("few", size=-1)
 
 
-def test_members_in_threads(server: CoordinatorProcess) -> None:
+def test_the_sync_client_supports_groups(server: CoordinatorProcess) -> None:
     """Ordinary threads join, wait at barriers and leave without `await`."""
     ranks: list[int] = []
 

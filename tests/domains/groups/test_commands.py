@@ -1,4 +1,4 @@
-"""What changes a group."""
+"""Group commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -79,8 +79,8 @@ def ranks(machine: FakeMachine, *sessions: int) -> list[int]:
     return [state(machine, session).rank for session in sessions]
 
 
-def test_a_group_is_whole_in_one_revision(machine: FakeMachine) -> None:
-    """Members wait until there are as many as the group is for; then all have one generation."""
+def test_a_group_becomes_complete_in_one_revision(machine: FakeMachine) -> None:
+    """Members wait until the group has reached its size; then all have one generation."""
     for session in (1, 2):
         join(machine, session, size=3)
         assert state(machine, session).generation == 0
@@ -89,7 +89,7 @@ def test_a_group_is_whole_in_one_revision(machine: FakeMachine) -> None:
     assert {state(machine, session).generation for session in (1, 2, 3)} == {machine.published}
 
 
-def test_any_number_of_members_is_whole_at_any_time(machine: FakeMachine) -> None:
+def test_a_group_without_a_size_is_always_complete(machine: FakeMachine) -> None:
     """Without a size every change begins a generation; ranks have no gaps."""
     for session in (1, 2, 3, 4):
         join(machine, session)
@@ -101,7 +101,7 @@ def test_any_number_of_members_is_whole_at_any_time(machine: FakeMachine) -> Non
 
 
 def test_reserves_take_over_in_the_order_of_arrival(machine: FakeMachine) -> None:
-    """Whoever is too many waits for a rank, and has it in the revision in which it is free."""
+    """A member in reserve gets a rank in the revision that frees it."""
     for session in (1, 2, 3, 4, 5):
         join(machine, session, size=2)
     generation = state(machine, 1).generation
@@ -118,7 +118,7 @@ def test_reserves_take_over_in_the_order_of_arrival(machine: FakeMachine) -> Non
 
 
 def test_a_barrier_passes_with_the_last_arrival(machine: FakeMachine) -> None:
-    """Nobody passes before all have arrived; then the next barrier begins."""
+    """No member passes before all have arrived; then the next barrier begins."""
     for session in (1, 2, 3):
         join(machine, session)
     assert arrive(machine, 1).passed == 0
@@ -149,7 +149,7 @@ def test_arriving_twice_counts_once(machine: FakeMachine) -> None:
 
 
 def test_a_barrier_ends_with_its_generation(machine: FakeMachine) -> None:
-    """Who waits learns that a member is gone; a barrier of the former generation is refused."""
+    """Waiters learn that a member is gone; a barrier of the previous generation is rejected."""
     for session in (1, 2, 3):
         join(machine, session, size=3)
     generation = state(machine, 1).generation
@@ -165,8 +165,9 @@ def test_a_barrier_ends_with_its_generation(machine: FakeMachine) -> None:
     assert [arrive(machine, session).passed for session in (4, 2, 1)] == [0, 0, 1]
 
 
-def test_a_barrier_that_has_passed_stays_so_when_others_leave(machine: FakeMachine) -> None:
-    """Who asks late learns that the last barrier has passed, although others are gone since."""
+def test_a_passed_barrier_stays_passed_when_others_leave(machine: FakeMachine) -> None:
+    """A member that asks late learns that the last barrier has passed, although others have
+    left."""
     for session in (1, 2, 3):
         join(machine, session)
     generation = state(machine, 1).generation
@@ -181,8 +182,8 @@ def test_a_barrier_that_has_passed_stays_so_when_others_leave(machine: FakeMachi
     assert again == late
 
 
-def test_all_come_to_the_same_barriers(machine: FakeMachine) -> None:
-    """Another name or number would wait for ever, and is refused; so is a member in reserve."""
+def test_a_mismatched_barrier_is_rejected(machine: FakeMachine) -> None:
+    """Another name or number would wait forever and is rejected; so is a member in reserve."""
     for session in (1, 2, 3):
         join(machine, session, size=2)
     arrive(machine, 1, barrier="epoch 1")
@@ -196,8 +197,9 @@ def test_all_come_to_the_same_barriers(machine: FakeMachine) -> None:
         machine.apply(GroupArrive(*GROUP, 4, "me", state(machine, 1).generation, 1, "a"))
 
 
-def test_nobody_passes_a_barrier_where_others_have_not_been(machine: FakeMachine) -> None:
-    """Who has arrived at a barrier is not let through one of another name, nor is a newcomer."""
+def test_a_barrier_is_not_passed_under_another_name(machine: FakeMachine) -> None:
+    """A member that has arrived does not pass a barrier of another name; a newcomer does not pass
+    one of an earlier generation."""
     for session in (1, 2):
         join(machine, session)
     generation = state(machine, 1).generation
@@ -231,7 +233,7 @@ def test_a_member_in_reserve_has_no_token(machine: FakeMachine) -> None:
 
 
 def test_joining_twice_is_one_membership(machine: FakeMachine) -> None:
-    """A retry tells the same state; other owners, sizes and sessions are refused by name."""
+    """A retry returns the same state; other owners, sizes and sessions are rejected by name."""
     token = join(machine, 1, size=2)
     before = machine.published
     assert join(machine, 1, size=2) == token
@@ -248,7 +250,7 @@ def test_joining_twice_is_one_membership(machine: FakeMachine) -> None:
         join(machine, 99, size=2)
 
 
-def test_a_late_farewell_leaves_the_next_membership_alone(machine: FakeMachine) -> None:
+def test_a_stale_leave_does_not_end_a_later_membership(machine: FakeMachine) -> None:
     """A member leaves with any token that it has had, but not with one of an earlier membership."""
     for session in (1, 2, 3):
         join(machine, session)
@@ -261,7 +263,7 @@ def test_a_late_farewell_leaves_the_next_membership_alone(machine: FakeMachine) 
         machine.apply(GroupLeave(*GROUP, 3, "me", former))
 
 
-def test_a_member_that_was_removed_can_read_why(machine: FakeMachine) -> None:
+def test_a_removed_member_can_read_the_reason(machine: FakeMachine) -> None:
     """An operator's reason stays for a while; a member that withdraws leaves nothing."""
     for session in (1, 2):
         join(machine, session)
@@ -277,7 +279,7 @@ def test_a_member_that_was_removed_can_read_why(machine: FakeMachine) -> None:
     assert not [key for key in machine.keys if b"groups" in key], "nothing is left behind"
 
 
-def test_a_rank_guards_writes_while_it_lives(machine: FakeMachine) -> None:
+def test_a_rank_guards_writes_while_it_is_held(machine: FakeMachine) -> None:
     """The token of a member passes until it has left, or has another rank."""
     for session in (1, 2, 3):
         join(machine, session)
@@ -294,7 +296,7 @@ def test_a_rank_guards_writes_while_it_lives(machine: FakeMachine) -> None:
             check_guard(machine, guard)
 
 
-def test_a_member_that_is_removed_has_no_parts() -> None:
+def test_a_removed_member_loses_its_parts() -> None:
     """Its parts, and its places in their queues, are free in the same revision; others keep theirs,
     also those of the same session."""
     machine = FakeMachine(DOMAIN, LOCKS, sessions=2)
@@ -325,8 +327,8 @@ def test_a_member_that_is_removed_has_no_parts() -> None:
     assert holders() == [(1, "you/1"), (1, "you/2"), (1, "meanwhile/3")]
 
 
-def test_a_member_that_waits_for_a_lock_can_be_lost() -> None:
-    """What a member was waiting for goes with its session, like the member itself."""
+def test_a_lost_member_leaves_its_lock_queues() -> None:
+    """A member's queued lock requests end with its session, like its membership."""
     machine = FakeMachine(DOMAIN, LOCKS)
     for session in (1, 2):
         machine.open_session(session)
@@ -339,7 +341,7 @@ def test_a_member_that_waits_for_a_lock_can_be_lost() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 3])
-def test_ranks_stay_whole_however_members_come_and_go(size: int) -> None:
+def test_ranks_stay_contiguous_under_random_membership_changes(size: int) -> None:
     """Joining, leaving, dying, with hooks that run late: ranks run from 0, each is that of one
     member, reserves are in order, a generation has all members, and nothing is left at the end."""
     rng = random.Random(size)

@@ -1,4 +1,4 @@
-"""Shares of work through the client, against a real coordinator."""
+"""Work sharing (`groups.share`) through the client, against a real coordinator."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ async def has(share: Share, count: int) -> OwnParts:
     raise AssertionError("it has ended")
 
 
-async def test_parts_are_shared_by_those_who_are_there(client: Client) -> None:
-    """The first has all; with a second one each has half; what the second leaves comes back."""
+async def test_parts_are_divided_among_the_current_members(client: Client) -> None:
+    """The first member has all parts; with a second each has half; they return when it leaves."""
     async with client.groups.share("shards", 8) as first:
         assert [*await anext(first)] == [*range(8)]
         second = client.groups.share("shards", 8)
@@ -53,7 +53,7 @@ async def test_parts_are_shared_by_those_who_are_there(client: Client) -> None:
 
 
 async def test_parts_of_a_lost_process_go_to_the_others(server: CoordinatorProcess) -> None:
-    """When the session of a process ends, its parts are the others'; it gets its share anew."""
+    """When a process's session ends, its parts go to the others; it then gets a new share."""
     async with Client(server.url) as lost, Client(server.url) as other:
         first, second = lost.groups.share("lost", 6), other.groups.share("lost", 6)
         async with first, second:
@@ -73,7 +73,7 @@ async def test_parts_of_a_lost_process_go_to_the_others(server: CoordinatorProce
 
 
 async def test_parts_of_a_removed_process_go_to_the_others(client: Client) -> None:
-    """A process that hangs is removed: what it had is refused to it, and the others' at once."""
+    """A hung process is removed: its parts are denied to it and go to the others at once."""
     async with (
         client.groups.share("hung", 4) as hung,
         client.groups.share("hung", 4) as other,
@@ -92,8 +92,9 @@ async def test_parts_of_a_removed_process_go_to_the_others(client: Client) -> No
         assert parts[3].reason_lost == "it hangs"
 
 
-async def test_a_step_that_is_cancelled_keeps_no_part(client: Client) -> None:
-    """What the next step was to give back goes to its next owner, whatever becomes of the step."""
+async def test_a_cancelled_iteration_still_releases_its_parts(client: Client) -> None:
+    """Parts that the next iteration was to release reach their new owner even if it is
+    cancelled."""
     async with (
         client.groups.share("cancelled", 4) as first,
         client.groups.share("cancelled", 4) as second,
@@ -109,8 +110,8 @@ async def test_a_step_that_is_cancelled_keeps_no_part(client: Client) -> None:
 
 
 @pytest.mark.parametrize("had", [0, 1])
-async def test_closing_ends_a_step_that_waits(client: Client, had: int) -> None:
-    """Who joins or waits for other parts learns that none come, and nothing is kept."""
+async def test_closing_a_share_ends_a_waiting_iteration(client: Client, had: int) -> None:
+    """An iteration that is joining or waiting for other parts ends, and nothing stays held."""
     share = client.groups.share("closed", 4)
     before = [await anext(share) for _ in range(had)]
     step = asyncio.create_task(anext(share, None))
@@ -123,8 +124,8 @@ async def test_closing_ends_a_step_that_waits(client: Client, had: int) -> None:
     assert await client.groups.list("closed") == []
 
 
-async def test_a_cancelled_ticket_is_asked_for_again(client: Client) -> None:
-    """Somebody cancels the wait for a part: the process gets it all the same."""
+async def test_a_cancelled_ticket_for_a_part_is_requested_again(client: Client) -> None:
+    """If a third party cancels the wait for a part, the process still gets the part."""
     async with (
         client.groups.share("asked", 2) as first,
         client.groups.share("asked", 2) as second,
@@ -141,14 +142,14 @@ async def test_a_cancelled_ticket_is_asked_for_again(client: Client) -> None:
         giving.cancel()
 
 
-def test_every_client_divides_in_the_same_way() -> None:
+def test_every_client_assigns_parts_the_same_way() -> None:
     """Which member has which parts is part of the protocol."""
     assert [*map(sorted, division(8, 3))] == [[0, 1, 2], [5, 6, 7], [3, 4]]
     assert [*map(sorted, division(7, 4))] == [[0, 1], [5, 6], [2, 3], [4]]
     assert [*map(sorted, division(2, 3))] == [[0], [1], []]
 
 
-async def test_other_numbers_of_parts_are_refused(client: Client) -> None:
+async def test_a_different_number_of_parts_is_rejected(client: Client) -> None:
     """All programs have to divide the work in the same way."""
     async with client.groups.share("odd", 3) as share:
         await anext(share)
@@ -161,7 +162,7 @@ async def test_other_numbers_of_parts_are_refused(client: Client) -> None:
             client.groups.share("odd", parts)
 
 
-def test_shares_in_threads(server: CoordinatorProcess) -> None:
+def test_the_sync_client_supports_shares(server: CoordinatorProcess) -> None:
     """Ordinary threads get their parts without `await`, each with its lock."""
     with sync.Client(server.url) as client, client.groups.share("threads", 3) as share:
         parts = next(share)
@@ -171,8 +172,9 @@ def test_shares_in_threads(server: CoordinatorProcess) -> None:
         parts[0].check()
 
 
-def test_an_interrupted_step_gives_no_part_away(server: CoordinatorProcess) -> None:
-    """A set that an interrupted thread did not get comes next; until then it has the former one."""
+def test_an_interrupted_iteration_loses_no_part(server: CoordinatorProcess) -> None:
+    """A set of parts that an interrupted thread missed is returned next; until then it holds the
+    previous one."""
     with sync.Client(server.url) as client, sync.Client(server.url) as other:
         for step in itertools.count(1):
             name = f"interrupted-{step}"

@@ -16,8 +16,8 @@ from coordinator_sdk.protocol.jobs import (
 JOB = ("default", "schema")
 
 
-async def test_a_job_over_http(small):
-    """A job is begun, finished, read, listed and forgotten over HTTP."""
+async def test_jobs_work_over_http(small):
+    """A job is started, finished, read, listed and forgotten over HTTP."""
     runner = {"session": f"{1:016x}", "owner": "web-1"}
     async with small.http() as http:
         assert (await http.get("/v1/jobs/schema")).status_code == 404
@@ -42,8 +42,8 @@ async def test_a_job_over_http(small):
     ("outcome", "rule"),
     [(b"no json", "must be JSON"), (b"\xff", "must be JSON"), (b'"%s"' % (b"x" * 65_536), "65536")],
 )
-async def test_an_outcome_is_json_of_64_kib(small, outcome: bytes, rule: str):
-    """What is no JSON, or too long, is refused before it reaches the log; the run goes on."""
+async def test_an_outcome_must_be_json_of_at_most_64_kib(small, outcome: bytes, rule: str):
+    """An outcome that is not JSON, or too long, is rejected before the log; the run continues."""
     client = small.connect()
     token = client.ask(JobStart(*JOB, 1, "me")).token
     revision = small.node.revision
@@ -53,7 +53,7 @@ async def test_an_outcome_is_json_of_64_kib(small, outcome: bytes, rule: str):
 
 
 async def test_a_run_needs_session_and_token(small):
-    """A request without the session, or without the token of the run, is refused by field."""
+    """A request without the session or the token of the run is rejected, naming the field."""
     client = small.connect()
     with pytest.raises(InvalidRequest, match="session"):
         client.ask(JobStart(*JOB, 0, "me"))
@@ -66,8 +66,8 @@ def states(client, id: int) -> list[str]:
     return [job.state for job in client.items(id, JobInfo)]
 
 
-async def test_a_follower_is_told_every_state(small):
-    """A follower hears how the job stands, then of each start and end, with the outcome."""
+async def test_a_follower_is_notified_of_every_state(small):
+    """A follower gets the job's state, then each start and end, with the outcome."""
     runner, follower = small.connect(), small.connect()
     id = follower.send_request(JobFollow(*JOB))
     token = runner.ask(JobStart(*JOB, 1, "me")).token
@@ -80,8 +80,8 @@ async def test_a_follower_is_told_every_state(small):
     assert len(small.node.hub) == 0
 
 
-async def test_a_follower_hears_of_a_runner_that_is_gone(small):
-    """The end of the runner's session is told to those who wait for the outcome."""
+async def test_a_follower_is_notified_of_a_lost_runner(small):
+    """The end of the runner's session is reported to clients that wait for the outcome."""
     runner, follower = small.connect(), small.connect()
     runner.ask(JobStart(*JOB, 1, "me"))
     id = follower.send_request(JobFollow(*JOB))
@@ -90,7 +90,7 @@ async def test_a_follower_hears_of_a_runner_that_is_gone(small):
 
 
 async def test_a_slow_follower_gets_the_newest_state(small):
-    """What a client has not read yet does not pile up: it is told how the job stands then."""
+    """Unread states do not pile up: a slow client gets the job's current state."""
     runner, follower = small.connect(), small.connect()
     id = follower.send_request(JobFollow(*JOB))
     follower.set_full(True)

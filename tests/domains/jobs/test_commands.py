@@ -1,4 +1,4 @@
-"""What changes a job."""
+"""Job commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def state(machine: FakeMachine) -> JobInfo:
     return model.job_view(machine, *JOB)
 
 
-def test_the_first_runs_it_and_the_others_are_told_by_whom(machine: FakeMachine) -> None:
+def test_only_the_first_caller_runs_the_job(machine: FakeMachine) -> None:
     """One call gets a token; the others learn who runs the job, and change nothing."""
     token = start(machine, 1).token
     assert token == machine.published
@@ -49,8 +49,8 @@ def test_the_first_runs_it_and_the_others_are_told_by_whom(machine: FakeMachine)
     assert machine.published == token
 
 
-def test_asking_again_is_the_same_run(machine: FakeMachine) -> None:
-    """A session and owner that ask again have the run that they have; another owner has none."""
+def test_starting_again_returns_the_same_run(machine: FakeMachine) -> None:
+    """The same session and owner get their existing run; another owner gets none."""
     token = start(machine, 1).token
     assert start(machine, 1).token == token
     assert start(machine, 1, "other").token == 0
@@ -70,8 +70,8 @@ def test_an_outcome_ends_the_run_in_one_revision(machine: FakeMachine) -> None:
     assert (late.token, late.job) == (0, job)
 
 
-def test_only_the_live_runner_leaves_an_outcome(machine: FakeMachine) -> None:
-    """Another session, owner or token is refused; so is a run whose session has ended."""
+def test_only_the_live_runner_stores_an_outcome(machine: FakeMachine) -> None:
+    """Another session, owner or token is rejected; so is a run whose session has ended."""
     token = start(machine, 1).token
     for session, owner, claimed in ((2, "me", token), (1, "other", token), (1, "me", token + 1)):
         with pytest.raises(NotHeld):
@@ -88,7 +88,7 @@ def test_only_the_live_runner_leaves_an_outcome(machine: FakeMachine) -> None:
 
 
 def test_finishing_twice_changes_nothing(machine: FakeMachine) -> None:
-    """A run that has ended with an outcome keeps it, whatever is told of it later."""
+    """A run that has ended with an outcome keeps it, whatever is reported later."""
     token = start(machine, 1).token
     first = machine.apply(JobFinish(*JOB, 1, "me", token, b"7"))
     again = machine.apply(JobFinish(*JOB, 1, "me", token, b"8"))
@@ -98,7 +98,7 @@ def test_finishing_twice_changes_nothing(machine: FakeMachine) -> None:
     assert job.last.outcome == b"7"
 
 
-def test_a_failure_is_kept_and_the_next_call_begins_anew(machine: FakeMachine) -> None:
+def test_a_failure_is_kept_and_the_next_call_starts_a_new_run(machine: FakeMachine) -> None:
     """How the last run failed can be read until another one ends."""
     token = start(machine, 1).token
     machine.apply(JobFinish(*JOB, 1, "me", token, b"null", "ValueError: no"))
@@ -111,8 +111,8 @@ def test_a_failure_is_kept_and_the_next_call_begins_anew(machine: FakeMachine) -
     assert state(machine).state == "done"
 
 
-def test_a_run_that_is_given_up_leaves_nothing(machine: FakeMachine) -> None:
-    """Whoever asks next runs the job; giving up what others have, or nobody, changes nothing."""
+def test_an_abandoned_run_leaves_nothing(machine: FakeMachine) -> None:
+    """The next caller runs the job; abandoning another owner's run, or none, changes nothing."""
     token = start(machine, 1).token
     for session, owner, claimed in ((2, "me", 0), (1, "other", 0), (1, "me", token + 1)):
         assert not machine.apply(JobAbandon(*JOB, session, owner, claimed)).changed
@@ -122,7 +122,7 @@ def test_a_run_that_is_given_up_leaves_nothing(machine: FakeMachine) -> None:
     assert start(machine, 2).token > token
 
 
-def test_a_run_guards_writes_while_it_lives(machine: FakeMachine) -> None:
+def test_a_run_guards_writes_until_it_ends(machine: FakeMachine) -> None:
     """The token of a run passes as a guard until the run has ended."""
     token = start(machine, 1).token
     guard = Guard("jobs", *JOB, token, 1, "me")
@@ -132,8 +132,8 @@ def test_a_run_guards_writes_while_it_lives(machine: FakeMachine) -> None:
         check_guard(machine, guard)
 
 
-def test_a_job_is_forgotten_once_its_run_has_ended(machine: FakeMachine) -> None:
-    """What was done is forgotten, unless it runs, never ran, or has run again since."""
+def test_a_job_can_be_forgotten_once_its_run_has_ended(machine: FakeMachine) -> None:
+    """A finished job is forgotten, unless it is running, never ran, or has run again since."""
     with pytest.raises(NotFound):
         machine.apply(JobForget(*JOB))
     token = start(machine, 1).token
@@ -147,14 +147,14 @@ def test_a_job_is_forgotten_once_its_run_has_ended(machine: FakeMachine) -> None
     assert start(machine, 2).token > token
 
 
-def test_a_run_needs_a_session_that_lives(machine: FakeMachine) -> None:
-    """Nobody runs a job under a session that has ended."""
+def test_a_run_needs_a_live_session(machine: FakeMachine) -> None:
+    """No job is run under a session that has ended."""
     with pytest.raises(SessionNotFound):
         start(machine, 3)
 
 
-def test_a_list_has_no_outcomes(machine: FakeMachine) -> None:
-    """All jobs are listed by name, those that run and those that have; outcomes are left out."""
+def test_the_job_list_omits_outcomes(machine: FakeMachine) -> None:
+    """Running and finished jobs are listed by name, without their outcomes."""
     token = start(machine, 1).token
     machine.apply(JobFinish(*JOB, 1, "me", token, b"7"))
     machine.apply(JobStart("default", "other", 1, "me"))

@@ -14,8 +14,8 @@ from tests.cli.ctl import Ctl
 from tests.domains.small_node import Small
 
 
-async def test_a_latch_over_http(small: Small) -> None:
-    """Arrivals are taken, shown and listed, now and at a past revision, and forgotten."""
+async def test_latches_work_over_http(small: Small) -> None:
+    """Arrivals are recorded, shown and listed, now and at a past revision, and reset."""
     async with small.http() as http:
         first = {"party": "db", "count": 2, "parties": ["db", "web"]}
         arrived = (await http.post("/v1/latches/a/b/arrive", json=first)).json()
@@ -36,8 +36,8 @@ async def test_a_latch_over_http(small: Small) -> None:
         assert (await http.get("/v1/latches")).json()["latches"] == []
 
 
-async def test_who_waits_is_told_of_the_opening_alone(small: Small) -> None:
-    """However many arrive, whoever waits gets three items at most."""
+async def test_a_waiter_is_not_notified_of_each_arrival(small: Small) -> None:
+    """However many parties arrive, a waiter gets three items at most."""
     client = small.connect()
     stream = client.send_request(LatchFollow("default", "warm", 50))
     for number in range(50):
@@ -60,10 +60,10 @@ async def test_who_waits_is_told_of_the_opening_alone(small: Small) -> None:
         (LatchFollow("default", "warm", 0, ["a"]), "count"),
     ],
 )
-async def test_bad_requests_never_reach_the_log(
+async def test_an_invalid_request_is_rejected_before_the_log(
     small: Small, request_: LatchArrive, field: str
 ) -> None:
-    """What is wrong with a request is told by field."""
+    """An invalid request is rejected, naming its field."""
     client = small.connect()
     revision = small.node.revision
     with pytest.raises(InvalidRequest, match=f"^{field}"):
@@ -72,8 +72,8 @@ async def test_bad_requests_never_reach_the_log(
 
 
 @pytest.mark.process
-async def test_whoever_waits_goes_on_when_all_have_arrived(client: Client) -> None:
-    """Who waits goes on with the last arrival, and at once later; processes count once."""
+async def test_waiters_are_released_by_the_last_arrival(client: Client) -> None:
+    """A wait returns with the last arrival, and at once afterwards; each process counts once."""
     latch = client.groups.latch("warm", 3)
     waiting = [asyncio.create_task(latch.wait()) for _ in range(3)]
     assert (await latch.arrive()).arrived == 1
@@ -89,8 +89,8 @@ async def test_whoever_waits_goes_on_when_all_have_arrived(client: Client) -> No
 
 
 @pytest.mark.process
-async def test_an_opening_is_not_missed_by_a_reset(client: Client) -> None:
-    """Who waited for a latch goes on, although it was closed again right after it had opened."""
+async def test_a_reset_does_not_hide_the_opening_from_waiters(client: Client) -> None:
+    """A waiter is released even if the latch was reset right after it opened."""
     latch = client.groups.latch("again", 1)
     waiting = asyncio.create_task(latch.wait())
     await asyncio.sleep(0)
@@ -100,8 +100,8 @@ async def test_an_opening_is_not_missed_by_a_reset(client: Client) -> None:
 
 
 @pytest.mark.process
-def test_latches_by_command_and_in_threads(server: CoordinatorProcess) -> None:
-    """`coordctl` arrives, waits, shows and resets; the client of threads sees the same."""
+def test_coordctl_and_the_sync_client_support_latches(server: CoordinatorProcess) -> None:
+    """`coordctl` arrives, waits, shows and resets; the sync client sees the same."""
     ctl = Ctl(f"127.0.0.1:{server.port}")
     try:
         with sync.Client(server.url) as client:

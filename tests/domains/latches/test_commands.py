@@ -1,4 +1,4 @@
-"""What changes a latch."""
+"""Latch commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def arrive(machine: FakeMachine, party: str, count: int = 2, *parties: str) -> i
     return result.arrived
 
 
-def test_it_opens_with_the_last_arrival_and_stays_open(machine: FakeMachine) -> None:
-    """Whoever arrives again, or when it is open, changes nothing."""
+def test_a_latch_opens_with_the_last_arrival_and_stays_open(machine: FakeMachine) -> None:
+    """A repeated arrival, or one at an open latch, changes nothing."""
     assert arrive(machine, "a") == 1
     made = machine.published
     assert arrive(machine, "a") == 1
@@ -40,8 +40,8 @@ def test_it_opens_with_the_last_arrival_and_stays_open(machine: FakeMachine) -> 
     assert [arrival.party for arrival in shown.arrivals] == ["a", "b"]
 
 
-def test_who_is_missing_is_told_by_name(machine: FakeMachine) -> None:
-    """A latch for certain names tells whose arrival it waits for, in whatever order they stand."""
+def test_a_latch_reports_the_missing_parties_by_name(machine: FakeMachine) -> None:
+    """A latch for named parties reports which are missing, in whatever order they are named."""
     arrive(machine, "web", 3, "web", "cache", "db")
     arrive(machine, "db", 3, "db", "web", "cache")
     assert model.show(machine, *LATCH).missing == ["cache"]
@@ -49,8 +49,8 @@ def test_who_is_missing_is_told_by_name(machine: FakeMachine) -> None:
         arrive(machine, "mail", 3, "db", "web", "mail")
 
 
-def test_another_number_is_refused(machine: FakeMachine) -> None:
-    """Whoever takes it for another latch is told, also if it is open."""
+def test_a_different_party_count_is_rejected(machine: FakeMachine) -> None:
+    """An arrival that names another number of parties is rejected, even if the latch is open."""
     arrive(machine, "a", 1)
     with pytest.raises(LimitDiffers, match="is for 1 arrivals, not for 2") as refusal:
         arrive(machine, "b", 2)
@@ -59,8 +59,9 @@ def test_another_number_is_refused(machine: FakeMachine) -> None:
         model.state(machine, *LATCH, 2, [])
 
 
-def test_it_can_be_made_anew(machine: FakeMachine) -> None:
-    """A reset forgets number and arrivals, but for a while not that it had opened."""
+def test_a_reset_clears_the_latch(machine: FakeMachine) -> None:
+    """A reset clears the count and arrivals, but remembers for a while that the latch had
+    opened."""
     assert not machine.apply(LatchReset(*LATCH)).changed
     arrive(machine, "a", 1)
     opened = machine.published

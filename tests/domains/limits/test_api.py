@@ -1,4 +1,4 @@
-"""Rate limits as clients use them over HTTP, and what is refused."""
+"""The rate limit API over HTTP, and the requests it rejects."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ NS, NAME = "default", "api"
 
 
 async def test_every_operation_has_its_route(small: Small) -> None:
-    """Over HTTP units are taken, awaited, shown, given back; rates are set."""
+    """Over HTTP units are taken, awaited, shown and returned, and rates are set."""
     async with small.http() as http:
         path = f"/v1/limits/models/{NAME}"
         rate = {"rate": 10, "per_ms": 1000, "burst": 20}
@@ -55,8 +55,8 @@ async def test_every_operation_has_its_route(small: Small) -> None:
         (LimitResize(NS, NAME, 1, 0, 1), "per_ms"),
     ],
 )
-async def test_a_wrong_request_is_refused_before_the_log(small, body, field):
-    """A request that can never be right names its field and leaves no entry."""
+async def test_an_invalid_request_is_rejected_before_the_log(small, body, field):
+    """An invalid request is rejected, naming its field, and leaves no log entry."""
     connection = small.connect()
     before = small.node.machine.index
     with pytest.raises(InvalidRequest) as refused:

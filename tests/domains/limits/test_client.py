@@ -23,8 +23,8 @@ async def until_waiting(client: Client, name: str, count: int) -> None:
         await asyncio.sleep(0.01)
 
 
-async def test_what_a_call_did_not_use_is_there_for_others(client: Client) -> None:
-    """A call that took too much gives the difference to whoever waits."""
+async def test_unused_units_are_returned_to_waiters(client: Client) -> None:
+    """A call that took more than it used returns the difference to a waiter."""
     budget = client.limits.rate("corrected", 10, per=DAY)
     async with budget.take(10) as used:
         waiting = asyncio.create_task(budget.take(4).__aenter__())
@@ -33,8 +33,8 @@ async def test_what_a_call_did_not_use_is_there_for_others(client: Client) -> No
     assert (await waiting).units == 4
 
 
-async def test_what_a_call_used_beyond_is_paid_back(client: Client) -> None:
-    """A call that took too little takes the rest before anybody else here takes more."""
+async def test_units_used_beyond_the_estimate_are_charged(client: Client) -> None:
+    """Units that a call used beyond what it took are charged before this client takes more."""
     budget = client.limits.rate("exceeded", 10, per=DAY)
     async with budget.take(2) as used:
         used.actual(6)
@@ -45,10 +45,10 @@ async def test_what_a_call_used_beyond_is_paid_back(client: Client) -> None:
         pass
 
 
-async def test_a_client_that_closes_gives_the_rest_back(
+async def test_a_closing_client_returns_its_unused_units(
     client: Client, server: CoordinatorProcess
 ) -> None:
-    """A program that ends right after its call leaves others what it did not use."""
+    """A program that exits right after its call leaves its unused units to others."""
     async with Client(server.url) as brief:
         async with brief.limits.rate("brief", 1000, per=DAY).take(900) as used:
             used.actual(100)
@@ -56,10 +56,10 @@ async def test_a_client_that_closes_gives_the_rest_back(
         pass
 
 
-async def test_clients_share_every_unit_and_none_twice(
+async def test_clients_use_every_unit_exactly_once(
     client: Client, server: CoordinatorProcess
 ) -> None:
-    """All units are used, however they were divided, and nobody goes on without one."""
+    """All units are used, however they were divided, and no call proceeds without one."""
     passed = 0
 
     async def call(budget: Any) -> None:
@@ -79,8 +79,8 @@ async def test_clients_share_every_unit_and_none_twice(
         await until_waiting(client, "shared", 0)
 
 
-async def test_many_calls_make_few_entries(client: Client) -> None:
-    """A process asks for what it needs in a while, not for each call."""
+async def test_many_calls_make_few_log_entries(client: Client) -> None:
+    """A process requests units in batches, not for each call."""
     budget = client.limits.rate("busy", 1_000_000)
     before = (await client.kv.put("a", "")).revision
     for _ in range(2000):
@@ -89,8 +89,8 @@ async def test_many_calls_make_few_entries(client: Client) -> None:
     assert (await client.kv.put("a", "")).revision - before < 500
 
 
-async def test_the_likeliest_mistakes_say_what_to_do(client: Client) -> None:
-    """Numbers that can never be right are refused at once, another rate with the right one."""
+async def test_common_mistakes_get_actionable_errors(client: Client) -> None:
+    """Invalid numbers are rejected at once; a different rate is rejected, naming the right one."""
     budget = client.limits.rate("told", 10, per=60, burst=5)
     with pytest.raises(InvalidRequest, match="units: must be .* to the burst, which is 5, not 6"):
         budget.take(6)
@@ -116,8 +116,8 @@ async def test_the_likeliest_mistakes_say_what_to_do(client: Client) -> None:
         budget(print)  # type: ignore[arg-type]
 
 
-async def test_an_operator_has_the_last_word(client: Client) -> None:
-    """After a change of the rate programs go on that say another one, within the new burst."""
+async def test_an_operators_rate_overrides_that_of_programs(client: Client) -> None:
+    """After the rate is changed, programs that name another one continue, within the new burst."""
     budget = client.limits.rate("resized", 100, per=DAY)
 
     async def call() -> int:
@@ -135,7 +135,7 @@ async def test_an_operator_has_the_last_word(client: Client) -> None:
 
 
 async def test_a_body_may_outlive_its_client(server: CoordinatorProcess) -> None:
-    """Once the client is closed, the end of a body and of the time of its batch harm nobody."""
+    """After the client is closed, leaving a body and the expiry of its batch raise no error."""
     async with Client(server.url) as client:
         budget = client.limits.rate("closed", 10, per=DAY)
         used = await budget.take(2).__aenter__()
@@ -146,8 +146,8 @@ async def test_a_body_may_outlive_its_client(server: CoordinatorProcess) -> None
     await used.__aexit__()
 
 
-def test_threads_and_shells_use_limits(server: CoordinatorProcess) -> None:
-    """The client without await has the same names, and `coordctl` the same limits."""
+def test_the_sync_client_and_coordctl_support_rate_limits(server: CoordinatorProcess) -> None:
+    """The sync client has the same methods, and `coordctl` uses the same limits."""
     ctl = Ctl(f"127.0.0.1:{server.port}")
     try:
         with sync.Client(server.url) as client:
@@ -171,8 +171,10 @@ def test_threads_and_shells_use_limits(server: CoordinatorProcess) -> None:
         ctl.end()
 
 
-async def test_a_process_can_go_on_alone(client: Client, server: CoordinatorProcess) -> None:
-    """Without the cluster calls wait, or go on as fast as before if the program says so.
+async def test_calls_wait_or_use_a_local_share_during_an_outage(
+    client: Client, server: CoordinatorProcess
+) -> None:
+    """Without the cluster calls wait, or continue as fast as before if the program opts in.
 
     The last test of the file: it ends the coordinator.
     """

@@ -1,4 +1,4 @@
-"""Rate limits as the state machine applies them, on a machine in miniature."""
+"""Rate limit commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -56,8 +56,8 @@ def shown(machine: FakeMachine) -> LimitInfo:
     return VIEW.show(machine, NS, NAME)
 
 
-def test_what_is_used_comes_back_with_time(machine):
-    """Units that were used are gone until the time has passed in which so many come back."""
+def test_used_units_refill_over_time(machine):
+    """Used units are unavailable until enough time has passed to refill them."""
     assert take(machine, 1, 100).token == machine.published
     settle(machine, 1, 100)
     assert take(machine, 2, 30).state == "queued"
@@ -70,8 +70,8 @@ def test_what_is_used_comes_back_with_time(machine):
     assert (shown(machine).free, shown(machine).taken) == (0, 30)
 
 
-def test_what_is_not_used_is_there_for_others_at_once(machine):
-    """The end of a batch tells what was used of it, and the rest serves those who wait."""
+def test_unused_units_serve_waiters_at_once(machine):
+    """The end of a batch reports how much was used, and the rest serves the waiters."""
     take(machine, 1, 90)
     assert take(machine, 2, 40).state == "queued"
     settle(machine, 1, 50)
@@ -93,8 +93,8 @@ def test_a_batch_ends_with_the_request_for_the_next(machine):
     assert (shown(machine).taken, shown(machine).free) == (40, 0)
 
 
-def test_no_more_is_used_than_was_taken(machine):
-    """Whoever says to have used more than its batch takes nothing from others."""
+def test_reported_use_is_capped_at_the_batch_size(machine):
+    """Reporting more use than the batch held takes nothing from others."""
     take(machine, 1, 10)
     settle(machine, 1, 1000)
     assert shown(machine).free == 90
@@ -102,8 +102,8 @@ def test_no_more_is_used_than_was_taken(machine):
         settle(machine, 1, 0)
 
 
-def test_units_gather_up_to_the_burst(machine):
-    """However long nobody uses them, there are never more than the burst, batches included."""
+def test_units_accumulate_up_to_the_burst(machine):
+    """However long a limit is idle, it never has more units than the burst, batches included."""
     take(machine, 1, 100)
     settle(machine, 1, 50)
     take(machine, 1, 20)
@@ -114,8 +114,8 @@ def test_units_gather_up_to_the_burst(machine):
     assert shown(machine).free == 100
 
 
-def test_parts_of_a_unit_are_not_lost(machine):
-    """However often the leader tells the time, all that comes back in it is there."""
+def test_fractions_of_a_unit_are_not_lost(machine):
+    """However often the leader reports the time, the full refill for that time is credited."""
     take(machine, 1, 100)
     settle(machine, 1, 100)
     for now_ms in range(0, 1001, 7):
@@ -124,8 +124,8 @@ def test_parts_of_a_unit_are_not_lost(machine):
     assert shown(machine).free == 10
 
 
-def test_no_leader_gives_what_another_gave(machine):
-    """A new leader begins to count; what one that was deposed still says does not count."""
+def test_a_leader_change_refills_no_unit_twice(machine):
+    """A new leader starts its own count; late refills from a deposed leader are ignored."""
     take(machine, 1, 100)
     settle(machine, 1, 100)
     tell(machine, 1000)
@@ -140,8 +140,8 @@ def test_no_leader_gives_what_another_gave(machine):
     assert shown(machine).free == 30
 
 
-def test_what_a_lost_client_had_counts_as_used(machine):
-    """Nobody knows what a client did before it was gone; whoever waits behind it goes on."""
+def test_the_batch_of_a_lost_client_counts_as_used(machine):
+    """What a lost client used is unknown, so all of it counts; the waiter behind it proceeds."""
     take(machine, 1, 60)
     take(machine, 2, 50)
     take(machine, 3, 40)
@@ -152,15 +152,15 @@ def test_what_a_lost_client_had_counts_as_used(machine):
     assert shown(machine).free == 0
 
 
-def test_a_batch_that_nobody_wanted_any_more_comes_back(machine):
-    """A ticket that was granted while its owner gave up leaves no trace."""
+def test_an_abandoned_batch_is_returned(machine):
+    """A ticket that was granted while its owner was cancelling it leaves no trace."""
     take(machine, 1, 60)
     assert machine.apply(LimitCancel(NS, NAME, "t1")).changed
     assert (shown(machine).taken, shown(machine).free) == (0, 100)
 
 
-def test_nobody_is_overtaken(machine):
-    """What would fit waits behind a larger request that came before it."""
+def test_a_large_request_is_not_overtaken(machine):
+    """A request that would fit waits behind an earlier, larger one."""
     take(machine, 1, 50)
     take(machine, 2, 80)
     assert take(machine, 3, 1).state == "queued"
@@ -168,8 +168,8 @@ def test_nobody_is_overtaken(machine):
     assert state(machine, 2).token == state(machine, 3).token == machine.published
 
 
-def test_the_leader_looks_only_where_it_is_of_use(machine):
-    """A limit asks for the time while somebody waits or once much was used, else for nothing."""
+def test_a_refill_is_due_only_when_it_is_needed(machine):
+    """A limit asks for a refill only while there is a waiter or once much was used."""
     due = due_key(NS, NAME)
     take(machine, 1, 20)
     settle(machine, 1, 20)
@@ -187,7 +187,7 @@ def test_the_leader_looks_only_where_it_is_of_use(machine):
 
 
 def test_an_unused_limit_is_forgotten_once_it_is_full(machine):
-    """When all units are back, nothing is left of a limit, and the next program names its rate."""
+    """Once all units are back, no record of a limit is left, and the next program sets its rate."""
     take(machine, 1, 10)
     settle(machine, 1, 0)
     take(machine, 2, 100)
@@ -201,8 +201,8 @@ def test_an_unused_limit_is_forgotten_once_it_is_full(machine):
     assert [key for key in machine.live if b"limits" in key] == []
 
 
-def test_everybody_names_the_same_rate(machine):
-    """Another rate than the first is refused, and the error says which one is in force."""
+def test_a_different_rate_is_rejected(machine):
+    """A rate that differs from the first is rejected, and the error names the one in force."""
     take(machine, 1, 1)
     other = LimitTake(NS, NAME, 2, "o", 20, 1000, 100)
     with pytest.raises(LimitDiffers, match="10 per 1 s with a burst of 100, not 20 per 1 s") as no:
@@ -211,8 +211,8 @@ def test_everybody_names_the_same_rate(machine):
     assert (details["limit"], details["rate"], details["burst"]) == (10, 10, 100)
 
 
-def test_a_resize_counts_whatever_programs_say(machine):
-    """An operator's rate is in force from now on, also once nobody has used it for long."""
+def test_a_resize_overrides_the_rate_of_programs(machine):
+    """An operator's rate stays in force, even after the limit has been idle for long."""
     take(machine, 1, 60)
     take(machine, 2, 90)
     take(machine, 3, 5)
@@ -242,7 +242,7 @@ def test_time_before_a_resize_does_not_count_at_the_new_rate(machine):
 
 
 def test_a_batch_of_a_full_limit_costs_one_entry(machine):
-    """Whether nobody uses the limit any more is looked at once its last batch has ended."""
+    """The timer that checks whether a limit is idle starts only once its last batch has ended."""
     take(machine, 1, 10)
     assert not machine.timers
     settle(machine, 1, 10)

@@ -1,4 +1,4 @@
-"""What the leader tells of rate limits."""
+"""The refills that the leader proposes for rate limits."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ def leader() -> Leader:
     return leader
 
 
-def test_time_is_told_once_somebody_can_go_on(leader: Leader):
-    """Nothing is proposed while it would help nobody, and one entry serves who waits."""
+def test_a_refill_is_proposed_once_it_serves_a_waiter(leader: Leader):
+    """Nothing is proposed while it would serve no waiter; then one entry serves the waiters."""
     leader.use(2, units=5)
     before = leader.proposed
     leader.tick(499)
@@ -55,14 +55,14 @@ def test_time_is_told_once_somebody_can_go_on(leader: Leader):
 
 
 def test_an_idle_limit_makes_no_entries(leader: Leader):
-    """Once nobody waits nothing is proposed, however long that lasts."""
+    """Without waiters nothing is proposed, however long that lasts."""
     before = leader.proposed
     for _ in range(100):
         leader.tick(1000)
     assert leader.proposed == before
 
 
-def test_time_that_got_lost_is_told_again(leader: Leader):
+def test_a_lost_refill_is_proposed_again(leader: Leader):
     """A proposal that never arrives is made again after a while, not with every tick."""
     leader.use(2, units=1)
     leader.loses = True
@@ -75,8 +75,8 @@ def test_time_that_got_lost_is_told_again(leader: Leader):
     assert leader.is_served(2)
 
 
-def test_all_limits_have_their_turn(leader: Leader):
-    """However many limits are short of units, the leader comes to each."""
+def test_every_limit_is_refilled_in_turn(leader: Leader):
+    """However many limits are short of units, the leader refills each."""
     count = LIMITS_PER_TICK + 1
     for number in range(count):
         leader.use(2 + 2 * number, f"b{number}")
@@ -86,8 +86,8 @@ def test_all_limits_have_their_turn(leader: Leader):
     assert all(leader.is_served(3 + 2 * number, f"b{number}") for number in range(count))
 
 
-def test_whoever_does_not_lead_says_nothing(leader: Leader):
-    """A member that does not lead, or has not caught up with the leader before it, waits."""
+def test_only_a_caught_up_leader_proposes_refills(leader: Leader):
+    """A member that does not lead, or has not caught up with the previous leader, waits."""
     leader.use(2, units=1)
     before = leader.proposed
     leader.replica.is_leader = False

@@ -54,8 +54,8 @@ async def test_a_ticket_is_named_after_its_request(small):
     assert state(connection, acquire(connection, 2, ticket="mine")).ticket == "mine"
 
 
-async def test_a_follower_hears_of_its_grant_after_the_answer(small):
-    """A waiter that follows gets the answer, then its grant with the token, and no more."""
+async def test_a_waiter_gets_the_response_before_its_grant(small):
+    """A waiter that follows its ticket gets the response, then its grant and token, and no more."""
     holder, waiter = small.connect(), small.connect()
     token = state(holder, acquire(holder, 1)).token
     assert holder.streams == {}, "a grant at once is no stream"
@@ -71,8 +71,8 @@ async def test_a_follower_hears_of_its_grant_after_the_answer(small):
     assert len(small.node.hub) == 0
 
 
-async def test_only_the_one_that_is_granted_is_woken(small):
-    """Of many waiters only the next one is told of a release."""
+async def test_a_release_notifies_only_the_next_waiter(small):
+    """Of many waiters only the next one is notified of a release."""
     holder = small.connect()
     token = state(holder, acquire(holder, 1)).token
     waiters = [small.connect() for _ in range(10)]
@@ -82,8 +82,8 @@ async def test_only_the_one_that_is_granted_is_woken(small):
     assert [len(waiter.raw) for waiter in waiters] == [1] + [0] * 9
 
 
-async def test_a_follower_hears_how_its_wait_ended(small):
-    """Cancelled, out of time or without a session: the last item says so."""
+async def test_a_waiter_is_notified_of_how_its_wait_ended(small):
+    """The last item reports a cancellation, a timeout or the end of the session."""
     holder, waiter = small.connect(), small.connect()
     acquire(holder, 1)
     cancelled = acquire(waiter, 2)
@@ -100,8 +100,8 @@ async def test_a_follower_hears_how_its_wait_ended(small):
     assert len(small.node.hub) == 0
 
 
-async def test_what_cannot_be_followed_is_not_queued(small):
-    """An acquisition that wants a stream beyond the limit is refused before anything changes."""
+async def test_an_acquire_over_the_stream_limit_is_not_queued(small):
+    """An acquire that needs a stream beyond the limit is rejected before anything changes."""
     holder, waiter = small.connect(), small.connect()
     waiter.limits = Limits(streams_per_connection=1)
     acquire(holder, 1)
@@ -113,7 +113,7 @@ async def test_what_cannot_be_followed_is_not_queued(small):
 
 
 async def test_a_ticket_outlives_its_connection(small):
-    """After a disconnect the ticket waits on; the same ticket on a new connection follows it."""
+    """After a disconnect the ticket stays queued, and a new connection can follow it."""
     holder, waiter = small.connect(), small.connect()
     token = state(holder, acquire(holder, 1)).token
     acquire(waiter, 2, ticket="mine")
@@ -126,8 +126,8 @@ async def test_a_ticket_outlives_its_connection(small):
     assert states(again, id) == [("granted", "")]
 
 
-async def test_a_retry_whose_first_answer_is_old_hears_of_the_grant(small):
-    """A retried request gets its first outcome, and then the grant that came since."""
+async def test_a_retried_acquire_is_notified_of_a_later_grant(small):
+    """A retried request gets its first outcome, and then the grant that was made since."""
     holder, waiter = small.connect(), small.connect()
     token = state(holder, acquire(holder, 1)).token
     id = acquire(waiter, 2)
@@ -142,7 +142,7 @@ async def test_a_retry_whose_first_answer_is_old_hears_of_the_grant(small):
     assert again.order == [("answer", id), ("item", id)]
 
 
-async def test_a_retry_of_a_wait_that_has_ended_hears_so(small):
+async def test_a_retried_acquire_is_notified_of_a_cancellation(small):
     """A retried request whose ticket has been cancelled since gets that as its next state."""
     holder, waiter = small.connect(), small.connect()
     acquire(holder, 1)
@@ -157,8 +157,8 @@ async def test_a_retry_of_a_wait_that_has_ended_hears_so(small):
     assert again.streams == {}
 
 
-async def test_a_holder_that_follows_hears_of_a_forced_release(small):
-    """Following a granted ticket tells at once that an operator took the lock, and why."""
+async def test_a_holder_is_notified_of_a_forced_release(small):
+    """The stream of a granted ticket reports at once that an operator took the lock, and why."""
     holder, operator = small.connect(), small.connect()
     ticket = state(holder, acquire(holder, 1)).ticket
     id = holder.send_request(LockTicket(NS, NAME, ticket, follow=True))
@@ -170,8 +170,8 @@ async def test_a_holder_that_follows_hears_of_a_forced_release(small):
     assert holder.streams == {}
 
 
-async def test_a_followed_ticket_is_told_from_the_queue_to_its_end(small):
-    """Following a waiting ticket tells its grant and then its end."""
+async def test_a_followed_ticket_reports_its_grant_and_its_end(small):
+    """The stream of a queued ticket reports its grant and then its end."""
     holder, waiter = small.connect(), small.connect()
     token = state(holder, acquire(holder, 1)).token
     acquire(waiter, 2, ticket="mine", follow=False)
@@ -189,8 +189,8 @@ def follow_grants(connection: TestedConnection) -> NewGrants:
     return connection.grants
 
 
-async def test_one_stream_tells_of_a_ticket_from_the_queue_to_its_end(small):
-    """Who follows its grants hears on the stream of the acquire that it has lost the lock."""
+async def test_the_acquire_stream_reports_the_loss_of_the_lock(small):
+    """A client that follows its grants learns on the acquire's stream that it has lost the lock."""
     holder, waiter, operator = small.connect(), small.connect(), small.connect()
     token = state(holder, acquire(holder, 1)).token
     grants = follow_grants(waiter)
@@ -204,8 +204,8 @@ async def test_one_stream_tells_of_a_ticket_from_the_queue_to_its_end(small):
     assert len(small.node.hub) == 0
 
 
-async def test_the_stream_of_a_grant_at_once_goes_on(small):
-    """A lock that was free has a stream too, and its end is told although it came early."""
+async def test_an_immediate_grant_has_a_stream_too(small):
+    """A lock that was free has a stream too, which reports even an early end of the grant."""
     holder, operator = small.connect(), small.connect()
     grants = follow_grants(holder)
     id = acquire(holder, 1)
@@ -220,8 +220,8 @@ async def test_the_stream_of_a_grant_at_once_goes_on(small):
     assert holder.streams == {}
 
 
-async def test_a_grant_that_is_given_back_at_once_costs_no_stream(small):
-    """Nothing is watched and told of a lock that its client itself gave back."""
+async def test_a_lock_released_at_once_costs_no_stream(small):
+    """Nothing is watched or reported for a lock that its own client has released."""
     holder = small.connect()
     grants = follow_grants(holder)
     id = acquire(holder, 1)
@@ -232,7 +232,7 @@ async def test_a_grant_that_is_given_back_at_once_costs_no_stream(small):
 
 
 async def test_locks_granted_in_one_revision_have_a_stream_each(small):
-    """Of two locks that came with one token, giving one back leaves the stream of the other."""
+    """Of two locks granted with one token, releasing one leaves the stream of the other."""
     waiter = small.connect()
     grants = follow_grants(waiter)
     for name in ("a", "b"):
@@ -246,8 +246,8 @@ async def test_locks_granted_in_one_revision_have_a_stream_each(small):
     assert list(waiter.streams) == ids[1:]
 
 
-async def test_each_who_shares_has_a_stream(small):
-    """Of two on one connection that were let in together, each hears of its own loss."""
+async def test_each_shared_holder_has_its_own_stream(small):
+    """Two shared holders granted together on one connection are each notified of their own loss."""
     holder, readers = small.connect(), small.connect()
     grants = follow_grants(readers)
     token = state(holder, acquire(holder, 1)).token
@@ -264,8 +264,8 @@ async def test_each_who_shares_has_a_stream(small):
     assert len(small.node.hub) == 0
 
 
-async def test_a_holder_is_told_its_new_token_when_it_shares(small):
-    """The stream tells the token too, for a client whose answer was lost, and goes on after it."""
+async def test_a_downgrade_reports_the_new_token_on_the_stream(small):
+    """The stream reports the new token too, in case the response was lost, and stays open."""
     holder = small.connect()
     grants = follow_grants(holder)
     id = acquire(holder, 1)
@@ -277,8 +277,8 @@ async def test_a_holder_is_told_its_new_token_when_it_shares(small):
     assert states(holder, id)[1:] == [("released", "the session has ended")]
 
 
-async def test_one_stream_tells_of_several_locks(small):
-    """Who takes several follows one of them: it is granted with the others, and lost with them."""
+async def test_one_stream_reports_on_a_set_of_locks(small):
+    """The owner of a set follows one of its locks: it is granted and lost with the others."""
     small.node.machine.format = FORMAT
     holder, waiter, operator = small.connect(), small.connect(), small.connect()
     token = state(holder, acquire(holder, 1, name="b")).token
@@ -292,8 +292,8 @@ async def test_one_stream_tells_of_several_locks(small):
     assert len(small.node.hub) == 0
 
 
-async def test_plain_http_takes_several_locks(small):
-    """One request names the others, one gives all back, and one guard proves all."""
+async def test_a_lock_set_works_over_plain_http(small):
+    """One request acquires all locks, one releases all, and one guard covers all."""
     small.node.machine.format = FORMAT
     body = {"session": f"{1:016x}", "owner": "o"}
     async with small.http() as http:
@@ -307,8 +307,8 @@ async def test_plain_http_takes_several_locks(small):
         assert twice.json()["error"]["message"] == "also: 'a' is named twice"
 
 
-async def test_a_grant_without_room_for_its_stream_says_so(small):
-    """A stream beyond the limit ends with an error; the lock stays."""
+async def test_a_grant_over_the_stream_limit_stays_held(small):
+    """A stream beyond the limit ends with an error; the lock stays held."""
     holder = small.connect()
     grants = follow_grants(holder)
     id = acquire(holder, 1)
@@ -318,8 +318,8 @@ async def test_a_grant_without_room_for_its_stream_says_so(small):
     assert small.node.get(model.LOCKS.holder_key(NS, NAME)) is not None
 
 
-async def test_a_cancelled_stream_leaves_the_ticket(small):
-    """Ending the stream ends no ticket."""
+async def test_cancelling_a_stream_keeps_the_ticket(small):
+    """Ending the stream does not end the ticket."""
     holder, waiter = small.connect(), small.connect()
     acquire(holder, 1)
     id = acquire(waiter, 2)
@@ -328,7 +328,7 @@ async def test_a_cancelled_stream_leaves_the_ticket(small):
     assert waiter.ask(LockTicket(NS, NAME, state(waiter, id).ticket)).state == "queued"
 
 
-async def test_the_past_of_a_lock_is_readable(small):
+async def test_a_lock_is_readable_at_a_past_revision(small):
     """A lock and the list of locks can be read as they were at a past revision."""
     connection = small.connect()
     token = state(connection, acquire(connection, 1)).token
@@ -369,8 +369,8 @@ async def test_the_past_of_a_lock_is_readable(small):
         ),
     ],
 )
-async def test_a_wrong_request_is_refused_before_the_log(small, body, field):
-    """A request that can never be right names its field and leaves no entry."""
+async def test_an_invalid_request_is_rejected_before_the_log(small, body, field):
+    """An invalid request is rejected, naming its field, and leaves no log entry."""
     connection = small.connect()
     before = small.node.machine.index
     with pytest.raises(InvalidRequest) as refused:
@@ -379,8 +379,8 @@ async def test_a_wrong_request_is_refused_before_the_log(small, body, field):
     assert small.node.machine.index == before
 
 
-async def test_plain_http_can_tell_what_it_holds(small):
-    """A request that names what its asker holds is refused if it closes a circle."""
+async def test_deadlocks_are_detected_over_plain_http(small):
+    """A request that names what its caller holds is rejected if it would cause a deadlock."""
 
     async def acquire(name: str, session: int, *held: dict[str, Any]) -> Any:
         body = {"session": f"{session:016x}", "owner": "o", "holds": held}
@@ -401,8 +401,8 @@ async def test_plain_http_can_tell_what_it_holds(small):
         assert (refused.status_code, refused.json()["error"]["code"]) == (409, "would_deadlock")
 
 
-async def test_a_member_that_cannot_read_says_so(small):
-    """Without a leader a ticket is not told, and the stream is not opened."""
+async def test_following_a_ticket_fails_without_a_leader(small):
+    """Without a leader no ticket state is reported, and the stream is not opened."""
     connection = small.connect()
     small.node.refusal = NoLeader("nobody leads")
     with pytest.raises(NoLeader):

@@ -1,4 +1,4 @@
-"""Locks through the client, against a real coordinator: circles of those who wait."""
+"""Deadlock detection through the client, against a real coordinator."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ async def somebody_waits(grants: Locks | Elections, name: str) -> None:
         await asyncio.sleep(0.01)
 
 
-async def test_the_task_that_closes_a_circle_is_refused(client: Client) -> None:
-    """Two tasks take two things in opposite order: the later one hears it, the other goes on."""
+async def test_the_task_that_would_deadlock_is_rejected(client: Client) -> None:
+    """Two tasks acquire in opposite order: the later one gets an error, the other proceeds."""
     has_lock, has_term = asyncio.Event(), asyncio.Event()
 
     async def first() -> str:
@@ -53,7 +53,7 @@ async def test_the_task_that_closes_a_circle_is_refused(client: Client) -> None:
     assert "holds lock 'stock' and waits for leadership 'orders'" in refused
 
 
-async def test_tasks_of_one_body_are_on_their_own(client: Client) -> None:
+async def test_child_tasks_do_not_inherit_held_locks(client: Client) -> None:
     """What a task takes does not count as held by the tasks that it starts."""
     async with client.locks.lock("outer"):
         waiting = asyncio.create_task(client.locks.lock("outer").acquire())
@@ -61,14 +61,14 @@ async def test_tasks_of_one_body_are_on_their_own(client: Client) -> None:
     await (await waiting).release()
 
 
-async def test_members_of_groups_take_locks(client: Client) -> None:
-    """Whatever else a body is in, it can take a lock."""
+async def test_a_group_member_can_acquire_a_lock(client: Client) -> None:
+    """A body can acquire a lock whatever other grant it runs under."""
     async with client.groups.join("crew"), client.locks.lock("of the crew") as lock:
         assert lock.held
 
 
-def test_threads_are_told_apart(server: CoordinatorProcess) -> None:
-    """Two threads that share a client wait for each other: one of them is refused."""
+def test_a_deadlock_between_threads_is_detected(server: CoordinatorProcess) -> None:
+    """Two threads that share a client wait for each other: one of them is rejected."""
     outcomes: list[str] = []
     together = threading.Barrier(2)
 

@@ -1,4 +1,4 @@
-"""Shared, re-entrant and several locks, through the client, against a real coordinator."""
+"""Shared locks, re-entrant locks and lock sets through the client, against a real coordinator."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def waiting(client: Client, name: str, count: int) -> None:
         await asyncio.sleep(0.01)
 
 
-async def test_readers_together_and_a_writer_alone(client: Client) -> None:
+async def test_readers_share_a_lock_and_a_writer_excludes_them(client: Client) -> None:
     """Readers hold the lock together; the writer waits for them, and later readers for it."""
     order: list[str] = []
 
@@ -52,7 +52,7 @@ async def test_readers_together_and_a_writer_alone(client: Client) -> None:
     assert order == ["beside", "writer", "later"]
 
 
-async def test_a_writer_goes_on_as_a_reader(client: Client) -> None:
+async def test_a_writer_downgrades_to_a_reader(client: Client) -> None:
     """`share` lets readers in without a gap; the former token ends, the lock stays held."""
 
     async def read() -> None:
@@ -73,7 +73,7 @@ async def test_a_writer_goes_on_as_a_reader(client: Client) -> None:
     assert (await client.locks.get("share")).holder is None
 
 
-async def test_a_lock_whose_sharing_was_not_confirmed_is_given_back(
+async def test_an_unconfirmed_downgrade_still_releases_the_lock(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Whichever token the cluster has given it, the lock is free after its body."""
@@ -99,10 +99,10 @@ async def test_a_lock_whose_sharing_was_not_confirmed_is_given_back(
         await client.kv.put("unsure/last", "me", guard=lock)
 
 
-async def test_an_older_member_is_not_asked_for_what_it_would_overlook(
+async def test_a_shared_acquire_fails_on_an_older_member(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It would grant the lock alone: so it gets a request that it refuses."""
+    """An older member would grant the lock exclusively, so it is sent a request that it rejects."""
     await client.kv.get("greeted")
     hello = client.locks._link.hello
     assert hello is not None
@@ -112,15 +112,15 @@ async def test_an_older_member_is_not_asked_for_what_it_would_overlook(
     assert (await client.locks.get("older")).holder is None
 
 
-async def test_a_reader_is_told_how_to_write(client: Client) -> None:
-    """A body that shares a lock and wants it alone is refused, and told what to do."""
+async def test_upgrading_a_shared_lock_is_rejected_with_advice(client: Client) -> None:
+    """A body that holds a lock shared and asks for it exclusively gets an error with advice."""
     async with client.locks.lock("up", shared=True):
         with pytest.raises(WouldDeadlock, match="take it alone from the start, and `share` it"):
             await client.locks.lock("up").acquire()
 
 
-async def test_one_of_those_who_share_can_lose_it(client: Client) -> None:
-    """An operator takes the lock from one by its ticket: its body is cancelled, others go on."""
+async def test_one_shared_holder_can_be_released_by_force(client: Client) -> None:
+    """An operator releases one holder by its ticket: its body is cancelled, the others continue."""
     async with client.locks.lock("lost", shared=True) as other:
         with pytest.raises(LockLost, match="stuck"):  # noqa: PT012
             async with client.locks.lock("lost", shared=True, owner="stuck one", timeout=5) as lock:
@@ -133,11 +133,11 @@ async def test_one_of_those_who_share_can_lose_it(client: Client) -> None:
         await client.kv.put("lost/last", "me", guard=other)
 
 
-async def test_a_lock_is_given_back_without_waiting(
+async def test_a_lock_can_be_released_without_waiting(
     server: CoordinatorProcess, client: Client
 ) -> None:
-    """`release(wait=False)` returns at once. The next who asks gets the lock, be it the same object
-    again, and the former token is refused; also where the connection breaks in that moment."""
+    """`release(wait=False)` returns at once. The next caller gets the lock, even with the same
+    object, and the old token is rejected, even if the connection breaks at that moment."""
     lock = client.locks.lock("quick")
     async with Client(server.url) as other:
         for is_cut in (False, True):
@@ -163,8 +163,9 @@ async def test_a_lock_is_given_back_without_waiting(
         await lock.release(wait=False)
 
 
-async def test_an_owner_with_a_name_waits_until_it_has_given_back(client: Client) -> None:
-    """Who names the owner can use the name again at once: the lock is free by then."""
+async def test_a_named_owner_always_waits_for_its_release(client: Client) -> None:
+    """With a named owner the lock is free when `release` returns, so the name is reusable at
+    once."""
     lock = client.locks.lock("named", owner="me")
     for _ in range(3):
         await lock.acquire()
@@ -172,8 +173,8 @@ async def test_an_owner_with_a_name_waits_until_it_has_given_back(client: Client
         assert (await client.locks.get("named")).holder is None
 
 
-def test_threads_share_a_lock(server: CoordinatorProcess) -> None:
-    """The client without await has the same names."""
+def test_the_sync_client_supports_shared_locks(server: CoordinatorProcess) -> None:
+    """The sync client has the same methods."""
     with sync.Client(server.url) as client:
         with client.locks.lock("threads") as lock:
             assert not client.locks.lock("threads", shared=True).try_acquire()
@@ -184,8 +185,8 @@ def test_threads_share_a_lock(server: CoordinatorProcess) -> None:
             other.release()
 
 
-async def test_a_body_takes_its_lock_again(client: Client) -> None:
-    """With `reentrant` the lock is given back at the end of the outermost body, and not before."""
+async def test_a_reentrant_lock_can_be_nested(client: Client) -> None:
+    """With `reentrant` the lock is released at the end of the outermost body, and not before."""
 
     async def prune(depth: int) -> int:
         async with client.locks.lock("tree", reentrant=True) as lock:
@@ -214,7 +215,7 @@ async def test_a_body_takes_its_lock_again(client: Client) -> None:
 
 
 async def test_others_wait_for_a_reentrant_lock(client: Client) -> None:
-    """Another task does not get in, and who did not ask for it is refused with what to do."""
+    """Another task does not get in; nesting without `reentrant` gets an error with advice."""
     async with client.locks.lock("mine", reentrant=True) as lock:
         other = client.locks.lock("mine", reentrant=True)
         assert not await asyncio.create_task(other.try_acquire())
@@ -234,7 +235,7 @@ async def test_others_wait_for_a_reentrant_lock(client: Client) -> None:
             await other.acquire()
 
 
-async def test_all_bodies_of_a_lost_lock_are_told(client: Client) -> None:
+async def test_losing_a_reentrant_lock_ends_all_its_bodies(client: Client) -> None:
     """When the lock is lost, inner and outer bodies end, and both objects know why."""
     outer = client.locks.lock("gone", reentrant=True)
     inner = client.locks.lock("gone", reentrant=True)
@@ -252,8 +253,8 @@ async def test_all_bodies_of_a_lost_lock_are_told(client: Client) -> None:
     assert (await client.locks.get("gone")).holder is None
 
 
-async def test_an_inner_body_is_asked_to_leave(client: Client) -> None:
-    """Who has taken a lock again hears that it is to be handed over, as the outer body does."""
+async def test_an_inner_body_sees_a_hand_over_request(client: Client) -> None:
+    """The inner body of a re-entrant lock is asked to leave, like the outer one."""
     outer = client.locks.lock("asked", reentrant=True)
     inner = client.locks.lock("asked", reentrant=True)
     async with outer, inner:
@@ -267,8 +268,8 @@ async def test_an_inner_body_is_asked_to_leave(client: Client) -> None:
     await (await successor).release()
 
 
-async def test_a_lost_lock_is_not_taken_again(client: Client) -> None:
-    """A task that has lost the lock does not share what another one takes with the same object."""
+async def test_a_lost_lock_is_not_reentered(client: Client) -> None:
+    """A task that has lost the lock does not join another task's grant on the same object."""
     lock = client.locks.lock("once", reentrant=True)
     await lock.acquire()
     await client.locks.force_release("once", "stuck")
@@ -280,8 +281,8 @@ async def test_a_lost_lock_is_not_taken_again(client: Client) -> None:
         await lock.try_acquire()
 
 
-def test_a_thread_takes_its_lock_again(server: CoordinatorProcess) -> None:
-    """Threads count like tasks."""
+def test_a_thread_reenters_its_lock(server: CoordinatorProcess) -> None:
+    """Re-entrancy works for threads as it does for tasks."""
     with sync.Client(server.url) as client:
         lock = client.locks.lock("thread", reentrant=True)
         assert lock.try_acquire()
@@ -294,8 +295,8 @@ def test_a_thread_takes_its_lock_again(server: CoordinatorProcess) -> None:
         assert client.locks.get("thread").holder is None
 
 
-async def test_several_locks_are_taken_at_once(client: Client) -> None:
-    """Whoever waits for a set has none of it yet; then it has all, and every guard counts."""
+async def test_a_lock_set_is_acquired_atomically(client: Client) -> None:
+    """A waiter for a set holds none of its locks; then it holds all, and every guard is valid."""
     async with client.locks.lock("ben"):
         taking = asyncio.create_task(client.locks.all("anna", "ben").acquire())
         await waiting(client, "ben", 1)
@@ -311,8 +312,8 @@ async def test_several_locks_are_taken_at_once(client: Client) -> None:
     assert await client.locks.all("ben", "anna").try_acquire()
 
 
-async def test_losing_one_lock_of_a_set_is_losing_all(client: Client) -> None:
-    """The body is cancelled, whichever lock an operator takes; no guard counts any more."""
+async def test_losing_one_lock_of_a_set_loses_all(client: Client) -> None:
+    """The body is cancelled, whichever lock an operator takes, and no guard stays valid."""
     with pytest.raises(LockLost, match=r"set of locks 'one', 'two' was lost: stuck"):  # noqa: PT012
         async with client.locks.all("one", "two", timeout=5) as held:
             guard = held["one"]
@@ -324,7 +325,7 @@ async def test_losing_one_lock_of_a_set_is_losing_all(client: Client) -> None:
     assert await client.locks.lock("one").try_acquire()
 
 
-async def test_who_gives_up_a_set_leaves_no_trace(client: Client) -> None:
+async def test_an_abandoned_wait_for_a_set_leaves_no_trace(client: Client) -> None:
     """Neither a timeout nor a cancel leaves a lock or a place in a queue behind."""
     async with client.locks.lock("late"):
         with pytest.raises(AcquireTimeout, match=r"set of locks 'early', 'late' was not granted"):
@@ -337,8 +338,8 @@ async def test_who_gives_up_a_set_leaves_no_trace(client: Client) -> None:
         assert (await client.locks.get("late")).waiting == 0
 
 
-async def test_a_set_that_nobody_could_take_is_refused_at_once(client: Client) -> None:
-    """Before anything is sent, and with words that say what to do."""
+async def test_an_impossible_set_is_rejected_locally(client: Client) -> None:
+    """It is rejected before anything is sent, with an error that says what to do."""
     for names, why in (
         ((), "write them one by one"),
         ((["a", "b"],), "write them one by one"),
@@ -360,7 +361,7 @@ async def test_a_set_that_nobody_could_take_is_refused_at_once(client: Client) -
     assert "'a', 'b'" in repr(locks)
 
 
-async def test_a_body_that_holds_a_set_can_close_a_circle(client: Client) -> None:
+async def test_deadlock_detection_covers_all_locks_of_a_set(client: Client) -> None:
     """All locks of the set count as held, not only the first."""
     async with client.locks.all("left", "right"):
 
@@ -380,7 +381,7 @@ async def test_a_body_that_holds_a_set_can_close_a_circle(client: Client) -> Non
 
 
 async def test_a_set_can_be_shared_and_handed_over(client: Client) -> None:
-    """What a single lock can do, a set can, whichever of its names others know."""
+    """A set supports sharing and hand-over like a single lock, by the name of any of its locks."""
     async with client.locks.all("x", "y") as held:
         follower = asyncio.create_task(client.locks.lock("y").acquire())
         await waiting(client, "y", 1)
@@ -395,8 +396,8 @@ async def test_a_set_can_be_shared_and_handed_over(client: Client) -> None:
         assert held["y"].token > alone.token
 
 
-def test_threads_take_a_set(server: CoordinatorProcess) -> None:
-    """The client without await has the same names."""
+def test_the_sync_client_supports_lock_sets(server: CoordinatorProcess) -> None:
+    """The sync client has the same methods."""
     with sync.Client(server.url) as client:
         with client.locks.all("p", "q", timeout=5) as held:
             client.kv.put("threads/set", "me", guard=held)
@@ -405,9 +406,11 @@ def test_threads_take_a_set(server: CoordinatorProcess) -> None:
         assert client.locks.lock("q").try_acquire()
 
 
-async def test_calls_take_turns_under_one_owner(client: Client, server: CoordinatorProcess) -> None:
-    """Each call of a function that a lock with a named owner decorates is an owner of its own,
-    whose name begins so; threads alike."""
+async def test_each_decorated_call_is_a_separate_owner(
+    client: Client, server: CoordinatorProcess
+) -> None:
+    """Each call of a function decorated by a lock with a named owner is a separate owner, with that
+    name as its prefix; also in threads."""
     inside: list[int] = []
     owners: set[str] = set()
 
@@ -435,8 +438,8 @@ async def test_calls_take_turns_under_one_owner(client: Client, server: Coordina
     assert all(owner.startswith("reporter#") for owner in owners)
 
 
-async def test_each_call_of_a_function_is_named_after_its_owner(client: Client) -> None:
-    """However long the name of that is: an owner has at most 256 bytes."""
+async def test_the_owner_of_a_decorated_call_fits_the_size_limit(client: Client) -> None:
+    """However long the lock's owner name is, the owner of a call has at most 256 bytes."""
 
     @client.locks.lock("decorated", owner="ö" * 128)
     async def owner() -> str:

@@ -1,4 +1,4 @@
-"""Locks as the state machine applies them, on a machine in miniature."""
+"""Lock commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -90,9 +90,9 @@ def test_a_try_does_not_wait(machine):
 
 
 @pytest.mark.parametrize(("format", "is_told"), [(2, False), (3, True)])
-def test_who_is_not_granted_hears_who_has_it(machine, format, is_told):
-    """Out of time or not willing to wait: the reason names the holder and the place in the queue,
-    once every member can give it."""
+def test_a_failed_acquire_names_the_holder(machine, format, is_told):
+    """After a timeout or a failed try the reason names the holder and the queue position, once
+    every member supports that."""
     machine.format = format
     acquire(machine, 1, "t1", owner="writer")
     acquire(machine, 2, "t2", owner="next")
@@ -107,8 +107,8 @@ def test_who_is_not_granted_hears_who_has_it(machine, format, is_told):
         assert texts == ["timeout", "held by another owner"]
 
 
-def test_a_long_queue_is_not_counted_to_its_end(machine, monkeypatch):
-    """The reason says so: more than it counts may have waited before."""
+def test_the_reported_queue_position_is_capped(machine, monkeypatch):
+    """Beyond the cap, the reason says that at least that many waited before."""
     for module in (grant_records, grants):
         monkeypatch.setattr(module, "COUNTED_MAX", 2)
     acquire(machine, 1, "t1", owner="writer")
@@ -142,15 +142,15 @@ def test_a_waiter_leaves_at_its_deadline(machine):
 
 
 def test_a_grant_stops_the_deadline(machine):
-    """The deadline of a waiter that is granted does not run on."""
+    """The deadline timer of a waiter stops when it is granted."""
     token = acquire(machine, 1, "t1").token
     acquire(machine, 2, "t2", timeout_ms=700)
     release(machine, 1, token)
     assert machine.timers == {}
 
 
-def test_the_same_ticket_asks_for_the_same_thing(machine):
-    """Asking again with a ticket gives its current state and changes nothing."""
+def test_acquiring_with_the_same_ticket_is_idempotent(machine):
+    """Asking again with a ticket returns its current state and changes nothing."""
     token = acquire(machine, 1, "t1").token
     acquire(machine, 2, "t2")
     before = machine.published
@@ -162,7 +162,7 @@ def test_the_same_ticket_asks_for_the_same_thing(machine):
 
 
 def test_a_ticket_belongs_to_its_session(machine):
-    """A ticket that another session uses, waiting or granted, is refused."""
+    """A queued or granted ticket of another session is rejected."""
     acquire(machine, 1, "t1")
     acquire(machine, 2, "t2")
     for ticket in ("t1", "t2"):
@@ -171,7 +171,7 @@ def test_a_ticket_belongs_to_its_session(machine):
 
 
 def test_an_owner_does_not_wait_for_itself(machine):
-    """An owner that holds or awaits a lock is told so; another owner of the session waits."""
+    """An owner that holds or awaits a lock gets an error; another owner of the session waits."""
     acquire(machine, 1, "t1")
     with pytest.raises(WouldDeadlock):
         acquire(machine, 1, "t2")
@@ -200,8 +200,8 @@ def test_only_the_holder_releases(machine):
         release(machine, 1, token)
 
 
-def test_the_end_of_a_session_hands_over(machine):
-    """The holder's end grants the first waiter that lives, in the same revision."""
+def test_the_end_of_a_session_grants_the_next_waiter(machine):
+    """The end of the holder's session grants the first live waiter, in the same revision."""
     acquire(machine, 1, "t1")
     acquire(machine, 2, "t2")
     acquire(machine, 1, "t1b", owner="second")
@@ -214,7 +214,7 @@ def test_the_end_of_a_session_hands_over(machine):
     assert machine.count(*model.LOCKS.waiters(NS, NAME)) == 0
 
 
-def test_nobody_overtakes_a_queue_whose_holder_has_ended(machine):
+def test_newcomers_do_not_overtake_after_a_holder_is_lost(machine):
     """Between the end of the holder's session and its hook, the queue goes before newcomers."""
     acquire(machine, 1, "t1")
     acquire(machine, 2, "t2")
@@ -226,8 +226,8 @@ def test_nobody_overtakes_a_queue_whose_holder_has_ended(machine):
     assert state(machine, "t2").token == token
 
 
-def test_cancel_leaves_the_queue_or_gives_back(machine):
-    """Cancelling a waiting ticket leaves the queue; a granted one gives the lock back."""
+def test_cancel_dequeues_or_releases(machine):
+    """Cancelling a queued ticket leaves the queue; cancelling a granted one releases the lock."""
     acquire(machine, 1, "t1")
     acquire(machine, 2, "t2")
     acquire(machine, 3, "t3")
@@ -240,7 +240,7 @@ def test_cancel_leaves_the_queue_or_gives_back(machine):
     assert machine.apply(LockCancel(NS, NAME, "nothing")).revision == before
 
 
-def test_force_release_tells_the_holder_why(machine):
+def test_a_forced_release_records_its_reason(machine):
     """A forced release grants the next waiter, and the broken ticket carries the reason."""
     token = acquire(machine, 1, "t1").token
     acquire(machine, 2, "t2")
@@ -273,7 +273,7 @@ def test_a_guard_passes_only_while_the_lock_is_held(machine):
         check_guard(machine, good)
 
 
-def test_locks_of_different_names_and_namespaces_are_apart(machine):
+def test_locks_are_isolated_by_name_and_namespace(machine):
     """Neither a namespace nor a name with odd characters reaches another lock."""
     for namespace, name in (("a", "b"), ("a", "b\x00c"), ("ab", ""), ("a", "b/c"), ("b", "b")):
         answer = machine.apply(LockAcquire(namespace, name, 1, "o", "t"))

@@ -55,8 +55,9 @@ def tickets(machine: FakeMachine) -> list[str]:
     return [info.holder.ticket if info.holder else "", *[waiter.ticket for waiter in info.queue]]
 
 
-def test_the_named_host_follows_in_the_revision_in_which_the_holder_leaves(machine):
-    """The holder reads why it is asked and keeps its token until it goes."""
+def test_the_named_host_is_granted_when_the_holder_leaves(machine):
+    """The holder reads why it is asked, and keeps its token until the revision that grants the
+    successor."""
     token = state(machine, "t1").token
     answer = machine.apply(LockHandOver(NS, NAME, "host-3", 500, "deploy"))
     assert (answer.token, answer.successor, answer.host) == (token, "o", "host-3")
@@ -70,15 +71,15 @@ def test_the_named_host_follows_in_the_revision_in_which_the_holder_leaves(machi
     assert (state(machine, "t3").token, state(machine, "t3").reason) == (machine.published, "")
 
 
-def test_without_a_host_the_next_in_the_queue_follows(machine):
-    """Nobody is moved, and a holder whose session ends is followed alike."""
+def test_without_a_host_the_first_waiter_is_the_successor(machine):
+    """The queue is not reordered, also if the holder's session ends."""
     hand_over(machine)
     assert state(machine, "t1").reason == "hand-over"
     machine.end_session(1)
     assert tickets(machine) == ["t2", "t3", "t4"]
 
 
-def test_a_successor_that_is_gone_is_passed_over(machine):
+def test_a_successor_that_is_gone_is_skipped(machine):
     """The next in the queue takes its place."""
     token = hand_over(machine, "host-4")
     machine.end_session(4)
@@ -98,16 +99,16 @@ def test_a_holder_that_does_not_leave_is_replaced(machine):
         check_guard(machine, Guard("locks", NS, NAME, token, 1, "o"))
 
 
-def test_only_the_holder_that_was_asked_is_replaced(machine):
-    """The time of a holder that has left does not end the grant of the next one."""
+def test_a_hand_over_deadline_spares_the_next_holder(machine):
+    """The deadline of a holder that has left does not end the grant of the next one."""
     release(machine, 1, hand_over(machine))
     before = machine.published
     machine.run_timer(leave_timer(machine))
     assert (tickets(machine), machine.published) == (["t2", "t3", "t4"], before)
 
 
-def test_a_holder_stays_if_nobody_waits_any_more(machine):
-    """It is not asked any longer, and its record is the one it was before."""
+def test_a_hand_over_is_cancelled_when_no_waiter_is_left(machine):
+    """The holder is no longer asked to leave, and its record is as before."""
     key = model.LOCKS.holder_key(NS, NAME)
     record = machine.get(key)
     hand_over(machine)
@@ -118,7 +119,7 @@ def test_a_holder_stays_if_nobody_waits_any_more(machine):
     assert machine.get(key).value == record.value
 
 
-def test_nobody_is_asked_to_leave_for_nobody(machine):
+def test_a_hand_over_needs_holder_successor_and_token(machine):
     """Without a holder, a successor or the right token, nothing changes."""
     before = machine.published
     with pytest.raises(NotFound, match="nobody on host 'host-5' waits for 'backup'"):
@@ -136,7 +137,7 @@ def test_nobody_is_asked_to_leave_for_nobody(machine):
         hand_over(machine)
 
 
-def test_who_is_moved_keeps_its_deadline_and_its_ticket(machine):
+def test_a_moved_waiter_keeps_its_deadline_and_ticket(machine):
     """It leaves the queue in time, or when its ticket is withdrawn."""
     acquire(machine, 5, "t5", timeout_ms=300)
     hand_over(machine, "host-5")
@@ -151,8 +152,9 @@ def test_who_is_moved_keeps_its_deadline_and_its_ticket(machine):
     assert tickets(machine) == ["t1", "t2", "t3"]
 
 
-def test_who_is_moved_keeps_its_deadline_though_its_place_was_a_lost_ones(machine):
-    """The hook of a waiter that went with its session may run late, when its place is another's."""
+def test_a_late_hook_spares_the_deadline_of_a_moved_waiter(machine):
+    """The hook of a waiter whose session ended may run late, when another waiter has its
+    position."""
     (first, *_) = machine.scan(*model.LOCKS.waiters(NS, NAME))
     acquire(machine, 5, "t5", timeout_ms=300)
     machine.end_session(2)
@@ -163,8 +165,9 @@ def test_who_is_moved_keeps_its_deadline_though_its_place_was_a_lost_ones(machin
     assert machine.timers[first.key] == 300
 
 
-def test_a_queue_can_be_changed_only_so_often(machine):
-    """There is no place before the first; the queue stays as it is."""
+def test_the_number_of_queue_reorderings_is_limited(machine):
+    """Once no position is left before the first, a hand-over is rejected and the queue is
+    unchanged."""
     first = systemkey.unpack(machine.scan(*model.LOCKS.waiters(NS, NAME))[0].key)[4]
     for number in range(int(first)):
         hand_over(machine, f"host-{3 - number % 2}")
@@ -173,8 +176,8 @@ def test_a_queue_can_be_changed_only_so_often(machine):
     assert sorted(tickets(machine)) == ["t1", "t2", "t3", "t4"]
 
 
-def test_a_leader_that_is_asked_can_still_proclaim(machine):
-    """It goes on leading with another value, and stays asked."""
+def test_a_leader_asked_to_leave_can_still_proclaim(machine):
+    """It keeps leading with the new value, and is still asked to leave."""
     for session in (1, 2):
         machine.apply(ElectionCampaign(NS, "e", session, "o", b"old", f"e{session}"))
     token = machine.apply(ElectionHandOver(NS, "e", reason="deploy")).token

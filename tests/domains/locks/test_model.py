@@ -26,14 +26,14 @@ def test_a_lock_shows_holder_and_queue_in_order() -> None:
     assert shown.waiting == 2
 
 
-def test_a_name_that_nobody_asked_for_is_a_free_lock() -> None:
+def test_an_unknown_lock_is_free() -> None:
     """An unknown lock is shown as free."""
     shown = model.VIEW.show(FakeMachine(DOMAIN), NS, "backup")
     assert (shown.holder, shown.queue, shown.waiting) == (None, [], 0)
 
 
 def test_the_list_has_the_held_locks_of_a_prefix() -> None:
-    """The list gives the held locks of one namespace by name, with the length of the queues."""
+    """The list has the held locks of one namespace by name, with the lengths of their queues."""
     machine = FakeMachine(DOMAIN)
     machine.open_session(1)
     for namespace, name in ((NS, "db/b"), (NS, "db/a"), (NS, "web"), ("other", "db/c")):
@@ -51,7 +51,7 @@ def test_the_list_has_the_held_locks_of_a_prefix() -> None:
     ]
 
 
-def test_keys_tell_names_apart() -> None:
+def test_key_ranges_of_different_names_are_disjoint() -> None:
     """No name's range holds another name's records."""
     names = ["a", "a\x00", "a\x00b", "ab", "b"]
     for name in names:

@@ -1,4 +1,4 @@
-"""Several locks taken at once, as the state machine applies them, on a machine in miniature.
+"""Lock sets, applied to an in-memory state machine.
 
 The model at the end covers single and shared locks as well.
 """
@@ -75,8 +75,8 @@ def passes(machine: FakeMachine, session: int, name: str, token: int) -> bool:
     return True
 
 
-def test_all_are_granted_with_one_token_or_none(machine):
-    """As long as one is held by somebody, the others stay free, and are kept for who is first."""
+def test_a_set_is_granted_with_one_token_or_not_at_all(machine):
+    """While one lock is held, the others stay free and are reserved for the first waiter."""
     take(machine, 1, "b")
     assert take(machine, 2, "ab").position == 1
     refused = take(machine, 3, "ab", timeout_ms=0)
@@ -90,8 +90,8 @@ def test_all_are_granted_with_one_token_or_none(machine):
     assert all(passes(machine, 2, name, machine.published) for name in "ab")
 
 
-def test_nobody_overtakes_who_waits_for_several(machine):
-    """Who comes later waits for a lock that nobody holds: it is the next one's."""
+def test_a_waiter_for_a_set_is_not_overtaken(machine):
+    """A later request waits even for a free lock, as that is reserved for the earlier waiter."""
     take(machine, 1, "b")
     take(machine, 2, "ab")
     assert take(machine, 3, "a").position == 1 + 1
@@ -104,8 +104,8 @@ def test_nobody_overtakes_who_waits_for_several(machine):
 
 
 @pytest.mark.parametrize("how", ["release", "cancel", "force", "end", "replace"])
-def test_all_end_in_one_revision(machine, how):
-    """However one of them ends, all do, and the next ones have theirs in the same moment."""
+def test_all_locks_of_a_set_end_in_one_revision(machine, how):
+    """However one lock ends, all do, and the next waiters are granted in the same revision."""
     token = take(machine, 1, "ab").token
     for session, names in ((2, "a"), (3, "b")):
         take(machine, session, names)
@@ -132,8 +132,8 @@ def test_all_end_in_one_revision(machine, how):
 
 
 @pytest.mark.parametrize("how", ["cancel", "timeout", "end"])
-def test_who_gives_up_leaves_all_queues(machine, how):
-    """Those behind it go on with what was kept for it."""
+def test_a_cancelled_set_leaves_all_queues(machine, how):
+    """The waiters behind it get the locks that were reserved for it."""
     take(machine, 1, "b")
     take(machine, 2, "ab", timeout_ms=500)
     take(machine, 3, "a")
@@ -149,8 +149,9 @@ def test_who_gives_up_leaves_all_queues(machine, how):
     assert model.VIEW.show(machine, NS, "b").waiting == 0
 
 
-def test_two_who_want_the_same_never_wait_for_each_other(machine):
-    """In whichever order they name the locks."""
+def test_two_requests_for_the_same_set_never_deadlock(machine):
+    """Two requests for the same locks never wait for each other, in whatever order they name
+    them."""
     take(machine, 1, "ab")
     take(machine, 2, "ba")
     take(machine, 3, "ab")
@@ -159,8 +160,8 @@ def test_two_who_want_the_same_never_wait_for_each_other(machine):
         release(machine, session, "a")
 
 
-def test_several_can_be_shared(machine):
-    """Those who share all of them hold them together; each goes over to that from holding alone."""
+def test_a_set_can_be_shared(machine):
+    """Shared holders of a set hold it together; an exclusive holder can downgrade to shared."""
     token = take(machine, 1, "ab").token
     assert take(machine, 2, "bc", shared=True).state == "queued"
     take(machine, 3, "c", shared=True)
@@ -175,8 +176,8 @@ def test_several_can_be_shared(machine):
     assert state(machine, 4, "b").token == machine.published
 
 
-def test_what_is_asked_wrongly_changes_nothing(machine):
-    """An owner has each lock once, and a ticket is that of one request."""
+def test_an_invalid_set_request_changes_nothing(machine):
+    """An owner holds each lock once, and a ticket belongs to one request."""
     take(machine, 1, "a")
     before = machine.published
     with pytest.raises(WouldDeadlock, match="already holds or awaits 'a'"):
@@ -194,8 +195,8 @@ def test_what_is_asked_wrongly_changes_nothing(machine):
 
 
 @pytest.mark.parametrize("how", ["alone", "shared", "waiting"])
-def test_a_ticket_of_one_lock_is_none_for_several(machine, how):
-    """Else it would be told that it has both, while somebody else holds the other."""
+def test_the_ticket_of_one_lock_is_rejected_for_a_set(machine, how):
+    """Otherwise the caller would be reported to hold both, while another owner holds the second."""
     take(machine, 2, "b")
     if how == "waiting":
         take(machine, 3, "a")
@@ -205,7 +206,7 @@ def test_a_ticket_of_one_lock_is_none_for_several(machine, how):
     assert state(machine, 1, "a") == first
 
 
-def test_who_waits_for_several_is_not_moved_to_the_front(machine):
+def test_a_waiter_for_a_set_is_not_moved_to_the_front(machine):
     """It would be the first for one lock and behind others for the next, who wait for it."""
     for session in (8, 9):
         machine.open_session(session, host=f"host{session}")
@@ -220,8 +221,8 @@ def test_who_waits_for_several_is_not_moved_to_the_front(machine):
     assert states(machine, 8, "ab") == ["granted", "granted"]
 
 
-def test_nobody_has_to_leave_for_who_could_not_follow(machine):
-    """Who still waits for another lock is passed over; if nobody else waits, the holder stays."""
+def test_a_hand_over_skips_a_waiter_with_a_blocked_set(machine):
+    """A waiter that still needs another lock is skipped; without other waiters the holder stays."""
     take(machine, 1, "a")
     take(machine, 2, "b")
     take(machine, 3, "ab")
@@ -235,8 +236,8 @@ def test_nobody_has_to_leave_for_who_could_not_follow(machine):
     assert (state(machine, 1, "a").state, state(machine, 1, "a").reason) == ("granted", "")
 
 
-def test_who_comes_first_can_close_a_circle(machine):
-    """A holder of one lock that asks for another behind somebody who wants both is refused."""
+def test_a_deadlock_through_queue_order_is_detected(machine):
+    """A holder of one lock that queues for another behind a waiter for both is rejected."""
     token = take(machine, 1, "b").token
     take(machine, 2, "ab")
     held = [Guard("locks", NS, "b", token, 1, "o")]
@@ -248,8 +249,8 @@ def test_who_comes_first_can_close_a_circle(machine):
     )
 
 
-def test_views_name_what_belongs_together(machine):
-    """Who holds or waits is shown with the other locks, and so is what a holder waits for."""
+def test_views_show_the_other_locks_of_a_set(machine):
+    """Holders and waiters are shown with their other locks, and so is what a holder waits for."""
     held = Guard("locks", NS, "c", take(machine, 1, "c").token, 1, "o")
     take(machine, 2, "ab")
     machine.apply(LockAcquire(NS, "a", 1, "p", "t3", also=["b"], holds=[held]))
@@ -260,8 +261,8 @@ def test_views_name_what_belongs_together(machine):
     assert holder.waits_for == Awaited("locks", NS, "a", ["b"])
 
 
-def test_very_many_who_share_are_served_in_several_entries(machine, monkeypatch):
-    """One entry lets a bounded number in; timers go on in every queue."""
+def test_many_shared_sets_are_granted_over_several_entries(machine, monkeypatch):
+    """One entry grants a bounded number; timers continue in every queue."""
     monkeypatch.setattr(lock_queue, "SERVED_PER_ENTRY", 2)
     take(machine, 1, "ab")
     for session, names in ((2, "ab"), (3, "ba"), (4, "bc"), (5, "ca")):

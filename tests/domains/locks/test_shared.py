@@ -1,4 +1,4 @@
-"""Locks that several share, as the state machine applies them, on a machine in miniature."""
+"""Shared locks, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -84,8 +84,8 @@ def passes(machine: FakeMachine, session: int, token: int) -> bool:
     return True
 
 
-def test_those_who_share_hold_it_together(machine):
-    """Who shares is let in at once, with a guard of its own; who wants it alone waits for all."""
+def test_shared_holders_hold_a_lock_together(machine):
+    """A shared request is granted at once, with its own guard; an exclusive one waits for all."""
     first, second = read(machine, 1), read(machine, 2)
     assert (first.state, second.state) == ("granted", "granted")
     assert first.token < second.token == machine.published
@@ -100,16 +100,17 @@ def test_those_who_share_hold_it_together(machine):
     assert state(machine, 3).token == machine.published
 
 
-def test_a_guard_that_names_nobody_never_passes(machine):
-    """The record that says that a lock is shared is no grant, though it has a token."""
+def test_a_guard_without_an_owner_never_passes(machine):
+    """The record that marks a lock as shared is not a grant, though it has a token."""
     token = read(machine, 1).token
     read(machine, 2)
     with pytest.raises(GuardFailed):
         check_guard(machine, Guard("locks", NS, NAME, token, 0, ""))
 
 
-def test_a_lock_is_free_once_the_session_of_the_last_sharer_has_ended(machine):
-    """Also before the hooks have run, which may take several entries."""
+def test_a_lock_is_free_when_its_last_shared_holder_is_lost(machine):
+    """It is free once that session has ended, even before the hooks run, which may take several
+    entries."""
     read(machine, 1)
     gone = machine.end_lease(1)
     token = write(machine, 2, timeout_ms=0).token
@@ -118,8 +119,8 @@ def test_a_lock_is_free_once_the_session_of_the_last_sharer_has_ended(machine):
     assert passes(machine, 2, token)
 
 
-def test_a_circle_is_found_after_a_lock_in_it_is_shared(machine):
-    """Whoever shares a lock while it waits for another one has a new token, and still waits."""
+def test_a_deadlock_is_detected_after_a_downgrade(machine):
+    """A holder that downgrades while it waits for another lock has a new token, and still waits."""
     mine = write(machine, 1).token
     other = machine.apply(LockAcquire(NS, "other", 2, "o", "u2")).token
     held = [Guard("locks", NS, NAME, mine, 1, "o")]
@@ -130,7 +131,7 @@ def test_a_circle_is_found_after_a_lock_in_it_is_shared(machine):
         machine.apply(LockAcquire(NS, NAME, 2, "p", "t2", holds=held))
 
 
-def test_nobody_overtakes_a_writer(machine):
+def test_readers_do_not_overtake_a_writer(machine):
     """A reader that comes after a writer waits behind it, although others read."""
     read(machine, 1)
     write(machine, 2)
@@ -156,7 +157,8 @@ def test_readers_at_the_head_are_granted_in_one_revision(machine):
 
 
 def test_very_many_readers_are_served_in_several_entries(machine, monkeypatch):
-    """One entry lets a bounded number in; a timer goes on, and nobody gets in between."""
+    """One entry grants a bounded number; a timer continues, and no other request gets in
+    between."""
     monkeypatch.setattr(lock_queue, "SERVED_PER_ENTRY", 2)
     write(machine, 1)
     for session in (2, 3, 4, 5):
@@ -170,8 +172,8 @@ def test_very_many_readers_are_served_in_several_entries(machine, monkeypatch):
 
 
 @pytest.mark.parametrize("how", ["cancel", "timeout", "end"])
-def test_readers_behind_a_writer_that_leaves_go_on(machine, how):
-    """When the writer in front of them gives up, readers join those who read."""
+def test_readers_proceed_when_a_queued_writer_leaves(machine, how):
+    """When the writer in front of them leaves the queue, readers join the current readers."""
     read(machine, 1)
     write(machine, 2, timeout_ms=500)
     read(machine, 3)
@@ -186,7 +188,8 @@ def test_readers_behind_a_writer_that_leaves_go_on(machine, how):
 
 
 def test_a_writer_becomes_a_reader_without_a_gap(machine):
-    """Who shares its lock keeps it, with a new token, and readers are let in with it."""
+    """A holder that downgrades keeps the lock, with a new token, and readers are granted with
+    it."""
     token = write(machine, 1).token
     read(machine, 2)
     write(machine, 3)
@@ -208,7 +211,7 @@ def test_a_writer_becomes_a_reader_without_a_gap(machine):
 
 
 def test_a_reader_does_not_become_a_writer(machine):
-    """Two that waited for each other to let go never would: it is refused, with what to do."""
+    """Two upgrading readers would deadlock, so an upgrade is rejected with advice."""
     read(machine, 1)
     with pytest.raises(WouldDeadlock, match="give it back first, or take it alone from the start"):
         machine.apply(LockAcquire(NS, NAME, 1, "o", "more"))
@@ -219,8 +222,8 @@ def test_a_reader_does_not_become_a_writer(machine):
     assert read(machine, 1).token == state(machine, 1).token, "the same ticket asks how it stands"
 
 
-def test_a_forced_release_takes_it_from_one_or_all(machine):
-    """An operator names a ticket, or takes the lock from all who share it; each is told why."""
+def test_a_forced_release_ends_one_or_all_shared_holders(machine):
+    """An operator names a ticket, or releases all shared holders; each gets the reason."""
     for session in (1, 2, 3):
         read(machine, session)
     write(machine, 4)
@@ -241,8 +244,8 @@ def test_a_forced_release_takes_it_from_one_or_all(machine):
         machine.apply(LockForceRelease(NS, NAME, "nobody"))
 
 
-def test_a_forced_release_finds_a_ticket_among_any_number(machine, monkeypatch):
-    """An entry reads 1000 records of a range; an operator can take a lock from each who shares."""
+def test_a_forced_release_finds_a_ticket_among_many_holders(machine, monkeypatch):
+    """An entry reads 1000 records of a range, yet an operator can release any shared holder."""
     monkeypatch.setattr(machine, "scan", partial(machine.scan, limit=1000))
     with machine.entry():
         for number in range(1000):
@@ -253,8 +256,9 @@ def test_a_forced_release_finds_a_ticket_among_any_number(machine, monkeypatch):
     assert (state(machine, 2).state, state(machine, 2).reason) == ("released", "stuck")
 
 
-def test_a_session_that_ends_lets_the_next_in_once_its_hook_has_run(machine):
-    """Until then the lock counts as shared: nobody has it alone, and others can share it."""
+def test_a_lost_reader_blocks_writers_until_its_hook_runs(machine):
+    """Until then the lock counts as shared: it is not granted exclusively, but others can share
+    it."""
     read(machine, 1)
     write(machine, 2)
     gone = machine.end_lease(1)
@@ -266,8 +270,8 @@ def test_a_session_that_ends_lets_the_next_in_once_its_hook_has_run(machine):
 
 
 def test_a_shared_lock_is_not_handed_over(machine):
-    """One successor can't follow several holders: the operator is told so. A holder that shares its
-    lock after it was asked to leave stays."""
+    """One successor can't follow several holders, so the operator gets an error. A holder that
+    downgrades after it was asked to leave stays."""
     token = write(machine, 1).token
     write(machine, 2)
     machine.apply(LockHandOver(NS, NAME, "", 500, "deploy"))
@@ -280,7 +284,7 @@ def test_a_shared_lock_is_not_handed_over(machine):
 
 
 def test_all_holders_are_shown(machine):
-    """Who knows one holder only is shown the one that has it for the longest time."""
+    """A client that knows only a single holder is shown the longest-standing one."""
     read(machine, 2)
     read(machine, 1)
     write(machine, 3)
@@ -297,8 +301,8 @@ def test_all_holders_are_shown(machine):
     ]
 
 
-def test_a_lock_that_nobody_shares_has_the_records_of_before(machine):
-    """Sharing costs nothing to those who don't: a holder is one record, a waiter three."""
+def test_an_exclusive_lock_needs_no_extra_records(machine):
+    """Sharing costs exclusive locks nothing: a holder is one record, a waiter three."""
     write(machine, 1)
     assert [len(events) for events in (machine.log[machine.published],)] == [1]
     write(machine, 2)

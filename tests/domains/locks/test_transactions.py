@@ -27,9 +27,9 @@ def take(small: Small, session: int, **options: Any) -> int:
 
 
 @pytest.mark.parametrize("also", [[], ["other"]])
-async def test_it_is_run_if_nobody_has_the_lock(small: Small, also: list[str]) -> None:
-    """It is one revision, which leaves nothing of the lock behind; while somebody has the lock, or
-    waits for it, nothing is written."""
+async def test_a_transaction_runs_only_if_the_lock_is_free(small: Small, also: list[str]) -> None:
+    """It is one revision, which leaves no lock record; while the lock is held or awaited, nothing
+    is written."""
     request = LockTxn(NS, NAME if not also else "first", PUT, also and [NAME])
     records = len(small.node.keyspace.stores[1].live)
     before = small.node.revision
@@ -47,8 +47,8 @@ async def test_it_is_run_if_nobody_has_the_lock(small: Small, also: list[str]) -
         small.node.execute(request)
 
 
-def test_who_waits_for_another_lock_as_well_comes_first() -> None:
-    """A lock that is free, but kept for the first in its queue, is not free for a transaction."""
+def test_a_transaction_does_not_overtake_a_waiting_set() -> None:
+    """A lock that is free, but reserved for its first waiter, is not free for a transaction."""
     machine = FakeMachine(DOMAIN, sessions=3)
     machine.apply(LockAcquire(NS, "busy", 1, "o", "t1"))
     machine.apply(LockAcquire(NS, NAME, 2, "o", "t2", also=["busy"]))
@@ -56,8 +56,9 @@ def test_who_waits_for_another_lock_as_well_comes_first() -> None:
         machine.apply(LockTxn(NS, NAME, PUT))
 
 
-async def test_a_former_holder_writes_nothing_after_it(small: Small) -> None:
-    """A write that is still under way with an older token is refused, whoever has written since."""
+async def test_a_transaction_fences_earlier_holders(small: Small) -> None:
+    """A write still in flight with an older token is rejected, regardless of who has written
+    since."""
     token = take(small, 1)
     small.node.execute(LockRelease(NS, NAME, 1, "o", token))
     small.node.execute(LockTxn(NS, NAME, PUT))
@@ -76,8 +77,8 @@ async def test_a_former_holder_writes_nothing_after_it(small: Small) -> None:
         Txn([Compare(0, 1, b"a", 0, b"", b"b")]),
     ],
 )
-async def test_what_may_take_long_is_refused(small: Small, txn: Txn) -> None:
-    """Ranges, the past and nested transactions are for those who take the lock."""
+async def test_potentially_slow_operations_are_rejected(small: Small, txn: Txn) -> None:
+    """Ranges, past revisions and nested transactions require acquiring the lock."""
     connection = small.connect()
     with pytest.raises(InvalidRequest, match="^txn: .*single keys"):
         connection.ask(LockTxn(NS, NAME, txn))
@@ -87,7 +88,7 @@ async def test_what_may_take_long_is_refused(small: Small, txn: Txn) -> None:
 
 
 @pytest.mark.parametrize("most", [2, 200])
-async def test_it_has_as_many_operations_as_any_transaction(small: Small, most: int) -> None:
+async def test_the_usual_operation_limit_applies(small: Small, most: int) -> None:
     """The member's own limit holds, whether it is lower or higher than usual."""
     connection = small.connect()
     connection.limits = replace(connection.limits, txn_ops=most)
@@ -97,8 +98,8 @@ async def test_it_has_as_many_operations_as_any_transaction(small: Small, most: 
     assert connection.ask(LockTxn(NS, NAME, Txn(success=puts[1:]))).succeeded
 
 
-async def test_over_http(small: Small) -> None:
-    """The route takes a transaction as that of keys does; it answers 409 while the lock is held."""
+async def test_a_lock_transaction_works_over_http(small: Small) -> None:
+    """The route takes the same body as a key transaction; it returns 409 while the lock is held."""
     body = {"txn": {"success": [{"type": "put", "key": "stock/7", "value": "3"}]}}
     async with small.http() as http:
         done = await http.post(f"/v1/locks/{NAME}/txn", json=body)
@@ -113,8 +114,8 @@ async def test_over_http(small: Small) -> None:
 
 @pytest.mark.process
 async def test_a_free_lock_costs_one_message(client: Client, monkeypatch: Any) -> None:
-    """Nothing but the transaction is sent; whoever finds the lock taken waits for it, and its
-    writes are guarded."""
+    """Only the transaction is sent; a caller that finds the lock held waits for it, and its writes
+    are guarded."""
     sent: list[str] = []
     call = client.locks._link.call
 
@@ -148,8 +149,10 @@ async def test_a_free_lock_costs_one_message(client: Client, monkeypatch: Any) -
 
 
 @pytest.mark.process
-async def test_members_that_do_not_know_it(client: Client, monkeypatch: Any) -> None:
-    """Beside members of an older release the lock is taken and given back."""
+async def test_older_members_fall_back_to_acquire_and_release(
+    client: Client, monkeypatch: Any
+) -> None:
+    """With members of an older release the lock is acquired and released instead."""
     call = client.locks._link.call
 
     async def refused(request: Any) -> Any:
@@ -163,7 +166,7 @@ async def test_members_that_do_not_know_it(client: Client, monkeypatch: Any) -> 
 
 
 @pytest.mark.process
-def test_a_thread_that_has_it_goes_on(server: CoordinatorProcess) -> None:
+def test_a_reentrant_holder_can_run_a_transaction(server: CoordinatorProcess) -> None:
     """A re-entrant lock lets the thread that has it run transactions, and stays held."""
     with sync.Client(server.url) as client:
         lock = client.locks.lock("threads", reentrant=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from coordinator_sdk.protocol.schedules import ScheduleRun, ScheduleSet
 
 
-async def test_a_schedule_over_http(small):
+async def test_schedules_work_over_http(small):
     """A schedule that was defined over HTTP is read, paused and removed, and the past stays."""
     async with small.http() as http:
         answer = await http.put("/v1/schedules/nightly", json={"every": "0 3 * * *"})
@@ -22,7 +22,7 @@ async def test_a_schedule_over_http(small):
         assert (await http.get("/v1/schedules/nightly")).status_code == 404
 
 
-async def test_a_zone_that_is_unknown_here_hides_nothing(small):
+async def test_a_schedule_with_an_unknown_zone_is_still_shown(small):
     """A schedule whose zone only another member knows is shown all the same."""
     small.node.execute(ScheduleSet("default", "odd", "0 3 * * *", "Mars/Olympus"))
     small.node.execute(ScheduleRun("default", "odd"))

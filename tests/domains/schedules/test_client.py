@@ -33,7 +33,7 @@ async def ended(client: Client, name: str) -> Any:
             await anext(changes)
 
 
-async def test_one_worker_runs_it(server: CoordinatorProcess):
+async def test_a_run_goes_to_one_worker(server: CoordinatorProcess):
     """A run goes to one of two workers, which knows its planned time and writes under its guard."""
     name, ran = "one", []
     async with Client(server.url) as first, Client(server.url) as second:
@@ -56,7 +56,7 @@ async def test_one_worker_runs_it(server: CoordinatorProcess):
             await second.kv.put("one", "late", guard=ran[0][3])
 
 
-async def test_an_exception_is_kept(server: CoordinatorProcess):
+async def test_an_exception_fails_the_run_and_is_recorded(server: CoordinatorProcess):
     """A function that raises ends its run as failed, with the error, and serves the next one."""
     async with Client(server.url) as client:
 
@@ -72,10 +72,10 @@ async def test_an_exception_is_kept(server: CoordinatorProcess):
 
 
 @pytest.mark.parametrize(("tries", "states"), [(1, [LOST]), (2, [RUNNING, DONE])])
-async def test_a_worker_that_is_closed_hands_over(
+async def test_a_closed_worker_hands_its_run_over(
     server: CoordinatorProcess, tries: int, states: list[str]
 ):
-    """The function of a client that is closed is cancelled; another one goes on, if it may."""
+    """The function of a closed client is cancelled; another worker takes over, if it may."""
     name, begun, cancelled = f"closed-{tries}", asyncio.Event(), asyncio.Event()
     leaving = await Client(server.url).connect()
 
@@ -106,7 +106,8 @@ async def test_a_worker_that_is_closed_hands_over(
 
 
 async def test_a_removed_schedule_cancels_its_run(server: CoordinatorProcess):
-    """A function whose schedule is removed is cancelled, and its process defines it anew."""
+    """A function whose schedule is removed is cancelled, and its process defines the schedule
+    again."""
     async with Client(server.url) as client:
         begun, cancelled = asyncio.Event(), asyncio.Event()
 
@@ -134,8 +135,9 @@ async def test_a_removed_schedule_cancels_its_run(server: CoordinatorProcess):
                     continue
 
 
-async def test_mistakes_are_told(server: CoordinatorProcess):
-    """What cannot work is refused by name: at once, or by `ready` if only the cluster knows."""
+async def test_an_invalid_schedule_is_rejected(server: CoordinatorProcess):
+    """An invalid argument is rejected by name: at once, or by `ready` if only the cluster can
+    tell."""
     early = Client(server.url)
 
     @early.schedules.every("61 * * * *", "wrong")
@@ -189,10 +191,10 @@ def first_of_none() -> None:
         (sys.exit, DONE, ""),
     ],
 )
-def test_no_end_of_a_function_harms_its_client(
+def test_the_client_survives_any_exit_of_a_function(
     server: CoordinatorProcess, work: Callable[[], None], state: str, text: str
 ):
-    """However a function in a thread ends, its run has an end, and the client goes on."""
+    """However a function in a thread exits, its run ends and the client keeps working."""
     name = f"ends-{state}-{text}"
     with sync.Client(server.url) as client:
         client.schedules.every(NIGHTLY, name)(work)
@@ -207,7 +209,7 @@ def test_no_end_of_a_function_harms_its_client(
 
 
 async def test_a_function_that_cancels_itself_has_failed(server: CoordinatorProcess):
-    """Its run is no lost one, and the schedule is served on."""
+    """Its run does not count as lost, and the schedule is still served."""
     async with Client(server.url) as client:
 
         @client.schedules.every(NIGHTLY, "cancels")
@@ -222,8 +224,8 @@ async def test_a_function_that_cancels_itself_has_failed(server: CoordinatorProc
             assert (await ended(client, "cancels")).state == FAILED
 
 
-async def test_nobody_is_ready_without_a_connection():
-    """`ready` says that the client is not connected, instead of returning or waiting for ever."""
+async def test_ready_fails_without_a_connection():
+    """`ready` reports that the client is not connected, instead of returning or waiting forever."""
     with pytest.raises(ClientClosed):
         await Client().schedules.ready()
 

@@ -1,4 +1,4 @@
-"""What changes a schedule: each planned time has one turn, whoever comes and goes."""
+"""Schedule commands: each planned time is handled once, as workers join and leave."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class Fleet:
 
 
 def test_the_worker_that_has_waited_longest_runs():
-    """Each planned time goes to one worker, in the order in which they stood ready."""
+    """Each planned time goes to one worker, in the order in which they became ready."""
     fleet = Fleet()
     assert [fleet.join(1), fleet.join(2)] == [QUEUED, QUEUED]
     fleet.come(1)
@@ -108,8 +108,8 @@ def test_the_worker_that_has_waited_longest_runs():
     ]
 
 
-def test_a_planned_time_has_one_turn():
-    """What leaders tell twice, or of a schedule that has changed since, changes nothing."""
+def test_a_planned_time_is_handled_once():
+    """A duplicate proposal, or one for a schedule that has changed since, changes nothing."""
     fleet = Fleet()
     fleet.join(1)
     since = fleet.record.planned_since
@@ -122,8 +122,8 @@ def test_a_planned_time_has_one_turn():
     assert fleet.record.next_ms == 2000
 
 
-def test_a_clock_that_was_ahead_gives_no_second_turn():
-    """After a leader whose clock was ahead, only planned times that had no turn get one."""
+def test_a_clock_that_was_ahead_repeats_no_planned_time():
+    """After a leader whose clock was ahead, only planned times that were not handled yet run."""
     fleet = Fleet()
     fleet.come(1)
     fleet.tell(2000, 90_000, 91_000)  # a minute and a half ahead
@@ -139,8 +139,8 @@ def test_a_clock_that_was_ahead_gives_no_second_turn():
     assert fleet.record.open == [2000], "what ran has no second run"
 
 
-def test_spans_are_few():
-    """However often clocks jump, the record stays small, and forgets no turn."""
+def test_the_number_of_handled_spans_is_bounded():
+    """However often clocks jump, the record stays small and forgets no handled planned time."""
     fleet = Fleet()
     planned_ms = 1000
     for number in range(1, 30):
@@ -152,7 +152,7 @@ def test_spans_are_few():
 
 
 def test_a_run_waits_for_a_worker():
-    """Without a worker a run waits: the next one that comes begins it, if that is in time."""
+    """Without a worker a run waits; the next worker to arrive starts it, if that is in time."""
     fleet = Fleet(late_ms=5000)
     fleet.come(1)
     assert fleet.states() == {1: WAITING}
@@ -168,7 +168,7 @@ def test_a_run_waits_for_a_worker():
     assert fleet.join(1, "again") == QUEUED
 
 
-def test_a_run_that_was_lost_begins_again_if_it_may():
+def test_a_lost_run_is_retried_if_it_has_tries_left():
     """With one try a lost run is over; with two the next worker has it in the same revision."""
     for tries, state, second in ((1, LOST, QUEUED), (2, RUNNING, GRANTED)):
         fleet = Fleet(tries=tries)
@@ -185,8 +185,8 @@ def test_a_run_that_was_lost_begins_again_if_it_may():
     assert [run.tries for run in fleet.runs()] == [2]
 
 
-def test_a_loss_is_noticed_before_its_hook_comes():
-    """A worker that comes between the end of a session and its hook finds the right state."""
+def test_a_lost_run_is_noticed_before_its_hook_runs():
+    """A worker that arrives between the end of a session and its hook finds the right state."""
     fleet = Fleet()
     fleet.join(1)
     fleet.come(1)
@@ -214,7 +214,7 @@ def test_a_worker_that_stops_hands_its_run_over():
 
 
 def test_overlapping_runs_are_skipped_or_wait():
-    """While a run goes on, planned times are left out, or have their runs afterwards, in order."""
+    """During a run, planned times are skipped, or run afterwards, in order."""
     fleet = Fleet()
     fleet.join(1)
     for seconds in (1, 2, 3):
@@ -246,8 +246,8 @@ def test_only_the_runner_ends_a_run_and_writes_under_its_guard():
         check_guard(fleet.machine, Guard("schedules", *NAME, token, 1, "me"))
 
 
-def test_a_pause_lets_planned_times_pass():
-    """While it is paused nothing is due, but it can be run by hand."""
+def test_a_paused_schedule_skips_planned_times():
+    """While it is paused nothing is due, but it can be run manually."""
     fleet = Fleet()
     fleet.join(1)
     assert fleet.machine.apply(SchedulePause(*NAME)).changed
@@ -261,8 +261,8 @@ def test_a_pause_lets_planned_times_pass():
     assert fleet.due() == [0]
 
 
-def test_a_run_by_hand_is_none_of_the_planned_ones():
-    """A run by hand never takes the turn of a planned time; only one goes on at a time."""
+def test_a_manual_run_replaces_no_planned_run():
+    """A manual run never counts as a planned time; only one is active at a time."""
     fleet = Fleet(overlap=WAIT)
     for _ in range(3):
         fleet.machine.apply(ScheduleRun(*NAME))
@@ -285,8 +285,8 @@ def test_a_schedule_is_changed_in_place():
     assert fleet.due() == [0]
 
 
-def test_a_removed_schedule_takes_its_run_along():
-    """Removing it ends the run; workers that stand ready serve it when it is defined again."""
+def test_removing_a_schedule_ends_its_run():
+    """Removing it ends the run; ready workers serve it when it is defined again."""
     fleet = Fleet()
     fleet.join(1)
     fleet.join(2)
@@ -306,7 +306,7 @@ def test_a_removed_schedule_takes_its_run_along():
 
 
 def test_history_is_bounded():
-    """Only so many past runs are kept, and none that is still open is forgotten."""
+    """A bounded number of past runs is kept, and no open run is dropped."""
     fleet = Fleet(keep=3)
     fleet.join(1)
     for seconds in range(1, 12):
@@ -316,7 +316,7 @@ def test_history_is_bounded():
     assert states == {1: RUNNING, 9: SKIPPED, 10: SKIPPED, 11: SKIPPED}
 
 
-def test_an_error_is_remembered_longer_than_what_was_skipped():
+def test_a_failed_run_outlasts_skipped_ones_in_the_history():
     """A long run that fails stays readable, although many planned times were skipped meanwhile."""
     fleet = Fleet(keep=3)
     fleet.join(1)

@@ -1,4 +1,4 @@
-"""What the leader tells of schedules."""
+"""What the leader proposes for schedules."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ def leader() -> Leader:
     return made
 
 
-def test_planned_times_are_told_once(leader: Leader):
-    """Each planned time is told when it has come; in between nothing is proposed."""
+def test_each_planned_time_is_proposed_once(leader: Leader):
+    """Each planned time is proposed when it is due; in between nothing is proposed."""
     assert leader.schedule.next_ms == BEGIN_MS + 60_000
     before = leader.proposed
     for _ in range(599):
@@ -59,7 +59,7 @@ def test_planned_times_are_told_once(leader: Leader):
     assert [run.planned_ms for run in leader.schedule.runs] == [BEGIN_MS + 60_000]
 
 
-def test_what_got_lost_is_told_again(leader: Leader):
+def test_a_lost_proposal_is_repeated(leader: Leader):
     """A proposal that never arrives is made again after some seconds, not with every tick."""
     leader.loses = True
     before = leader.proposed
@@ -72,8 +72,8 @@ def test_what_got_lost_is_told_again(leader: Leader):
     assert leader.schedule.runs
 
 
-def test_of_missed_times_the_latest_runs(leader: Leader):
-    """After an absence the latest planned time runs, unless even that is too long ago."""
+def test_only_the_latest_missed_time_runs(leader: Leader):
+    """After an outage the latest planned time runs, unless even that is too long ago."""
     leader.tick(10 * 60_000 + 5000)
     assert [(run.planned_ms, run.state) for run in leader.schedule.runs] == [
         (BEGIN_MS + 10 * 60_000, WAITING)
@@ -96,8 +96,8 @@ def test_a_run_that_finds_no_worker_is_missed(leader: Leader):
 
 
 @pytest.mark.parametrize("is_new", [False, True])
-def test_a_clock_that_was_ahead_does_not_silence_a_schedule(leader: Leader, is_new: bool):
-    """Once the time is right again, or another member leads, planned times come as they should."""
+def test_a_clock_that_was_ahead_does_not_stall_a_schedule(leader: Leader, is_new: bool):
+    """Once the clock is right again, or another member leads, planned times are due as usual."""
     leader.tick(60_000)
     leader.tick(60_000, jump_ms=1000 * HOUR_MS)
     assert leader.schedule.next_ms > BEGIN_MS + 1000 * HOUR_MS
@@ -110,8 +110,8 @@ def test_a_clock_that_was_ahead_does_not_silence_a_schedule(leader: Leader, is_n
     assert BEGIN_MS + 3 * 60_000 in [run.planned_ms for run in leader.schedule.runs]
 
 
-def test_a_pause_is_not_made_up_for(leader: Leader):
-    """After a pause it goes on with the next planned time."""
+def test_times_missed_in_a_pause_are_not_caught_up(leader: Leader):
+    """After a pause the schedule resumes with the next planned time."""
     leader.execute(SchedulePause("default", "a"))
     leader.tick(10 * 60_000 + 1)
     leader.execute(ScheduleResume("default", "a"))
@@ -120,8 +120,8 @@ def test_a_pause_is_not_made_up_for(leader: Leader):
     assert leader.schedule.next_ms == BEGIN_MS + 11 * 60_000
 
 
-def test_whoever_does_not_lead_says_nothing(leader: Leader):
-    """A member that does not lead, or has not caught up with the leader before it, waits."""
+def test_only_a_caught_up_leader_proposes_runs(leader: Leader):
+    """A member that does not lead, or has not caught up with the previous leader, waits."""
     before = leader.proposed
     leader.replica.is_leader = False
     leader.tick(60_000)
@@ -132,8 +132,8 @@ def test_whoever_does_not_lead_says_nothing(leader: Leader):
 
 
 def test_an_unknown_zone_stops_only_its_schedule(leader: Leader, caplog: pytest.LogCaptureFixture):
-    """Zones that another member has accepted, and this one does not know, harm no other schedule,
-    however many there are; each is told once."""
+    """Zones that another member accepted but this one does not know affect no other schedule,
+    however many there are; each is reported once."""
     for number in range(DUE_PER_TICK + 1):
         leader.execute(ScheduleSet("default", f"b{number}", "0 3 * * *", "Mars/Olympus"))
     for _ in range(700):
@@ -143,7 +143,7 @@ def test_an_unknown_zone_stops_only_its_schedule(leader: Leader, caplog: pytest.
 
 
 def test_runs_of_a_clock_that_was_ahead_are_forgotten_first(leader: Leader):
-    """What came of planned times a year ahead does not push out what comes afterwards."""
+    """The history of planned times a year ahead does not evict the runs that follow."""
     year_ms = 365 * 24 * HOUR_MS
     leader.define("60s", keep=3)
     leader.tick(60_000, jump_ms=year_ms)

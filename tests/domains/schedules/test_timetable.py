@@ -30,13 +30,13 @@ def planned(every: str, zone: str, begin: str, count: int) -> list[str]:
     return found
 
 
-def test_a_time_that_does_not_exist_comes_at_the_next_one():
+def test_a_time_skipped_by_dst_runs_at_the_next_valid_one():
     """In the night when 2:30 is skipped, what is planned for it runs at 3:00, once."""
     found = planned("30 2 * * *", BERLIN, "2026-03-28T00:00", 3)
     assert found == ["03-28 01:30", "03-29 01:00", "03-30 00:30"]
 
 
-def test_a_time_that_comes_twice_runs_once():
+def test_a_time_repeated_by_dst_runs_once():
     """In the night when the clocks show 2:30 twice, what is planned for it runs the first time."""
     found = planned("30 2 * * *", BERLIN, "2026-10-24T00:00", 3)
     assert found == ["10-24 00:30", "10-25 00:30", "10-26 01:30"]
@@ -44,7 +44,7 @@ def test_a_time_that_comes_twice_runs_once():
     assert between == ms("2026-10-26T01:30"), "nor does it when planned in the repeated hour"
 
 
-def test_a_star_means_real_time():
+def test_a_wildcard_hour_follows_elapsed_time_across_dst():
     """Every half hour is every half hour, whatever the clocks show."""
     for begin in ("2026-03-28T22:00", "2026-10-24T22:00"):
         timetable, at_ms = Timetable("*/30 * * * *", BERLIN), ms(begin)
@@ -61,8 +61,8 @@ def test_a_star_means_real_time():
     st.integers(1_700_000_000, 1_900_000_000),
     st.integers(0, 40 * 24 * 3600),
 )
-def test_the_latest_is_the_last_before_the_next(every: str, zone: str, begin: int, away: int):
-    """After any absence the latest planned time has come, and the next one after it has not."""
+def test_the_latest_planned_time_is_the_last_one_due(every: str, zone: str, begin: int, away: int):
+    """After any outage the latest planned time is due, and the one after it is not."""
     timetable = Timetable(every, zone)
     first_ms = timetable.after(begin * 1000)
     now_ms = first_ms + away * 1000
@@ -70,14 +70,14 @@ def test_the_latest_is_the_last_before_the_next(every: str, zone: str, begin: in
     assert first_ms <= latest_ms <= now_ms < timetable.after(latest_ms)
 
 
-def test_intervals_do_not_depend_on_who_began():
+def test_intervals_count_from_a_fixed_origin():
     """Intervals are counted from a fixed moment, and read in days, hours, minutes and seconds."""
     assert Timetable("30s", "UTC").after(61_234) == 90_000
     assert Timetable("1h30m", "UTC").after(1) == 5_400_000
     assert Timetable("1d", BERLIN).after(1) == 24 * HOUR_MS
 
 
-def test_the_zone_tells_its_offset():
+def test_the_offset_is_that_of_the_planned_time():
     """The offset is that of the zone at the planned time."""
     timetable = Timetable("0 3 * * *", BERLIN)
     assert timetable.offset_s(ms("2026-01-01T00:00")) == 3600
@@ -101,7 +101,7 @@ def test_the_zone_tells_its_offset():
         ("1s", "Europe", "zone: "),
     ],
 )
-def test_a_wrong_plan_is_refused(every: str, zone: str, words: str):
-    """What can't be planned is refused with the field and the rule."""
+def test_an_invalid_plan_is_rejected(every: str, zone: str, words: str):
+    """An invalid plan is rejected, naming the field and the rule."""
     with pytest.raises(InvalidRequest, match=words):
         Timetable(every, zone)

@@ -33,8 +33,8 @@ def states(connection: TestedConnection, id: int) -> list[tuple[str, str]]:
     return [(item.state, item.reason) for item in connection.items(id, TicketState)]
 
 
-async def test_waiters_hear_of_their_grants(small):
-    """Waiters that are granted in one revision are told of it, each on its own stream."""
+async def test_waiters_are_notified_of_their_grants(small):
+    """Waiters that are granted in one revision are notified, each on its own stream."""
     holder, waiter = small.connect(), small.connect()
     token = holder.answers[acquire(holder, 1, 2)][1].token
     ids = [acquire(waiter, session) for session in (2, 3)]
@@ -45,8 +45,8 @@ async def test_waiters_hear_of_their_grants(small):
     assert len(small.node.hub) == 0
 
 
-async def test_a_holder_hears_that_its_permits_were_taken(small):
-    """Whoever holds permits that came with one token is told of the end of exactly its own."""
+async def test_a_holder_is_notified_of_revoked_permits(small):
+    """Of holders granted with one token, each is notified of the end of its own permits only."""
     holder = small.connect()
     holder.grants = grants = NewGrants(holder)
     first = holder.answers[acquire(holder, 1, 2)][1]
@@ -62,7 +62,7 @@ async def test_a_holder_hears_that_its_permits_were_taken(small):
 
 
 async def test_a_granted_ticket_can_be_followed(small):
-    """A stream of a ticket's states, opened while it is granted, tells how that ended."""
+    """The stream of a ticket, opened while it is granted, reports how the grant ended."""
     connection = small.connect()
     state = connection.answers[acquire(connection, 1)][1]
     id = connection.send_request(SemaphoreTicket(NS, NAME, state.ticket, follow=True))
@@ -71,7 +71,7 @@ async def test_a_granted_ticket_can_be_followed(small):
     assert states(connection, id) == [("released", "")]
 
 
-async def test_the_past_of_a_semaphore_is_readable(small):
+async def test_a_semaphore_is_readable_at_a_past_revision(small):
     """A semaphore and the list of them can be read as they were at a past revision."""
     connection = small.connect()
     token = connection.answers[acquire(connection, 1, 2)][1].token
@@ -102,8 +102,8 @@ async def test_the_past_of_a_semaphore_is_readable(small):
         (SemaphoreResize(NS, "", 1), "name"),
     ],
 )
-async def test_a_wrong_request_is_refused_before_the_log(small, body, field):
-    """A request that can never be right names its field and leaves no entry."""
+async def test_an_invalid_request_is_rejected_before_the_log(small, body, field):
+    """An invalid request is rejected, naming its field, and leaves no log entry."""
     connection = small.connect()
     before = small.node.machine.index
     with pytest.raises(InvalidRequest) as refused:
@@ -113,7 +113,7 @@ async def test_a_wrong_request_is_refused_before_the_log(small, body, field):
 
 
 async def test_every_operation_has_its_route(small):
-    """Over HTTP permits are taken, awaited, shown, resized, withdrawn and given back."""
+    """Over HTTP permits are acquired, awaited, shown, resized, withdrawn and released."""
     async with small.http() as http:
         path = f"/v1/semaphores/db/{NAME}"
         body = {"session": f"{1:016x}", "owner": "o", "limit": 2, "permits": 2}

@@ -28,7 +28,7 @@ async def waiting(client: Client, name: str, count: int) -> None:
         await asyncio.sleep(0.01)
 
 
-async def test_permits_are_held_in_their_body(client: Client) -> None:
+async def test_permits_are_held_for_the_duration_of_the_body(client: Client) -> None:
     """Permits are taken for the length of a body, shown meanwhile, and guard its writes."""
     async with client.locks.semaphore(
         "gpu", limit=4, permits=2, owner="a", reason="train"
@@ -48,7 +48,7 @@ async def test_permits_are_held_in_their_body(client: Client) -> None:
     assert await client.semaphores.list("g") == []
 
 
-async def test_waiters_are_served_in_their_order(client: Client) -> None:
+async def test_waiters_are_served_in_order(client: Client) -> None:
     """A large request is served before a small one that came later and would have fitted."""
     order: list[str] = []
 
@@ -66,8 +66,8 @@ async def test_waiters_are_served_in_their_order(client: Client) -> None:
     assert order == ["large", "small"]
 
 
-async def test_another_limit_is_refused_with_what_to_do(client: Client) -> None:
-    """A program that says another limit than the others is told so; impossible ones at once."""
+async def test_a_different_limit_is_rejected_with_advice(client: Client) -> None:
+    """A limit that differs from the others' is rejected; impossible ones are rejected at once."""
     async with client.locks.semaphore("differs", limit=4):
         with pytest.raises(
             LimitDiffers, match="has a limit of 4, not 8: use one number everywhere"
@@ -78,8 +78,8 @@ async def test_another_limit_is_refused_with_what_to_do(client: Client) -> None:
             client.locks.semaphore("differs", limit=limit, permits=permits)
 
 
-async def test_a_resize_serves_those_who_wait(client: Client) -> None:
-    """More permits are handed out at once, also to programs that still say the old number."""
+async def test_a_resize_serves_the_waiters(client: Client) -> None:
+    """More permits are granted at once, also to programs that still name the old limit."""
     async with client.locks.semaphore("grows", limit=1):
         second = asyncio.create_task(client.locks.semaphore("grows", limit=1).acquire())
         await waiting(client, "grows", 1)
@@ -91,7 +91,7 @@ async def test_a_resize_serves_those_who_wait(client: Client) -> None:
 
 
 async def test_lost_permits_cancel_the_body(client: Client) -> None:
-    """When an operator takes permits back, the body is cancelled, and told why at its end."""
+    """When an operator revokes permits, the body is cancelled and gets the reason on exit."""
     with pytest.raises(LockLost, match="semaphore 'lost' was lost: stuck"):  # noqa: PT012
         async with client.locks.semaphore("lost", limit=2) as permit:
             (holder,) = (await client.semaphores.get("lost")).holders
@@ -103,7 +103,7 @@ async def test_lost_permits_cancel_the_body(client: Client) -> None:
 
 
 async def test_a_wait_ends_with_its_timeout(client: Client) -> None:
-    """Whoever does not get its permits in time leaves the queue."""
+    """A waiter that does not get its permits in time leaves the queue."""
     async with client.locks.semaphore("full", limit=1):
         with pytest.raises(AcquireTimeout):
             await client.locks.semaphore("full", limit=1, timeout=0.05).acquire()
@@ -111,7 +111,8 @@ async def test_a_wait_ends_with_its_timeout(client: Client) -> None:
 
 
 async def test_a_body_does_not_wait_for_itself(client: Client) -> None:
-    """A body that wants more permits than there are beside its own is refused, not hung."""
+    """A body that asks for more permits than exist beside its own is rejected instead of
+    hanging."""
     async with client.locks.semaphore("self", limit=2):
         async with client.locks.semaphore("self", limit=2):
             with pytest.raises(WouldDeadlock):
@@ -120,8 +121,8 @@ async def test_a_body_does_not_wait_for_itself(client: Client) -> None:
             await client.locks.semaphore("self", limit=2, permits=2).acquire()
 
 
-def test_threads_share_permits(server: CoordinatorProcess) -> None:
-    """The client without await has the same names."""
+def test_the_sync_client_supports_semaphores(server: CoordinatorProcess) -> None:
+    """The sync client has the same methods."""
     with sync.Client(server.url) as client:
         with client.locks.semaphore("threads", limit=2, permits=2) as permit:
             client.kv.put("t", "1", guard=permit)

@@ -1,4 +1,4 @@
-"""Semaphores as the state machine applies them, on a machine in miniature."""
+"""Semaphore commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def shown(machine: FakeMachine) -> SemaphoreInfo:
 
 
 def test_permits_are_granted_up_to_the_limit(machine):
-    """As many permits as there are can be taken at a time; whoever wants more waits."""
+    """Permits are granted up to the limit; further requests wait."""
     assert acquire(machine, 1, 2).token == machine.published
     assert acquire(machine, 2, 2).state == "granted"
     waiting = acquire(machine, 3)
@@ -86,7 +86,7 @@ def test_permits_are_granted_up_to_the_limit(machine):
 
 
 def test_waiting_does_not_touch_the_count(machine):
-    """Who joins or leaves the queue writes no more than its own records."""
+    """Joining or leaving the queue writes only the waiter's own records."""
     acquire(machine, 1, 4)
     key = SEMAPHORES.limit_key(NS, NAME)
     before = machine.get(key)
@@ -98,7 +98,7 @@ def test_waiting_does_not_touch_the_count(machine):
 
 
 def test_a_large_request_is_not_overtaken(machine):
-    """What would fit waits behind a larger request that came before it."""
+    """A request that would fit waits behind an earlier, larger one."""
     acquire(machine, 1, 2)
     acquire(machine, 2)
     acquire(machine, 3, 3)
@@ -109,8 +109,8 @@ def test_a_large_request_is_not_overtaken(machine):
     assert state(machine, "t3").token == state(machine, "t4").token == machine.published
 
 
-def test_who_gets_no_permits_hears_who_has_them(machine):
-    """Out of time or not willing to wait: the reason names a holder, and counts the others."""
+def test_a_failed_acquire_names_a_holder(machine):
+    """After a timeout or a failed try the reason names a holder, and counts the others."""
     acquire(machine, 1, 2, owner="first")
     acquire(machine, 2, 1, owner="second")
     acquire(machine, 3, 2, timeout_ms=500)
@@ -123,7 +123,7 @@ def test_who_gets_no_permits_hears_who_has_them(machine):
 
 
 @pytest.mark.parametrize("how", ["cancel", "timeout", "end"])
-def test_whoever_waited_behind_one_that_leaves_goes_on(machine, how):
+def test_waiters_proceed_when_a_large_request_leaves(machine, how):
     """When a large request leaves the queue, those behind it that fit are granted at once."""
     acquire(machine, 1, 3)
     acquire(machine, 2, 4, timeout_ms=500)
@@ -138,8 +138,8 @@ def test_whoever_waited_behind_one_that_leaves_goes_on(machine, how):
     assert state(machine, "t3").token == machine.published
 
 
-def test_permits_of_a_session_return_with_its_end(machine):
-    """The end of a session gives back all its permits, each when its hook has run."""
+def test_permits_are_released_when_their_session_ends(machine):
+    """The end of a session releases all its permits, each when its hook has run."""
     acquire(machine, 1, 2)
     acquire(machine, 1, 1, owner="second", ticket="t1b")
     acquire(machine, 2, 4)
@@ -151,8 +151,8 @@ def test_permits_of_a_session_return_with_its_end(machine):
     assert (state(machine, "t2").state, state(machine, "t3").state) == ("granted", "queued")
 
 
-def test_another_limit_is_refused(machine):
-    """A request that names another limit than the others is told the right one."""
+def test_a_different_limit_is_rejected(machine):
+    """A request whose limit differs from the others' gets an error that names the right one."""
     acquire(machine, 1)
     with pytest.raises(LimitDiffers, match="has a limit of 4, not 5") as refused:
         acquire(machine, 2, limit=5)
@@ -161,7 +161,7 @@ def test_another_limit_is_refused(machine):
     assert acquire(machine, 2, limit=5).state == "granted", "nobody has a permit any more"
 
 
-def test_a_semaphore_that_nobody_uses_leaves_nothing(machine):
+def test_an_unused_semaphore_leaves_no_record(machine):
     """No record stays behind of a semaphore that is free and was never resized."""
     before = dict(machine.live)
     acquire(machine, 1)
@@ -172,7 +172,7 @@ def test_a_semaphore_that_nobody_uses_leaves_nothing(machine):
     assert shown(machine) == SemaphoreInfo(NS, NAME)
 
 
-def test_more_permits_serve_the_queue(machine):
+def test_raising_the_limit_serves_the_queue(machine):
     """With a higher limit, those who wait are granted in the same revision, as far as they fit."""
     acquire(machine, 1, 4)
     for session in (2, 3, 4):
@@ -183,8 +183,8 @@ def test_more_permits_serve_the_queue(machine):
     assert not resize(machine, 8)
 
 
-def test_fewer_permits_take_effect_as_they_come_back(machine):
-    """A lower limit takes nothing from anybody; nobody is granted until enough are back."""
+def test_lowering_the_limit_revokes_no_permit(machine):
+    """A lower limit takes nothing from holders; no waiter is granted until enough are released."""
     acquire(machine, 1, 2)
     acquire(machine, 2, 2)
     acquire(machine, 3, 1)
@@ -201,7 +201,7 @@ def test_fewer_permits_take_effect_as_they_come_back(machine):
         acquire(machine, 5, 3)
 
 
-def test_a_new_limit_stays_and_old_programs_go_on(machine):
+def test_a_resize_overrides_the_limit_in_requests(machine):
     """After a resize the new limit counts, whatever limit requests name, also when nobody has a
     permit for a while, and after the next resize."""
     acquire(machine, 1)
@@ -220,7 +220,7 @@ def test_a_new_limit_stays_and_old_programs_go_on(machine):
     assert shown(machine).limit == 8
 
 
-def test_a_limit_can_be_set_before_anybody_asks(machine):
+def test_a_limit_can_be_set_before_the_first_acquire(machine):
     """An operator's limit counts for the first client too, which may name another one."""
     resize(machine, 1)
     assert acquire(machine, 1).state == "granted"
@@ -231,7 +231,7 @@ def test_a_limit_can_be_set_before_anybody_asks(machine):
 
 
 def test_a_long_queue_is_served_in_steps(machine, monkeypatch):
-    """One entry serves so many waiters at most; a timer serves the next ones, in their order."""
+    """One entry serves a bounded number of waiters; a timer serves the next ones, in order."""
     monkeypatch.setattr(permits, "SERVED_PER_ENTRY", 2)
     acquire(machine, 1, 4)
     for session in range(2, 7):
@@ -244,8 +244,8 @@ def test_a_long_queue_is_served_in_steps(machine, monkeypatch):
     assert [state(machine, f"t{n}").state for n in (4, 5, 6)] == ["granted", "granted", "queued"]
 
 
-def test_the_same_ticket_asks_for_the_same_thing(machine):
-    """Asking again with a ticket gives its current state and changes nothing."""
+def test_acquiring_with_the_same_ticket_is_idempotent(machine):
+    """Asking again with a ticket returns its current state and changes nothing."""
     token = acquire(machine, 1, 4).token
     acquire(machine, 2, 1)
     before = machine.published
@@ -256,8 +256,8 @@ def test_the_same_ticket_asks_for_the_same_thing(machine):
     assert machine.published == before
 
 
-def test_an_owner_asks_once(machine):
-    """An owner that has permits, or awaits some, is refused; another one of its session is not."""
+def test_an_owner_cannot_acquire_twice(machine):
+    """An owner that holds or awaits permits is rejected; another owner of its session is not."""
     acquire(machine, 1, 3)
     acquire(machine, 2, 2)
     for session in (1, 2):
@@ -276,8 +276,8 @@ def test_only_the_holder_releases(machine):
             machine.apply(SemaphoreRelease(NS, NAME, session, owner, wrong))
 
 
-def test_an_operator_takes_permits_back(machine):
-    """A ticket that is withdrawn with a reason tells it, and the next waiter is granted."""
+def test_an_operator_revokes_permits(machine):
+    """A ticket that is withdrawn with a reason reports it, and the next waiter is granted."""
     acquire(machine, 1, 4)
     acquire(machine, 2)
     assert machine.apply(SemaphoreCancel(NS, NAME, "t1", "stuck")).changed

@@ -67,5 +67,5 @@ class Greeters:
         self._stack.close()
 
     def stop(self, name: str, grace: float | None = None) -> None:
-        """End a server, though it stays registered; calls under way may go on for ``grace``."""
+        """Stop a server, though it stays registered; calls in flight may continue for ``grace``."""
         self._servers[name].stop(grace).wait()

@@ -43,7 +43,7 @@ def told(connection: TestedConnection, id: int) -> list[tuple[list[str], list[st
     ]
 
 
-async def test_an_instance_gets_an_id_that_a_retry_repeats(small):
+async def test_a_generated_instance_id_is_stable_across_retries(small):
     """Without an id the server makes one, from the client and the request."""
     connection = small.connect()
     id = connection.send_request(ServiceRegister(NS, "orders", 1))
@@ -56,8 +56,8 @@ async def test_an_instance_gets_an_id_that_a_retry_repeats(small):
 
 
 @pytest.mark.parametrize("address", ["8080", ":8080", "a b"])
-async def test_an_address_that_is_none_is_refused(small, address):
-    """What can't be a host is refused, whoever registers it."""
+async def test_an_invalid_address_is_rejected(small, address):
+    """An address that can't be a host is rejected, regardless of who registers it."""
     with pytest.raises(InvalidRequest, match="^address: ") as refused:
         register(small.connect(), "a", address=address)
     assert refused.value.details["field"] == "address"
@@ -67,8 +67,8 @@ async def test_an_address_that_is_none_is_refused(small, address):
     "address",
     ["", "::1", "[::1]", "db.internal.", "http://10.0.0.5:80/v2", "10.0.0.5:80", "unix:/a"],
 )
-async def test_an_address_comes_back_as_it_was_given(small, address):
-    """Whoever agrees with its callers on more than a host is not corrected."""
+async def test_an_address_is_returned_unchanged(small, address):
+    """An address that holds more than a host, as agreed with its callers, is not rewritten."""
     connection = small.connect()
     register(connection, "a", address=address)
     found = connection.ask(ServiceDiscover(NS, "orders"))
@@ -76,7 +76,7 @@ async def test_an_address_comes_back_as_it_was_given(small, address):
 
 
 async def test_one_instance_can_be_watched_alone(small):
-    """A watch of one instance tells nothing of the others."""
+    """A watch of one instance reports nothing about the others."""
     connection, watcher = small.connect(), small.connect()
     for name in ("a", "a-1", "b"):
         register(connection, name)
@@ -87,7 +87,7 @@ async def test_one_instance_can_be_watched_alone(small):
     assert told(watcher, id) == [([], ["a"])]
 
 
-async def test_a_watch_begins_with_all_and_goes_on_with_changes(small):
+async def test_a_watch_sends_a_snapshot_and_then_changes(small):
     """The first item is a snapshot, then each revision that changes something is an item."""
     connection, watcher = small.connect(), small.connect()
     register(connection, "a")
@@ -103,7 +103,7 @@ async def test_a_watch_begins_with_all_and_goes_on_with_changes(small):
 
 
 async def test_the_end_of_a_session_is_one_change(small):
-    """All instances of a session that ends go in one item."""
+    """All instances of a session that ends are removed in one item."""
     connection, watcher = small.connect(), small.connect()
     for name in "abc":
         register(connection, name)
@@ -123,7 +123,7 @@ async def test_a_watch_of_all_services_sees_them_all(small):
     assert told(watcher, id) == [(["x"], []), (["a"], [])]
 
 
-async def test_a_watch_resumes_behind_a_revision(small):
+async def test_a_watch_resumes_after_a_revision(small):
     """A watch that names the last revision it has seen gets the changes after it."""
     connection, watcher = small.connect(), small.connect()
     register(connection, "a")
@@ -154,9 +154,10 @@ async def test_a_watch_sends_no_more_than_it_has_credit_for(small):
     assert len(small.node.hub) == 0
 
 
-async def test_a_watch_tells_its_progress(small):
-    """An item without changes says up to where a watch has sent everything: all of it while there
-    is credit, else up to the last item. It costs no credit, and what is no watch has none."""
+async def test_a_watch_reports_its_progress(small):
+    """An item without changes reports up to which revision a watch is complete: the current one
+    while there is credit, else that of the last item. It costs no credit; other streams have
+    none."""
     connection, watcher = small.connect(), small.connect()
     id = watcher.send_request(ServiceWatch(NS, "orders", credit=2))
     connection.ask(ServiceRegister(NS, "other", 1, "x"))
@@ -174,8 +175,8 @@ async def test_a_watch_tells_its_progress(small):
         watcher.ask(Progress(observing))
 
 
-async def test_a_member_that_may_be_behind_tells_no_progress(small):
-    """Progress of a bounded age is refused by a member that can't bound it."""
+async def test_a_possibly_stale_member_reports_no_progress(small):
+    """A progress request with a staleness bound is rejected by a member that can't guarantee it."""
     watcher = small.connect()
     id = watcher.send_request(ServiceWatch(NS))
     small.node.refusal = NoLeader("no leader")
@@ -185,7 +186,7 @@ async def test_a_member_that_may_be_behind_tells_no_progress(small):
     assert len(items(watcher, id)) == 2
 
 
-async def test_a_watch_is_told_that_history_is_gone(small):
+async def test_a_watch_gets_an_error_after_compaction(small):
     """A watch whose next change is compacted ends with an error that says so."""
     connection, watcher = small.connect(), small.connect()
     id = watcher.send_request(ServiceWatch(NS, "orders", credit=1))
@@ -206,7 +207,7 @@ async def test_a_watch_ends_with_its_connection(small):
     assert len(small.node.hub) == 0
 
 
-async def test_the_past_is_readable(small):
+async def test_services_are_readable_at_a_past_revision(small):
     """Discovery and the list of services can be read as of a past revision."""
     connection = small.connect()
     register(connection, "a")
@@ -251,8 +252,8 @@ def changed(**fields: Any) -> ServiceRegister:
         (ServiceDiscover(NS, ""), "service"),
     ],
 )
-async def test_a_wrong_request_is_refused_before_the_log(small, body, field):
-    """A request that can never be right names its field and leaves no entry."""
+async def test_an_invalid_request_is_rejected_before_the_log(small, body, field):
+    """An invalid request is rejected, naming its field, and leaves no log entry."""
     connection = small.connect()
     before = small.node.machine.index
     with pytest.raises(InvalidRequest) as refused:

@@ -1,4 +1,4 @@
-"""Calls with gRPC by the name of a service, at real servers."""
+"""gRPC calls by service name, against real servers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ def greeters(threads: sync.Client) -> Iterator[Greeters]:
         yield instances
 
 
-async def test_a_channel_goes_on_when_an_instance_dies(client: Client, greeters: Greeters) -> None:
+async def test_a_channel_fails_over_when_an_instance_dies(
+    client: Client, greeters: Greeters
+) -> None:
     """Both instances get calls; once one is gone, though still registered, the other gets all."""
     async with client.services.channel("greeter") as channel:
         greet = channel.unary_unary("/Greeter/Greet", bytes, bytes)
@@ -41,7 +43,7 @@ async def test_a_channel_goes_on_when_an_instance_dies(client: Client, greeters:
 
 
 async def test_every_kind_of_method_can_be_called(client: Client, greeters: Greeters) -> None:
-    """One or many requests, one or many answers; also if one instance was never there."""
+    """Unary and streaming requests and responses work, even if one instance never existed."""
     greeters.stop("b")
     async with client.services.channel("greeter") as channel:
         many = channel.unary_stream("/Greeter/Many", bytes, bytes)(b"1")
@@ -52,8 +54,8 @@ async def test_every_kind_of_method_can_be_called(client: Client, greeters: Gree
         assert [answer async for answer in each] == [b"a", b"1", b"2"]
 
 
-def test_threads_have_a_channel_too(threads: sync.Client, greeters: Greeters) -> None:
-    """The same without await, in each way to call."""
+def test_the_sync_client_has_a_channel_too(threads: sync.Client, greeters: Greeters) -> None:
+    """The sync channel supports every kind of call."""
     with threads.services.channel("greeter") as channel:
         greet = channel.unary_unary("/Greeter/Greet", bytes, bytes)
         assert {greet(b"!") for _ in range(40)} == {b"a!", b"b!"}
@@ -69,7 +71,7 @@ def test_threads_have_a_channel_too(threads: sync.Client, greeters: Greeters) ->
 
 
 async def test_a_closed_channel_takes_no_calls(client: Client, threads: sync.Client) -> None:
-    """Such a call fails, and does not begin to follow the service anew."""
+    """A call on a closed channel fails, and does not start watching the service again."""
     async with client.services.channel("greeter") as channel:
         greet = channel.unary_unary("/Greeter/Greet", bytes, bytes)
     tasks = asyncio.all_tasks()
@@ -82,10 +84,11 @@ async def test_a_closed_channel_takes_no_calls(client: Client, threads: sync.Cli
         plain(b"!")
 
 
-def test_no_thread_of_grpc_looks_at_a_closed_channel(
+def test_a_connection_closes_only_after_grpc_stops_polling(
     threads: sync.Client, greeters: Greeters
 ) -> None:
-    """A connection is closed when gRPC has stopped to ask for its state: its thread would break."""
+    """A connection is closed once gRPC has stopped polling its state, or gRPC's thread would
+    crash."""
     closed: SimpleQueue[bool] = SimpleQueue()
 
     def connect(host: str) -> grpc.Channel:
@@ -105,8 +108,8 @@ def test_no_thread_of_grpc_looks_at_a_closed_channel(
     assert [closed.get(timeout=30) for _ in range(2)] == [False, False]
 
 
-async def test_a_call_gives_up_in_time(client: Client, threads: sync.Client) -> None:
-    """Its timeout counts from its beginning, also where nobody accepts the connection."""
+async def test_a_call_keeps_to_its_timeout(client: Client, threads: sync.Client) -> None:
+    """The timeout counts from the start of the call, even if no server accepts the connection."""
     with socket.socket() as silent, ExitStack() as waiting:
         silent.bind(("127.0.0.1", 0))
         silent.listen(0)
@@ -132,17 +135,17 @@ def call_silent(threads: sync.Client) -> Any:
     return error.code()
 
 
-async def test_a_service_is_named_at_once(client: Client, threads: sync.Client) -> None:
-    """A channel to nothing is refused when it is made."""
+async def test_a_channel_needs_a_service_name(client: Client, threads: sync.Client) -> None:
+    """A channel without a service is rejected when it is created."""
     for face in (client, threads):
         with pytest.raises(InvalidRequest, match="service: expected a name, got ''"):
             face.services.channel("")
 
 
-async def test_nobody_to_call_is_unavailable(
+async def test_no_reachable_instance_means_unavailable(
     client: Client, threads: sync.Client, greeters: Greeters
 ) -> None:
-    """Without an instance that can be reached, the error of gRPC says who was tried."""
+    """Without a reachable instance, the gRPC error lists the instances that were tried."""
     greeters.stop("a")
     greeters.stop("b")
     async with client.services.channel("greeter") as channel:

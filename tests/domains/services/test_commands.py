@@ -1,4 +1,4 @@
-"""Service instances as the state machine applies them, on a machine in miniature."""
+"""Service commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def instances(machine: FakeMachine) -> list[Instance]:
     return whole(model.discover(machine, ServiceDiscover(NS, "orders", statuses=["*"])))
 
 
-def test_an_instance_is_registered_with_all_it_said(machine):
+def test_an_instance_is_registered_with_all_its_fields(machine):
     """A registered instance is found with every field, its session and its revision."""
     result = register(
         machine, address="10.0.0.5", port=80, tags=["a"], metadata={"k": "v"}, zone="z", weight=3
@@ -62,7 +62,7 @@ def test_an_instance_is_registered_with_all_it_said(machine):
 
 
 def test_registering_again_replaces_and_keeps_the_time(machine):
-    """A second registration replaces the first; when it first registered stays."""
+    """A second registration replaces the first, but keeps the time of the first."""
     register(machine, port=80)
     machine.meta.clock_ms += 5
     again = register(machine, port=81)
@@ -97,7 +97,7 @@ def test_an_instance_needs_a_live_session(machine):
         register(machine, session=9)
 
 
-def test_deregistering_twice_is_no_fault(machine):
+def test_deregistering_twice_is_not_an_error(machine):
     """Deregistering removes an instance; without one it changes nothing and says so."""
     register(machine)
     assert machine.apply(ServiceDeregister(NS, "orders", "i1")).changed
@@ -142,8 +142,8 @@ SPOKEN = [
 
 
 @pytest.mark.parametrize("command", SPOKEN)
-def test_a_process_that_was_replaced_changes_nothing(machine, command):
-    """Whatever the former process says of its instance, that of its successor stays as it is."""
+def test_a_replaced_process_cannot_change_its_successor(machine, command):
+    """No update from the previous process changes the instance of its successor."""
     register(machine, session=1, port=80)
     register(machine, session=2, port=81)
     before = instances(machine)
@@ -154,8 +154,8 @@ def test_a_process_that_was_replaced_changes_nothing(machine, command):
 
 
 @pytest.mark.parametrize("command", SPOKEN)
-def test_members_of_the_first_format_look_at_the_id_alone(machine, command):
-    """As long as a member of the first release is there, sessions are passed over."""
+def test_format_1_ignores_the_session_of_an_update(machine, command):
+    """While a member of the first release is in the cluster, only the instance id is checked."""
     machine.format = 1
     register(machine, session=1, port=80)
     register(machine, session=2, port=81)
@@ -163,8 +163,8 @@ def test_members_of_the_first_format_look_at_the_id_alone(machine, command):
     assert [(one.port, one.status) for one in instances(machine)] != [(81, "passing")]
 
 
-def test_a_process_speaks_for_its_own_instance(machine):
-    """Over its own session a process sets its status, moves to another session, and goes."""
+def test_a_process_manages_its_own_instance(machine):
+    """With its own session a process sets its status, moves to another session, and deregisters."""
     register(machine, session=1)
     assert machine.apply(ServiceSetStatus(NS, "orders", "i1", "warning", "hot", 1)).changed
     register(machine, session=2, renews=1)
@@ -178,8 +178,8 @@ def order(machine: FakeMachine, status: str, reason: str = "") -> Any:
     return machine.apply(ServiceSetStatus(NS, "orders", "i1", status, reason))
 
 
-def test_an_operators_maintenance_stays(machine):
-    """It outlives the session, the process and what the process says, until an operator ends it."""
+def test_maintenance_lasts_until_an_operator_ends_it(machine):
+    """It outlives the session, the process and the process's updates, until an operator ends it."""
     register(machine)
     order(machine, "maintenance", "corrupt disk")
     kept = ("maintenance", "corrupt disk")
@@ -196,8 +196,8 @@ def test_an_operators_maintenance_stays(machine):
     assert [one.status for one in instances(machine)] == ["passing"]
 
 
-def test_maintenance_ends_while_the_instance_is_away(machine):
-    """An operator ends the maintenance of an instance that is away; a second time is told."""
+def test_maintenance_of_an_absent_instance_can_be_ended(machine):
+    """An operator ends the maintenance of an absent instance; a second attempt is reported."""
     register(machine)
     order(machine, "maintenance", "corrupt disk")
     machine.apply(ServiceDeregister(NS, "orders", "i1"))
@@ -208,7 +208,7 @@ def test_maintenance_ends_while_the_instance_is_away(machine):
     assert [one.status for one in instances(machine)] == ["passing"]
 
 
-def test_maintenance_of_the_first_format_goes_with_its_instance(machine):
+def test_in_format_1_maintenance_ends_with_its_instance(machine):
     """As long as a member of the first release is there, nothing is kept beside the instance."""
     machine.format = 1
     register(machine)

@@ -1,4 +1,4 @@
-"""How instances are asked whether they work, and who is never asked: all on loopback."""
+"""How probes dial instances, and which addresses are never dialled: all on loopback."""
 
 from __future__ import annotations
 
@@ -73,15 +73,15 @@ async def ask(
         (b"HTTP/1.1 200", "the connection ended without an answer"),
     ],
 )
-async def test_a_page_tells_whether_an_instance_works(answer: bytes, reason: str) -> None:
-    """A status from 200 to 299 passes; of any other answer the beginning is the reason."""
+async def test_an_http_probe_passes_on_a_2xx_status(answer: bytes, reason: str) -> None:
+    """A status from 200 to 299 passes; for any other the start of the response is the reason."""
     async with site(answer) as legacy:
         assert await ask(legacy.port, "http", "/healthz?deep=1") == reason
         assert legacy.heard[0].startswith(b"GET /healthz?deep=1 HTTP/1.1\r\nhost: 127.0.0.1:")
 
 
-async def test_a_redirect_leads_nowhere() -> None:
-    """An instance can't have the cluster ask anybody else."""
+async def test_an_http_probe_follows_no_redirect() -> None:
+    """An instance can't make the cluster send a request elsewhere."""
     async with site() as other:
         answer = f"HTTP/1.1 302 Found\r\nlocation: http://127.0.0.1:{other.port}/\r\n\r\n"
         async with site(answer.encode()) as legacy:
@@ -89,15 +89,15 @@ async def test_a_redirect_leads_nowhere() -> None:
         assert other.heard == []
 
 
-async def test_a_port_takes_connections_or_not() -> None:
-    """TCP passes while somebody listens."""
+async def test_a_tcp_probe_passes_while_the_port_is_open() -> None:
+    """A TCP probe passes while a server listens."""
     async with site() as legacy:
         assert await ask(legacy.port) == ""
     assert await ask(legacy.port) == "Connection refused"
 
 
-async def test_grpc_health_is_asked_for(tmp_path: Path) -> None:
-    """Whoever serves `grpc.health.v1` tells; members do, of the whole server alone."""
+async def test_a_grpc_probe_uses_the_health_service(tmp_path: Path) -> None:
+    """A server of `grpc.health.v1` reports its health; members do so for the whole server only."""
     async with running(tmp_path) as member:
         assert await ask(member.port, "grpc") == ""
         assert await ask(member.port, "grpc", "a.B") == "gRPC status 5: unknown service"
@@ -113,7 +113,8 @@ async def test_grpc_health_is_asked_for(tmp_path: Path) -> None:
 
 
 async def test_nothing_outside_of_the_networks_is_dialled() -> None:
-    """What an address or name leads to is checked where it is dialled, however it is written."""
+    """The address that a name or literal resolves to is checked at dial time, however it is
+    written."""
     async with site(address=OUTSIDE) as outside:
         for name, *found in (
             (OUTSIDE,),
@@ -129,13 +130,13 @@ async def test_nothing_outside_of_the_networks_is_dialled() -> None:
             assert await ask(inside.port, "tcp", "", "legacy", OUTSIDE, "127.0.0.1") == ""
 
 
-async def test_a_name_without_address_is_the_reason() -> None:
-    """A name that leads nowhere fails, and says so."""
+async def test_an_unresolvable_name_fails_the_probe() -> None:
+    """A name without an address fails, and the reason says so."""
     assert await ask(80, "tcp", "", "legacy") == "legacy has no address"
 
 
-async def test_the_system_resolves_names() -> None:
-    """Without a resolver of the test, names are those of this machine."""
+async def test_the_system_resolver_is_the_default() -> None:
+    """Without an injected resolver, names are resolved by this machine."""
     async with site() as legacy:
         instance = Instance("d", "s", "i", 1, "localhost", legacy.port, probe=Probe("tcp"))
         assert await Dialer(Networks([ALLOWED])).ask(instance) == ""

@@ -1,4 +1,4 @@
-"""Instances as records of DNS."""
+"""Instances as DNS records."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ def shown(**facts: Any) -> dict[str, Any]:
     return values
 
 
-def test_an_instance_has_its_place_and_its_text() -> None:
-    """Address, port and weight stand in one record, what it tells of itself in another one."""
+def test_an_instance_has_a_host_and_a_text_record() -> None:
+    """Address, port and weight are in one record, the instance's metadata in another."""
     found = shown(address="10.0.0.5", port=80, weight=3, version="2.3", tags=["a", "b"])
     assert found == {
         "a/host": {"host": "10.0.0.5", "port": 80, "weight": 3, "targetstrip": 1},
@@ -57,8 +57,8 @@ def test_an_instance_has_its_place_and_its_text() -> None:
         ("Orders_1:80", 0, "Orders_1"),
     ],
 )
-def test_hosts_are_told(address: str, port: int, host: str) -> None:
-    """An IP address or a host name is told, also with its port behind it."""
+def test_ip_addresses_and_host_names_are_published(address: str, port: int, host: str) -> None:
+    """An IP address or a host name is published, also if a port follows it."""
     found = shown(address=address, port=port)["a/host"]
     assert (found["host"], found["port"]) == (host, 80)
     is_name = host[-1].isalpha() or "_" in host
@@ -78,13 +78,14 @@ def test_hosts_are_told(address: str, port: int, host: str) -> None:
         "a:99999",
     ],
 )
-def test_what_is_no_host_is_left_out(address: str) -> None:
-    """Of an instance that has a URL, a path or nothing there is no address in DNS."""
+def test_an_address_that_is_not_a_host_is_omitted(address: str) -> None:
+    """An instance whose address is a URL, a path or empty has no address in DNS."""
     assert set(shown(address=address, port=0 if ":" in address else 80)) == {"a/text"}
 
 
-def test_only_who_takes_traffic_is_told() -> None:
-    """Neither a status that takes no traffic, nor a weight of 0, nor a name that DNS has not."""
+def test_only_instances_that_take_traffic_are_published() -> None:
+    """An instance is omitted if its status takes no traffic, its weight is 0, or its service's name
+    is invalid in DNS."""
     for status in ("critical", "draining", "maintenance"):
         assert not shown(address="10.0.0.5", status=status)
     assert shown(address="10.0.0.5", status="warning")
@@ -93,8 +94,8 @@ def test_only_who_takes_traffic_is_told() -> None:
         assert not ZONE.records(stored(service, address="10.0.0.5"))
 
 
-def test_every_instance_has_a_name() -> None:
-    """An id that DNS can't have gets a name that nobody else has."""
+def test_every_instance_gets_a_unique_dns_label() -> None:
+    """An id that is invalid in DNS gets a label that no other instance has."""
     ids = ["host-1:80", "host-1.80", "Host-1:80", "ö", "x" * 200, "a/b", "-"]
     names = [label_of(instance) for instance in ids]
     assert len(set(names)) == len(ids)
@@ -103,8 +104,8 @@ def test_every_instance_has_a_name() -> None:
     assert label_of("orders-1") == "orders-1"
 
 
-def test_text_stays_text() -> None:
-    """A shell's rules give back what was registered; what is too long is left out."""
+def test_text_records_round_trip_through_shell_quoting() -> None:
+    """Parsing by shell rules returns what was registered; what is too long is omitted."""
     metadata = {
         "note": 'two words, "quoted"',
         "path": "C:\\temp",
@@ -121,7 +122,8 @@ def test_text_stays_text() -> None:
 
 
 def test_a_change_of_status_deletes_the_records() -> None:
-    """Who takes no more traffic has no records any more, whether or not its past is known."""
+    """An instance that stops taking traffic loses its records, whether or not its previous state is
+    known."""
     well, ill = stored(address="a", version="1"), stored(address="a", status="critical")
     keys = [f"{PLACE}orders/a{end}".encode() for end in ("", "/host", "/text")]
 
@@ -152,8 +154,8 @@ KEYS = sorted(
 
 
 @given(start=st.sampled_from(KEYS), end=st.sampled_from([None, b"", *KEYS]))
-def test_no_instance_is_passed_over(start: bytes, end: bytes | None) -> None:
-    """Of the instances that are looked at for a range, none that has records in it is missing."""
+def test_a_range_lookup_misses_no_instance(start: bytes, end: bytes | None) -> None:
+    """The instances scanned for a range include every one that has records in it."""
     end = start + b"\0" if end == b"" else end
     first, last = ZONE.instances_for(start, end)
     for service in ("orders", "orders-x"):
@@ -163,8 +165,8 @@ def test_no_instance_is_passed_over(start: bytes, end: bytes | None) -> None:
                 assert first <= one.key < last
 
 
-def test_one_instance_is_found_alone() -> None:
-    """A question for one of thousands looks at no other."""
+def test_a_lookup_of_one_instance_reads_no_other() -> None:
+    """A query for one of thousands of instances reads no other."""
     place = f"{PLACE}orders/a/".encode()
     first, last = ZONE.instances_for(place, prefix_end(place))
     assert (first, last) == model.instances("default", "orders", "a")

@@ -53,7 +53,7 @@ tag_filters = st.sampled_from(["a", "b", "c", "!a", "!b"])
         statuses=st.lists(st.sampled_from([*STATUSES, "*"]), max_size=3),
     ),
 )
-def test_discovery_gives_exactly_what_matches(instances, query):
+def test_discovery_returns_exactly_the_matching_instances(instances, query):
     """An instance is found if and only if every filter of the query holds for it."""
     machine = FakeMachine(DOMAIN)
     machine.open_session(1)
@@ -112,16 +112,16 @@ def test_discovery_gives_exactly_what_matches(instances, query):
         ("==1.0", "1.0+build.5", True),
     ],
 )
-def test_versions_compare_as_people_count(text, version, accepted):
-    """A list of comparisons counts numbers as numbers, and candidates before releases."""
+def test_versions_compare_numerically(text, version, accepted):
+    """Version filters compare numbers numerically, and order release candidates before releases."""
     assert model.version_filter(text)(version) is accepted
 
 
 @pytest.mark.parametrize(
     "text", [">=", ">=x", ">=1,", "=1", "~1,>2", ">=1 2", ">=" + "1." * 20 + "1"]
 )
-def test_a_malformed_version_filter_is_refused(text):
-    """A comparison without a version, or without a known sign, is an error."""
+def test_a_malformed_version_filter_is_rejected(text):
+    """A comparison without a version, or without a known operator, is an error."""
     with pytest.raises(ValueError, match="no comparison"):
         model.version_filter(text)
 
@@ -158,8 +158,8 @@ def test_a_revision_is_shown_as_one_change():
     assert [(i.instance, i.port) for i in change.removed] == [("i1", 5)]
 
 
-def test_a_removed_instance_is_named_even_without_its_last_state():
-    """Where the last state is not at hand, the names of what was removed are."""
+def test_a_removed_instance_is_named_without_its_last_state():
+    """If the last state is unavailable, the names of the removed instances are still reported."""
     gone = KeyValue(model.instance_key(NS, "s", "i1"), mod_revision=9)
     change = model.change(9, [Event(EventType.DELETE, gone)])
     (removed,) = change.removed

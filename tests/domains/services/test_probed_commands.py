@@ -59,8 +59,8 @@ def is_listed(machine: FakeMachine) -> bool:
 
 
 @pytest.mark.parametrize("before", ["passing", "warning"])
-def test_an_instance_goes_back_to_what_it_was(machine: FakeMachine, before: str) -> None:
-    """A probe that fails makes an instance critical, one that passes what it was before."""
+def test_a_passing_probe_restores_the_previous_status(machine: FakeMachine, before: str) -> None:
+    """A failing probe makes an instance critical; a passing one restores its previous status."""
     register(machine, status=before)
     tell(machine, "503")
     assert status(machine) == ("critical", "503")
@@ -69,8 +69,8 @@ def test_an_instance_goes_back_to_what_it_was(machine: FakeMachine, before: str)
 
 
 @pytest.mark.parametrize("wanted", ["critical", "draining", "maintenance"])
-def test_a_probe_does_not_overrule_anybody(machine: FakeMachine, wanted: str) -> None:
-    """What somebody has set that takes no traffic stays, whatever the probe says."""
+def test_a_probe_does_not_override_an_explicit_status(machine: FakeMachine, wanted: str) -> None:
+    """A status that was set explicitly and takes no traffic stays, whatever the probe reports."""
     for fails_before in (False, True):
         if fails_before:
             machine.apply(ServiceSetStatus(*NAMES, "passing"))
@@ -81,16 +81,16 @@ def test_a_probe_does_not_overrule_anybody(machine: FakeMachine, wanted: str) ->
             assert status(machine) == (wanted, "new disk")
 
 
-def test_only_what_was_probed_is_judged(machine: FakeMachine) -> None:
-    """What is told of an instance that has changed since does not count."""
+def test_a_stale_probe_result_is_ignored(machine: FakeMachine) -> None:
+    """A result for an instance that has changed since the probe does not count."""
     before = instance(machine).revision
     register(machine, port=81)
     tell(machine, "503", before)
     assert status(machine) == ("passing", "")
 
 
-def test_a_sick_instance_that_registers_again_stays_critical(machine: FakeMachine) -> None:
-    """A new session makes nobody well; another place does, until it is probed."""
+def test_a_critical_instance_stays_so_when_it_registers_again(machine: FakeMachine) -> None:
+    """A new session does not clear the status; a new address does, until it is probed."""
     tell(machine, "503")
     register(machine, session=2)
     assert status(machine) == ("critical", "503")
@@ -105,8 +105,8 @@ def test_an_instance_can_wait_for_its_first_probe(machine: FakeMachine) -> None:
     assert status(machine) == ("passing", "")
 
 
-def test_leaders_look_for_what_is_probed_alone(machine: FakeMachine) -> None:
-    """An instance is in their list for as long as it lives and has a probe."""
+def test_the_probe_list_holds_only_probed_instances(machine: FakeMachine) -> None:
+    """An instance is in the leader's probe list for as long as it lives and has a probe."""
     assert is_listed(machine)
     register(machine, probe=None)
     assert not is_listed(machine)

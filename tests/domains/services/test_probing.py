@@ -1,4 +1,4 @@
-"""Instances that the cluster probes, at a real member."""
+"""Instances that the cluster probes, against a real member."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ async def client(member: Running) -> AsyncIterator[Client]:
         yield connected
 
 
-async def test_only_changes_of_a_probed_instance_are_told(member: Running, client: Client) -> None:
-    """It is critical while its page says so, for the reason that stands there."""
+async def test_only_changes_of_a_probe_result_are_reported(member: Running, client: Client) -> None:
+    """An instance is critical while its health page says so, with the reason from that page."""
     statuses, asked = [b"200 OK"], [0]
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -86,10 +86,10 @@ async def test_only_changes_of_a_probed_instance_are_told(member: Running, clien
         ({"probe": "tcp"}, "probe: expected Http"),
     ],
 )
-async def test_what_cannot_be_probed_is_refused(
+async def test_an_invalid_probe_is_rejected(
     client: Client, fields: dict[str, Any], says: str
 ) -> None:
-    """A registration with a wrong probe is refused at once; the message names field and rule."""
+    """A registration with an invalid probe is rejected at once, naming the field and the rule."""
     place: dict[str, Any] = {"address": "127.0.0.1", "port": 80, "probe": Tcp()} | fields
     with pytest.raises(InvalidRequest) as refused:
         await client.services.register("legacy", **place)
@@ -99,7 +99,7 @@ async def test_what_cannot_be_probed_is_refused(
 async def test_nothing_is_probed_unless_an_operator_allows_it(
     tmp_path: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Without `--probe-networks` a probe is refused, and a leader without says so."""
+    """Without `--probe-networks` a probe is rejected, and a leader without it logs that."""
     async with running(tmp_path, domains=[api.API]) as member:
         async with Client(f"http://127.0.0.1:{member.port}") as client:
             place: dict[str, Any] = {"address": "127.0.0.1", "port": 80, "probe": Tcp()}
@@ -114,7 +114,7 @@ async def test_nothing_is_probed_unless_an_operator_allows_it(
 async def test_an_older_member_is_not_asked_to_probe(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It would overlook the probe, and list an instance that nobody looks at."""
+    """It would ignore the probe, and list an instance that is never checked."""
     await client.services.list()
     hello = client._link.hello
     assert hello is not None
@@ -124,10 +124,10 @@ async def test_an_older_member_is_not_asked_to_probe(
     assert await client.services.discover("older", statuses=["*"]) == []
 
 
-async def test_who_hangs_holds_up_nobody(
+async def test_hanging_instances_do_not_block_other_probes(
     member: Running, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """However many instances do not answer, the others are asked; there is a bound on both."""
+    """However many instances hang, the others are probed; concurrency is bounded for both."""
     monkeypatch.setattr(probing, "PROBES_PER_LANE", 2)
     asked: dict[int, int] = dict.fromkeys(range(1, 9), 0)
     now, most = [0], [0]
@@ -151,7 +151,7 @@ async def test_who_hangs_holds_up_nobody(
     assert most[0] <= 4
 
 
-async def test_a_probe_in_json(member: Running) -> None:
+async def test_a_probe_is_a_json_object_over_http(member: Running) -> None:
     """Over HTTP a probe is an object, and shown as one."""
     session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 10_000})).json["session"]
     instance = {"session": session, "instance": "a", "address": "127.0.0.1", "port": 80}

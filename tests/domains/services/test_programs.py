@@ -1,4 +1,4 @@
-"""Registrations as programs have them, at a real member."""
+"""Service registrations through the client, against a real member."""
 
 from __future__ import annotations
 
@@ -57,8 +57,10 @@ async def ended(client: Client, session: int) -> None:
             pass
 
 
-async def test_a_process_that_was_replaced_harms_nobody(client: Client, other: Client) -> None:
-    """In a rolling restart the old process drains and goes, and the new one stays."""
+async def test_a_replaced_process_leaves_its_successor_registered(
+    client: Client, other: Client
+) -> None:
+    """In a rolling restart the old process drains and deregisters, and the new one stays."""
     old, new = await register(client, 80), await register(other, 81)
     assert not (await old.drain()).changed
     await old.deregister()
@@ -73,7 +75,7 @@ async def test_a_process_that_was_replaced_harms_nobody(client: Client, other: C
 async def test_a_registration_notices_its_successor(
     client: Client, other: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A registration that another process takes over says so, and does not come back."""
+    """A registration that another process takes over reports it, and does not register again."""
     old = await register(client, 80)
     new = await register(other, 81)
     await old.gone.wait()
@@ -86,7 +88,7 @@ async def test_a_registration_notices_its_successor(
 
 
 async def test_a_registration_notices_its_removal(client: Client, other: Client) -> None:
-    """A registration that somebody removes says so."""
+    """A registration that a third party removes reports it."""
     registration = await register(client, 80)
     body = ServiceDeregister("default", "orders", "node-1")
     await other._link.call(body)
@@ -94,7 +96,9 @@ async def test_a_registration_notices_its_removal(client: Client, other: Client)
     assert (registration.state, registration.reason_gone) == ("removed", "somebody has removed it")
 
 
-async def test_a_lost_session_takes_nothing_back(client: Client, other: Client) -> None:
+async def test_a_recovered_process_does_not_displace_its_successor(
+    client: Client, other: Client
+) -> None:
     """A process that comes back after an outage leaves the instance to its successor."""
     old = await register(client, 80)
     new = await register(other, 81)
@@ -106,7 +110,7 @@ async def test_a_lost_session_takes_nothing_back(client: Client, other: Client) 
     await new.deregister()
 
 
-async def test_an_instance_moves_without_a_gap(client: Client, other: Client) -> None:
+async def test_an_instance_changes_session_without_a_gap(client: Client, other: Client) -> None:
     """An instance whose process changes its session can be found all the time."""
     registration = await register(client, 80)
     first = registration.session
@@ -123,8 +127,11 @@ async def test_an_instance_moves_without_a_gap(client: Client, other: Client) ->
     await registration.deregister()
 
 
-async def test_an_operator_and_a_health_check(client: Client, other: Client) -> None:
-    """An operator can take a sick instance out for good, and can't send traffic to it."""
+async def test_an_operator_and_a_health_check_share_the_status(
+    client: Client, other: Client
+) -> None:
+    """An operator can put an unhealthy instance into lasting maintenance, but can't send traffic to
+    it."""
     troubles = [OSError("no route")]
 
     def check() -> None:
@@ -173,7 +180,7 @@ async def test_a_cancelled_registration_leaves_nothing(client: Client, other: Cl
             pass
 
 
-async def test_a_registration_can_be_tried_again(client: Client, other: Client) -> None:
+async def test_a_cancelled_registration_can_be_retried(client: Client, other: Client) -> None:
     """A registration that was cancelled can be awaited once more."""
     registration = client.services.register("orders", instance="node-1", port=80)
     task = asyncio.ensure_future(registration._start())

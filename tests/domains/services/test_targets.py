@@ -1,4 +1,4 @@
-"""Services as targets of Prometheus."""
+"""Services as Prometheus targets."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def found(member: Running, query: str = "") -> dict[str, dict[str, str]]:
 
 
 async def test_every_instance_with_host_and_port_is_a_target(member: Running) -> None:
-    """Without a filter all instances are told, whatever their status, with what they are."""
+    """Without a filter all instances are listed, whatever their status, with their labels."""
     targets = await found(member)
     assert set(targets) == {"10.0.0.5:80", "[fd00::5]:81", "db.example:90"}
     assert targets["10.0.0.5:80"] == {
@@ -84,13 +84,13 @@ async def test_every_instance_with_host_and_port_is_a_target(member: Running) ->
         ("?namespace=other", set()),
     ],
 )
-async def test_targets_are_chosen(member: Running, query: str, targets: set[str]) -> None:
-    """Services, tags, status and namespace choose among them; the list may be empty."""
+async def test_targets_can_be_filtered(member: Running, query: str, targets: set[str]) -> None:
+    """Service, tag, status and namespace filter the targets; the list may be empty."""
     assert set(await found(member, query)) == targets
 
 
-async def test_a_wrong_filter_is_no_empty_list(member: Running) -> None:
-    """What can't be answered is an error that names the parameter: Prometheus keeps its targets."""
+async def test_an_invalid_filter_is_an_error_not_an_empty_list(member: Running) -> None:
+    """An invalid filter gets an error that names the parameter, so Prometheus keeps its targets."""
     for query, field in (
         ("?status=fine", "status[0]"),
         ("?service=", "service"),
@@ -101,8 +101,8 @@ async def test_a_wrong_filter_is_no_empty_list(member: Running) -> None:
         assert answer.error["details"]["field"] == field
 
 
-async def test_targets_are_told_without_a_leader(tmp_path: Path) -> None:
-    """A member that is cut off tells the targets that it has."""
+async def test_targets_are_served_without_a_leader(tmp_path: Path) -> None:
+    """A member that is cut off returns the targets that it has."""
     async with together(tmp_path, apis()) as cluster:
         name = cluster.follower()
         member = cluster.members[name]
@@ -115,7 +115,7 @@ async def test_targets_are_told_without_a_leader(tmp_path: Path) -> None:
 
 
 async def test_targets_need_the_right_to_read_services(tmp_path: Path) -> None:
-    """With authentication on, a user is told the targets of the services that it may discover."""
+    """With authentication on, a user gets the targets of the services that it may discover."""
     async with running(tmp_path, domains=apis(), password_cost=10) as member:
         await register(member)
         password = "a-long-password"

@@ -1,4 +1,4 @@
-"""Subscriptions on a machine in miniature: a loop of turns, and connections that remember."""
+"""Subscriptions on an in-memory state machine, with a manual loop and recording connections."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ class Bench:
         return made
 
     def info(self, subscription: LiveSubscription) -> SubscriptionInfo:
-        """Give what is shown of a subscription."""
+        """Return what is shown of a subscription."""
         shown = [one for one in self.fanout.infos() if one is not None]
         return shown[list(self.fanout.subscriptions).index(subscription)]
 

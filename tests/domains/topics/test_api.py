@@ -65,8 +65,8 @@ def sequences(connection: TestedConnection, id: int) -> list[int]:
     return [message.sequence for batch in batches for message in batch.messages]
 
 
-async def test_a_subscription_is_answered_then_ready_then_fed(small):
-    """A subscription's request is answered, its first item says ready, then messages come."""
+async def test_a_subscription_gets_response_then_ready_then_messages(small):
+    """A subscribe request is answered, its first item says ready, then messages follow."""
     connection = small.connect()
     publish(small)
     id = connection.send_request(TopicSubscribe(NS, "a", "earliest"))
@@ -83,7 +83,7 @@ async def test_a_subscription_is_answered_then_ready_then_fed(small):
 
 
 async def test_a_subscription_obeys_its_credit(small):
-    """Messages come as far as credit goes."""
+    """Messages are sent only as far as there is credit."""
     connection = small.connect()
     id = connection.send_request(TopicSubscribe(NS, ">", credit=2))
     await turns()
@@ -113,7 +113,7 @@ async def test_compaction_takes_nothing_from_a_subscription(small):
 
 
 async def test_retention_leaves_a_gap(small):
-    """Messages that retention took before they were sent are told as a gap."""
+    """Messages that retention removed before they were sent are reported as a gap."""
     connection = small.connect()
     small.node.execute(TopicCreate(NS, "a", Retention(0, 2, 0)))
     id = connection.send_request(TopicSubscribe(NS, "a", credit=1))
@@ -163,8 +163,8 @@ async def test_a_subscription_ends_with_its_session(small):
     assert len(small.node.hub) == 0
 
 
-async def test_lost_history_of_the_hub_is_no_loss(small):
-    """When the hub cannot go on, the subscriptions of the namespace read on by themselves."""
+async def test_subscriptions_survive_lost_hub_history(small):
+    """When the hub cannot continue, the namespace's subscriptions read on by themselves."""
     connection = small.connect()
     id = connection.send_request(TopicSubscribe(NS, "a"))
     await turns()
@@ -204,8 +204,8 @@ async def test_subscribers_are_shown_with_position_and_lag(small):
     assert await listed(TopicSubscribers("elsewhere")) == []
 
 
-async def test_the_future_and_an_unready_member_are_refused(small):
-    """A revision still to come is refused, and so is everything without a leader."""
+async def test_subscribing_fails_in_the_future_or_without_a_leader(small):
+    """A future revision is rejected, and so is everything without a leader."""
     connection = small.connect()
     with pytest.raises(FutureRevision):
         connection.ask(TopicSubscribe(NS, "a", "revision", 10_000))
@@ -236,15 +236,15 @@ async def test_a_topic_is_shown_and_read(small):
 
 
 async def test_a_read_is_bounded_in_bytes(small, monkeypatch):
-    """A read gives no further message once it has given its share of bytes."""
+    """A read returns no further message once it has reached its byte limit."""
     monkeypatch.setattr(api, "READ_BYTES_MAX", 10)
     for _ in range(5):
         publish(small, "a", b"12345")
     assert len(small.connect().ask(TopicRead(NS, "a")).messages) == 2
 
 
-async def test_a_read_selects_messages(small, monkeypatch):
-    """By headers and by time; it looks at a bounded number, and tells where to read on."""
+async def test_a_read_filters_by_headers_and_time(small, monkeypatch):
+    """A read filters by headers and time, scans a bounded number, and reports where to continue."""
     monkeypatch.setattr(selection, "FILTER_SCAN_MAX", 4)
     connection = small.connect()
     for n in range(9):
@@ -259,7 +259,7 @@ async def test_a_read_selects_messages(small, monkeypatch):
     assert connection.ask(TopicRead(NS, "a", since_ms=since_ms + 10)).messages == []
 
 
-async def test_the_last_messages_come_in_pages(small, monkeypatch):
+async def test_the_last_messages_are_paginated(small, monkeypatch):
     """A page ends with its limit, or with the message that fills it."""
     monkeypatch.setattr(listing, "PAGE_BYTES", 10)
     connection = small.connect()
@@ -275,7 +275,7 @@ async def test_the_last_messages_come_in_pages(small, monkeypatch):
     assert third.next == ""
 
 
-async def test_the_past_of_a_topic_is_readable(small):
+async def test_a_topic_is_readable_at_a_past_revision(small):
     """A topic and the list of topics can be read as of a past revision."""
     connection = small.connect()
     publish(small)
@@ -335,8 +335,8 @@ async def test_a_guarded_publish_needs_the_live_token(small):
         ),
     ],
 )
-async def test_a_wrong_request_is_refused_before_the_log(small, body, field):
-    """A request that can never be right names its field and leaves no entry."""
+async def test_an_invalid_request_is_rejected_before_the_log(small, body, field):
+    """An invalid request is rejected, naming its field, and leaves no log entry."""
     connection = small.connect()
     before = small.node.machine.index
     with pytest.raises(InvalidRequest) as refused:
@@ -372,8 +372,8 @@ async def test_every_operation_has_its_route(small):
     assert whole(model.topics_view(small_view(small), TopicList(NS, pattern=">"))) == []
 
 
-async def test_a_message_is_acknowledged_with_what_it_brings(small):
-    """Over HTTP, also with messages; they are in the namespace of the request."""
+async def test_an_acknowledgement_over_http_carries_its_effects(small):
+    """Over HTTP an acknowledgement can publish messages too, in the namespace of the request."""
     async with small.http() as http:
         http.params = {"namespace": "shop"}
         await http.post("/v1/topics/orders/messages", json={"payload": "tea"})

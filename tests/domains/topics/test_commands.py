@@ -1,4 +1,4 @@
-"""Topics as the state machine applies them, on a machine in miniature."""
+"""Topic commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_bytes_are_counted(machine):
 
 
 def test_the_number_of_messages_is_bounded(machine):
-    """With a limit of messages the oldest goes as a new one comes."""
+    """With a message limit, each new message evicts the oldest."""
     create(machine, max_messages=3)
     for _ in range(10):
         publish(machine)
@@ -111,7 +111,7 @@ def test_the_number_of_messages_is_bounded(machine):
 
 
 def test_the_bytes_are_bounded(machine):
-    """With a limit of bytes the oldest go as new ones come; the newest always stays."""
+    """With a byte limit, new messages evict the oldest; the newest always stays."""
     create(machine, max_bytes=10 * (HEADER_BYTES + 1))
     for _ in range(30):
         publish(machine)
@@ -151,7 +151,7 @@ def test_a_lower_limit_takes_effect_in_slices(machine):
 
 
 def test_members_of_two_releases_delete_the_same_slices(machine):
-    """A slice is as large as every member understands it."""
+    """A slice has the size that every member's release understands."""
     machine.format = 3
     create(machine)
     for _ in range(SLICE_MAX):
@@ -172,8 +172,8 @@ def test_creating_again_changes_only_the_retention(machine):
     assert (info(machine).retention, info(machine).messages) == (UNLIMITED, 1)
 
 
-def test_messages_go_by_age_on_ticks(machine):
-    """A message goes after at least the maximum age and at most one tick more."""
+def test_messages_expire_by_age_on_ticks(machine):
+    """A message is deleted after at least the maximum age and at most one tick more."""
     create(machine, max_age_ms=8000)
     age = model.timer_key("age", NS, TOPIC)
     assert age not in machine.timers, "an empty topic does not tick"
@@ -203,7 +203,7 @@ def test_age_ignores_the_clock(machine):
     assert sequences(machine) == [1, 2]
 
 
-def test_many_messages_that_age_together_go_in_slices(machine):
+def test_many_expired_messages_are_deleted_in_slices(machine):
     """Aged messages count as gone at once and are deleted in slices."""
     create(machine, max_age_ms=8000)
     for _ in range(SLICE_MAX + 50):
@@ -218,7 +218,7 @@ def test_many_messages_that_age_together_go_in_slices(machine):
     assert sequences(machine) == [SLICE_MAX + 51]
 
 
-def test_another_maximum_age_starts_aging_anew(machine):
+def test_changing_the_maximum_age_restarts_aging(machine):
     """Setting or clearing the maximum age starts or stops the ticks."""
     create(machine)
     publish(machine)
@@ -250,7 +250,7 @@ def test_deleting_a_topic_takes_all_messages_in_slices(machine):
     assert list(machine.timers.values()) == [DELETED_KEPT_MS]
 
 
-def test_a_topic_created_again_goes_on_with_its_sequences(machine):
+def test_a_recreated_topic_continues_its_sequences(machine):
     """A topic that is created again after it was deleted does not repeat a sequence."""
     create(machine)
     for _ in range(SLICE_MAX + 50):
@@ -265,7 +265,7 @@ def test_a_topic_created_again_goes_on_with_its_sequences(machine):
 
 
 def test_a_deleted_topic_is_forgotten_in_the_end(machine):
-    """The memory of a deleted topic goes once its time is over and its messages are gone."""
+    """The record of a deleted topic is removed once its time is over and its messages are gone."""
     create(machine)
     for _ in range(SLICE_MAX + 50):
         publish(machine)
@@ -278,7 +278,7 @@ def test_a_deleted_topic_is_forgotten_in_the_end(machine):
     assert publish(machine) == SLICE_MAX + 51, "but none of its sequences is used again"
 
 
-def test_a_message_tells_the_revision_before(machine):
+def test_a_message_records_the_previous_revision(machine):
     """Each message knows the revision of the one before it, even if that is gone."""
     create(machine, max_age_ms=8000)
     publish(machine)
@@ -308,8 +308,8 @@ def test_a_late_timer_of_a_forgotten_topic_does_nothing(machine):
     assert machine.keys == []
 
 
-def test_a_guard_is_checked(machine):
-    """A guarded publish is refused while the lock is not held by who says so."""
+def test_a_guarded_publish_needs_the_lock(machine):
+    """A guarded publish is rejected unless the guard's owner holds the lock."""
     with pytest.raises(GuardFailed):
         publish(machine, guard=Guard("locks", NS, "l", 5, 1, "o"))
     assert machine.keys == []

@@ -1,4 +1,4 @@
-"""What is counted of consumer groups is what their pages show, and costs what has changed."""
+"""Consumer group totals match the groups' listings, at a cost proportional to the changes."""
 
 from __future__ import annotations
 
@@ -97,9 +97,9 @@ def change(draw: random.Random, batches: list[tuple[str, int, int]]) -> Any:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_what_is_counted_is_what_pages_show(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After anything that members and publishers do, a group has before it what its page shows;
-    also if so much has changed meanwhile that not all of it was remembered."""
+def test_totals_match_the_group_listings(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """After anything that members and publishers do, a group's counted backlog matches its listing,
+    even if there were too many changes to remember."""
     monkeypatch.setattr(totals, "CHANGED_MAX", seed)
     draw, machine, batches = random.Random(seed), Counted(), list[tuple[str, int, int]]()
     most = dict.fromkeys(STATES, 0)
@@ -120,7 +120,7 @@ def test_what_is_counted_is_what_pages_show(seed: int, monkeypatch: pytest.Monke
 
 
 def test_the_groups_furthest_behind_are_named() -> None:
-    """Of many groups, those with most messages before them come first."""
+    """Of many groups, those with the largest backlog come first."""
     machine = Counted()
     for number, pattern in enumerate((">", "a", "b")):
         machine.apply(ConsumerGroupSet(NS, f"g{number}", pattern))
@@ -130,8 +130,8 @@ def test_the_groups_furthest_behind_are_named() -> None:
     assert machine.tally.largest(2) == [(NS, "g0", 3), (NS, "g1", 2)]
 
 
-def test_a_change_costs_a_look_however_many_groups_there_are() -> None:
-    """With thousands of groups, a look at what has changed is as short as with one."""
+def test_a_change_recounts_only_the_affected_group() -> None:
+    """With thousands of groups, recounting after a change costs as little as with one."""
     machine = Counted()
     with machine.entry():
         for number in range(2000):
@@ -146,7 +146,7 @@ def test_a_change_costs_a_look_however_many_groups_there_are() -> None:
     assert machine.tally.recounted - looked == 1
 
 
-def test_what_nobody_asks_for_takes_no_room(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unread_metrics_take_bounded_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """While nobody reads the metrics, few changes are remembered, and none is lost."""
     monkeypatch.setattr(totals, "CHANGED_MAX", 10)
     machine = Counted()

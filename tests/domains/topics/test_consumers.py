@@ -1,4 +1,4 @@
-"""Consumer groups as the state machine applies them, on a machine in miniature."""
+"""Consumer group commands, applied to an in-memory state machine."""
 
 from __future__ import annotations
 
@@ -90,8 +90,8 @@ def let_time_pass(machine: FakeMachine, kind: str) -> None:
         machine.run_timer(key)
 
 
-def test_each_message_is_with_one_member(machine: FakeMachine) -> None:
-    """Members share the messages in order, and nobody gets what another one has."""
+def test_each_message_is_held_by_one_member(machine: FakeMachine) -> None:
+    """Members share the messages in order, and none gets a message that another one holds."""
     make(machine)
     publish(machine, *"abcde")
     assert sequences(take(machine, 1, 2)) == [1, 2]
@@ -102,7 +102,7 @@ def test_each_message_is_with_one_member(machine: FakeMachine) -> None:
     assert (info(machine).under_way, info(machine).members) == (5, 2)
 
 
-def test_what_is_acknowledged_leaves_nothing_behind(machine: FakeMachine) -> None:
+def test_acknowledged_messages_leave_no_records(machine: FakeMachine) -> None:
     """Once all is settled, a group has its record and a position in each topic, and no timers."""
     make(machine)
     publish(machine, *"abc")
@@ -116,8 +116,8 @@ def test_what_is_acknowledged_leaves_nothing_behind(machine: FakeMachine) -> Non
         settle(machine, taken.token, done=[0])
 
 
-def test_messages_of_a_lost_member_come_again(machine: FakeMachine) -> None:
-    """Only what the member had begun has used up a try."""
+def test_messages_of_a_lost_member_are_redelivered(machine: FakeMachine) -> None:
+    """Only messages that the member had started use up a try."""
     make(machine)
     publish(machine, *"abc")
     taken = take(machine, 1)
@@ -133,8 +133,9 @@ def test_messages_of_a_lost_member_come_again(machine: FakeMachine) -> None:
         take(machine, 1)
 
 
-def test_a_member_without_a_sign_loses_its_messages(machine: FakeMachine) -> None:
-    """A late acknowledgement is refused, and changes nothing for whoever has the message now."""
+def test_a_silent_member_loses_its_messages(machine: FakeMachine) -> None:
+    """A late acknowledgement is rejected, and does not affect the member that has the message
+    now."""
     make(machine, ack_within_ms=5000)
     publish(machine, "a")
     late = take(machine, 1)
@@ -148,8 +149,8 @@ def test_a_member_without_a_sign_loses_its_messages(machine: FakeMachine) -> Non
     assert info(machine).under_way == 1
 
 
-def test_after_its_tries_a_message_is_a_dead_letter(machine: FakeMachine) -> None:
-    """It keeps its reason and text, can be tried again, and the others go on."""
+def test_a_message_out_of_tries_becomes_a_dead_letter(machine: FakeMachine) -> None:
+    """It keeps its reason and text and can be retried, and the other messages continue."""
     make(machine, tries=2)
     publish(machine, "poison", "fine")
     for attempt in range(2):
@@ -163,8 +164,8 @@ def test_after_its_tries_a_message_is_a_dead_letter(machine: FakeMachine) -> Non
     assert sequences(take(machine, 2)) == [1]
 
 
-def test_what_was_not_tried_uses_up_nothing(machine: FakeMachine) -> None:
-    """A member that stops gives back what it has taken, as if it had never had it."""
+def test_an_untried_message_uses_up_no_try(machine: FakeMachine) -> None:
+    """A member that stops returns its messages as if it had never taken them."""
     make(machine, tries=1)
     publish(machine, *"ab")
     taken: MessagesTaken = machine.apply(MessageTake(NS, GROUP, 1, 2, begin=1))
@@ -176,8 +177,8 @@ def test_what_was_not_tried_uses_up_nothing(machine: FakeMachine) -> None:
     assert (info(machine).dead, sequences(take(machine, 2))) == (1, [2])
 
 
-def test_rejected_letters_can_be_dropped(machine: FakeMachine) -> None:
-    """A message that its member rejects is dead at once."""
+def test_rejected_messages_are_dead_and_can_be_dropped(machine: FakeMachine) -> None:
+    """A message that its member rejects is a dead letter at once."""
     make(machine)
     publish(machine, *"ab")
     taken = take(machine)
@@ -191,8 +192,8 @@ def test_rejected_letters_can_be_dropped(machine: FakeMachine) -> None:
     assert take(machine).token == 0
 
 
-def test_a_delay_lets_others_go_first(machine: FakeMachine) -> None:
-    """A message that is given back with a delay comes when that has passed."""
+def test_a_delayed_message_lets_others_go_first(machine: FakeMachine) -> None:
+    """A message that is returned with a delay is redelivered once that has passed."""
     make(machine)
     publish(machine, *"ab")
     taken = take(machine, limit=1)
@@ -204,7 +205,7 @@ def test_a_delay_lets_others_go_first(machine: FakeMachine) -> None:
 
 
 def test_a_long_delay_is_waited_for_in_steps(machine: FakeMachine) -> None:
-    """A change of the leader begins a step anew, and not the whole time."""
+    """A leader change restarts only the current step, not the whole delay."""
     make(machine)
     publish(machine, "a")
     settle(machine, take(machine).token, back=[GivenBack(0, "tomorrow", 86_400_000)])
@@ -220,8 +221,9 @@ def test_a_long_delay_is_waited_for_in_steps(machine: FakeMachine) -> None:
     assert info(machine).waiting == 0
 
 
-def test_equal_values_are_handled_in_order(machine: FakeMachine) -> None:
-    """The next message of a customer comes when the one before is settled, also by a retry."""
+def test_messages_with_one_ordering_value_are_handled_in_order(machine: FakeMachine) -> None:
+    """A customer's next message is delivered once the previous one is settled, also after a
+    retry."""
     make(machine, ordered_by="customer")
     publish(machine, "a1", "a2", customer="a")
     publish(machine, "b1", customer="b")
@@ -241,8 +243,8 @@ def test_equal_values_are_handled_in_order(machine: FakeMachine) -> None:
     assert sequences(take(machine, 3)) == [4]
 
 
-def test_a_blocked_value_holds_up_no_more_than_its_topic(machine: FakeMachine) -> None:
-    """So many wait for one; then the group goes on there when one is settled."""
+def test_a_blocked_ordering_value_stalls_only_its_topic(machine: FakeMachine) -> None:
+    """A bounded number of messages wait behind one; the group resumes there when one is settled."""
     make(machine, ordered_by="customer")
     publish(machine, *["x"] * (PARKED_MAX + 3), customer="a")
     publish(machine, "other", topic="orders.other")
@@ -257,7 +259,7 @@ def test_a_blocked_value_holds_up_no_more_than_its_topic(machine: FakeMachine) -
     assert sequences(take(machine, 2, 1)) == [2]
 
 
-def test_effects_count_with_the_acknowledgement(machine: FakeMachine) -> None:
+def test_effects_are_atomic_with_the_acknowledgement(machine: FakeMachine) -> None:
     """Writes happen in its revision, once, and not at all for a message that was lost."""
     make(machine, "orders.new")
     publish(machine, "a")
@@ -277,8 +279,8 @@ def test_effects_count_with_the_acknowledgement(machine: FakeMachine) -> None:
         machine.apply(MessageComplete(NS, GROUP, 2, now.token, 0, **effects))
 
 
-def test_what_retention_took_is_told(machine: FakeMachine) -> None:
-    """A group that is too slow hears which messages it has missed."""
+def test_messages_lost_to_retention_are_reported(machine: FakeMachine) -> None:
+    """A group that is too slow learns which messages it has missed."""
     machine.apply(TopicCreate(NS, "orders.new", Retention(0, 3, 0)))
     make(machine)
     publish(machine, *"abc")
@@ -289,8 +291,8 @@ def test_what_retention_took_is_told(machine: FakeMachine) -> None:
     assert (gap.after_sequence, gap.first_sequence, sequences(taken)) == (1, 5, [5, 6, 7])
 
 
-def test_a_group_can_begin_with_the_latest(machine: FakeMachine) -> None:
-    """It has what is published after it was made, also in topics that it sees later."""
+def test_a_group_can_start_at_the_latest_message(machine: FakeMachine) -> None:
+    """It gets what is published after its creation, also in topics that it sees later."""
     publish(machine, *"abc")
     make(machine, start="latest")
     publish(machine, *"de")
@@ -299,7 +301,7 @@ def test_a_group_can_begin_with_the_latest(machine: FakeMachine) -> None:
 
 
 def test_a_removed_group_leaves_nothing(machine: FakeMachine) -> None:
-    """Its records go in slices, and a group of the same name begins anew."""
+    """Its records are deleted in slices, and a group of the same name starts afresh."""
     make(machine, ordered_by="customer")
     for number in range(REMOVED_PER_ENTRY + 10):
         publish(machine, "x", customer=str(number))
@@ -315,8 +317,8 @@ def test_a_removed_group_leaves_nothing(machine: FakeMachine) -> None:
     assert sequences(take(machine, limit=1)) == [1]
 
 
-def test_a_group_made_anew_has_nothing_of_the_one_before(machine: FakeMachine) -> None:
-    """It begins anew at once, also while the records of the removed one are still going."""
+def test_a_recreated_group_inherits_nothing(machine: FakeMachine) -> None:
+    """It starts afresh at once, even while the removed group's records are still being deleted."""
     make(machine, ordered_by="customer")
     for number in range(REMOVED_PER_ENTRY + 10):
         publish(machine, "x", "y", customer=str(number))
@@ -343,8 +345,8 @@ def test_a_group_made_anew_has_nothing_of_the_one_before(machine: FakeMachine) -
     assert made == {own.created_revision}
 
 
-def test_a_group_goes_on_where_it_is_told(machine: FakeMachine) -> None:
-    """It has the messages once more, or none of a backlog, and nothing is left of what it had."""
+def test_a_group_can_be_moved_to_another_position(machine: FakeMachine) -> None:
+    """It gets the messages again, or skips a backlog, and nothing is left of its previous state."""
     make(machine)
     publish(machine, "a", "b", "c")
     first = take(machine, 1, 2)
@@ -367,8 +369,8 @@ def test_a_group_goes_on_where_it_is_told(machine: FakeMachine) -> None:
     assert (left, info(machine).dead) == (set(), 0)
 
 
-def test_what_a_restore_brings_back_of_a_removed_group_goes(machine: FakeMachine) -> None:
-    """Its timers are not part of the history: whatever comes back is timed anew."""
+def test_restored_records_of_a_removed_group_are_deleted(machine: FakeMachine) -> None:
+    """Timers are not part of the history, so restored records get new ones."""
     make(machine)
     publish(machine, *"ab")
     taken = take(machine)
@@ -388,8 +390,8 @@ def test_what_a_restore_brings_back_of_a_removed_group_goes(machine: FakeMachine
     assert {systemkey.unpack(key)[2] for key in machine.timers} == {"age"}
 
 
-def test_a_blocked_topic_is_not_asked_for_again_and_again(machine: FakeMachine) -> None:
-    """While too many messages wait for one, there are no more to take."""
+def test_a_blocked_topic_is_not_polled_repeatedly(machine: FakeMachine) -> None:
+    """While too many messages are parked behind one, a take reports that there are no more."""
     make(machine, "orders.new", ordered_by="customer")
     publish(machine, *["x"] * (PARKED_MAX + 3), customer="a")
     assert sequences(take(machine, 1, 100)) == [1]
@@ -400,8 +402,8 @@ def test_a_blocked_topic_is_not_asked_for_again_and_again(machine: FakeMachine) 
     assert info(machine).waiting == PARKED_MAX
 
 
-def test_one_entry_lets_few_messages_wait(machine: FakeMachine) -> None:
-    """However many topics there are: no more than it may take."""
+def test_one_entry_parks_a_bounded_number_of_messages(machine: FakeMachine) -> None:
+    """However many topics there are, an entry parks no more messages than it may take."""
     make(machine, ordered_by="customer")
     names = [f"orders.{number}" for number in range(10)]
     for name in names:
@@ -411,8 +413,9 @@ def test_one_entry_lets_few_messages_wait(machine: FakeMachine) -> None:
     assert info(machine).waiting == 5
 
 
-def test_every_topic_has_its_turn(machine: FakeMachine) -> None:
-    """Who does not know where there are messages gets to all of them, a part with each request."""
+def test_repeated_takes_scan_every_topic(machine: FakeMachine) -> None:
+    """A member that does not know which topics have messages scans all, a part with each
+    request."""
     make(machine, "*.done")
     for number in range(TOPICS_PER_TAKE * 2):
         publish(machine, "x", topic=f"{number:04}.new")
@@ -423,7 +426,7 @@ def test_every_topic_has_its_turn(machine: FakeMachine) -> None:
     assert not take(machine).token
 
 
-def test_a_backlog_hides_no_other_topic(machine: FakeMachine) -> None:
+def test_a_backlog_starves_no_other_topic(machine: FakeMachine) -> None:
     """However much there is in one topic, the others have their turn, and nothing is left."""
     make(machine)
     publish(machine, *["x"] * 12, topic="orders.a")
@@ -457,7 +460,7 @@ def test_a_dead_letter_outlives_its_topic(machine: FakeMachine) -> None:
 
 
 def test_replayed_letters_keep_the_order(machine: FakeMachine) -> None:
-    """They wait for the message before them, also if very many do."""
+    """They wait for the message before them, even if there are very many."""
     make(machine, ordered_by="customer")
     publish(machine, *["x"] * (PARKED_MAX + 2), customer="a")
     settle(machine, take(machine, 1, 1).token, back=[GivenBack(0, "no", is_dead=True)])
@@ -469,8 +472,9 @@ def test_replayed_letters_keep_the_order(machine: FakeMachine) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_whatever_happens_nothing_is_lost_or_handled_by_two(seed: int) -> None:
-    """Members come, stall and go at random: each message is with one, and settled once at last."""
+def test_no_message_is_lost_or_held_by_two_members(seed: int) -> None:
+    """Members join, stall and leave at random: each message is held by one, and is finally settled
+    once."""
     chance = random.Random(seed)
     machine = FakeMachine(DOMAIN, sessions=2)
     is_changing = seed % 4 == 0
@@ -545,8 +549,8 @@ def test_whatever_happens_nothing_is_lost_or_handled_by_two(seed: int) -> None:
     assert left == {"cursor"}
 
 
-def test_a_group_that_there_is_needs_no_pattern(machine: FakeMachine) -> None:
-    """It keeps its topics; a new one is not made without."""
+def test_an_existing_group_needs_no_pattern(machine: FakeMachine) -> None:
+    """An existing group keeps its topics; a new one is not created without a pattern."""
     with pytest.raises(NotFound, match="a new one needs the pattern"):
         machine.apply(ConsumerGroupSet(NS, GROUP, tries=3))
     make(machine)
@@ -554,8 +558,8 @@ def test_a_group_that_there_is_needs_no_pattern(machine: FakeMachine) -> None:
     assert (info(machine).pattern, info(machine).tries) == ("orders.>", 3)
 
 
-def test_what_is_left_out_stays(machine: FakeMachine) -> None:
-    """Whoever joins a group changes what it tells, which is said, and nothing else."""
+def test_omitted_group_settings_are_kept(machine: FakeMachine) -> None:
+    """Joining a group changes only the settings that are passed, and reports the differences."""
 
     def told(**settings: Any) -> tuple[bool, int, list[str]]:
         result = machine.apply(ConsumerGroupSet(NS, GROUP, "orders", **settings))

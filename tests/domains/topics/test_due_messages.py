@@ -1,4 +1,4 @@
-"""What the leader tells of planned messages."""
+"""What the leader proposes for planned messages."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_messages_are_published_at_their_time(leader: Leader) -> None:
 
 
 def test_another_leader_publishes_on_time(leader: Leader) -> None:
-    """The planned time outlives the leader: the next one does not begin anew."""
+    """The planned time survives a leader change: the next leader does not restart the wait."""
     leader.plan(delay_ms=HOUR_MS)
     leader.tick(HOUR_MS - 1000)
     node: Any = leader
@@ -81,8 +81,8 @@ def test_another_leader_publishes_on_time(leader: Leader) -> None:
     assert leader.published == 1
 
 
-def test_many_that_are_due_together_come_in_parts(leader: Leader) -> None:
-    """A few entries are under way at a time, with a bounded number of messages each."""
+def test_many_due_messages_are_published_in_batches(leader: Leader) -> None:
+    """A few entries are in flight at a time, with a bounded number of messages each."""
     leader.plan_many(5 * DUE_PER_ENTRY + 1, delay_ms=1000)
     leader.tick(1000)
     assert (leader.proposed, leader.published) == (ENTRIES_MAX, ENTRIES_MAX * DUE_PER_ENTRY)
@@ -91,7 +91,7 @@ def test_many_that_are_due_together_come_in_parts(leader: Leader) -> None:
     assert leader.published == 5 * DUE_PER_ENTRY + 1
 
 
-def test_what_got_lost_is_proposed_again(leader: Leader) -> None:
+def test_a_lost_proposal_is_repeated(leader: Leader) -> None:
     """A proposal that never arrives is made again after some seconds, not with every tick."""
     leader.plan(delay_ms=1000)
     leader.loses = True
@@ -103,8 +103,8 @@ def test_what_got_lost_is_proposed_again(leader: Leader) -> None:
     assert leader.published == 1
 
 
-def test_whoever_does_not_lead_publishes_nothing(leader: Leader) -> None:
-    """A member that does not lead, or has not caught up with the leader before it, waits."""
+def test_only_a_caught_up_leader_publishes(leader: Leader) -> None:
+    """A member that does not lead, or has not caught up with the previous leader, waits."""
     leader.plan(delay_ms=1000)
     leader.replica.is_leader = False
     leader.tick(1000)
@@ -116,7 +116,7 @@ def test_whoever_does_not_lead_publishes_nothing(leader: Leader) -> None:
 
 @pytest.mark.parametrize("is_new", [False, True])
 def test_a_clock_that_was_ahead_delays_nothing(leader: Leader, is_new: bool) -> None:
-    """Delays that were measured by it begin anew once it is right, or another member leads."""
+    """Delays measured by that clock restart once it is right, or another member leads."""
     leader.plan_many(CHECKED_PER_TICK + 1, at_ms=BEGIN_MS + 1100 * HOUR_MS)
     leader.tick(jump_ms=1000 * HOUR_MS)
     leader.plan(delay_ms=200 * HOUR_MS)
@@ -131,7 +131,7 @@ def test_a_clock_that_was_ahead_delays_nothing(leader: Leader, is_new: bool) -> 
     assert leader.published == 1
 
 
-def test_a_clock_that_waits_delays_nothing(leader: Leader) -> None:
+def test_a_stalled_cluster_clock_does_not_extend_a_delay(leader: Leader) -> None:
     """While the cluster's clock is ahead of the leader's, a delay is as long as it should be."""
     leader.machine.clock_ms = BEGIN_MS + HOUR_MS
     leader.execute(TopicPublish("default", "a", b"x", delay_ms=1000))

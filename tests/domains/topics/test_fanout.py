@@ -1,4 +1,4 @@
-"""Subscriptions: what was published, in order, without gap or double, or told as gone."""
+"""Subscriptions deliver messages in order, without gap or duplicate, or report them as gone."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ def bench() -> Bench:
     return Bench()
 
 
-def test_latest_begins_with_what_comes(bench):
-    """A subscription from the latest gets what is published after its first item says so."""
+def test_latest_starts_with_the_next_message(bench):
+    """A subscription from the latest gets what is published after its ready item."""
     bench.publish("a")
     subscription = bench.subscribe("a")
     ready = bench.items(subscription)[0]
@@ -57,9 +57,9 @@ def test_latest_begins_with_what_comes(bench):
     assert bench.seen(subscription) == [("a", 2), ("a", 3)]
 
 
-def test_who_is_behind_is_noted_with_its_time(bench):
-    """A subscription is behind since the message that its client did not take, until it has caught
-    up; and since its beginning, while it reads what was kept."""
+def test_a_lagging_subscription_records_since_when(bench):
+    """A subscription is behind from the first message that its client did not take until it has
+    caught up; and from its start while it replays retained messages."""
     bench.clock_ms = 1000
     quick, slow = bench.subscribe("a"), bench.subscribe("a", outlet=FakeOutlet())
     assert bench.fanout.behind == {quick: 1000, slow: 1000}
@@ -80,8 +80,8 @@ def test_who_is_behind_is_noted_with_its_time(bench):
     assert bench.fanout.behind == {}
 
 
-def test_earliest_begins_with_what_is_kept(bench):
-    """A subscription from the earliest gets what is kept, and of what is gone no gap."""
+def test_earliest_starts_with_the_retained_messages(bench):
+    """A subscription from the earliest gets the retained messages, and no gap for removed ones."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 2, 0)))
     for _ in range(5):
         bench.publish("a")
@@ -93,8 +93,8 @@ def test_earliest_begins_with_what_is_kept(bench):
     assert bench.gaps(subscription) == []
 
 
-def test_a_sequence_begins_there_and_tells_what_is_gone(bench):
-    """From a sequence on the first message has it, or a gap tells which one comes first."""
+def test_starting_at_a_sequence_reports_removed_messages(bench):
+    """The first message has the requested sequence, or a gap reports which one is first."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 3, 0)))
     for _ in range(5):
         bench.publish("a")
@@ -113,8 +113,8 @@ def test_a_sequence_begins_there_and_tells_what_is_gone(bench):
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 17, 100])
-def test_a_revision_begins_behind_it(bench, count):
-    """After a revision every message with a higher one comes, of every topic, and no other."""
+def test_starting_at_a_revision_delivers_later_messages(bench, count):
+    """Exactly the messages with a higher revision are delivered, from every topic."""
     revisions = [bench.publish("a" if n % 3 else "b") for n in range(count)]
     wanted = [revisions[0] - 1, revisions[0], revisions[count // 2], revisions[-1]]
     for revision in wanted:
@@ -125,8 +125,8 @@ def test_a_revision_begins_behind_it(bench, count):
         assert bench.gaps(subscription) == []
 
 
-def test_a_revision_that_retention_has_passed_is_told(bench):
-    """Behind a revision whose next messages are gone comes a gap; otherwise none does."""
+def test_a_revision_behind_retention_reports_a_gap(bench):
+    """A gap is reported if the messages right after the revision are gone, and not otherwise."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 2, 0)))
     revisions = [bench.publish("a") for _ in range(5)]
     exact = bench.subscribe("a", start="revision", position=revisions[2])
@@ -138,8 +138,8 @@ def test_a_revision_that_retention_has_passed_is_told(bench):
     assert [s for _, s in bench.seen(exact)] == [s for _, s in bench.seen(late)] == [4, 5]
 
 
-def test_a_topic_that_emptied_is_told_after_a_revision(bench):
-    """Behind a revision, a topic whose messages are all gone is a gap as well."""
+def test_an_emptied_topic_reports_a_gap_after_a_revision(bench):
+    """After a revision, a topic whose messages are all gone is a gap as well."""
     before = bench.publish("b")
     bench.publish("a")
     bench.machine.apply(TopicDelete(NS, "a"))
@@ -150,8 +150,8 @@ def test_a_topic_that_emptied_is_told_after_a_revision(bench):
     assert bench.gaps(had) == []
 
 
-def test_what_was_seen_wins_over_the_start(bench):
-    """A subscription that resumes goes on behind the sequences it names, topic by topic."""
+def test_resume_positions_override_the_start(bench):
+    """A subscription that resumes continues after the sequences it names, topic by topic."""
     for _ in range(3):
         bench.publish("a")
         bench.publish("b")
@@ -162,8 +162,8 @@ def test_what_was_seen_wins_over_the_start(bench):
     assert bench.seen(latest) == [("a", 3)]
 
 
-def test_a_resumed_subscription_is_told_what_went_meanwhile(bench):
-    """What retention removed between two connections is told as a gap."""
+def test_a_resumed_subscription_reports_removed_messages(bench):
+    """What retention removed between two connections is reported as a gap."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 2, 0)))
     for _ in range(6):
         bench.publish("a")
@@ -173,8 +173,8 @@ def test_a_resumed_subscription_is_told_what_went_meanwhile(bench):
     assert bench.seen(subscription) == [("a", 5), ("a", 6)]
 
 
-def test_a_position_beyond_the_end_is_told(bench):
-    """A position that the topic never reached is told as a gap, and messages still come."""
+def test_a_position_beyond_the_end_reports_a_gap(bench):
+    """A position that the topic never reached is reported as a gap, and messages still arrive."""
     bench.publish("a")
     subscription = bench.subscribe("a", after={"a": 9})
     bench.settle()
@@ -185,7 +185,7 @@ def test_a_position_beyond_the_end_is_told(bench):
 
 
 def test_a_deleted_topic_ends_in_a_gap(bench):
-    """Messages that a deletion took before they were sent are told as gone."""
+    """Messages that a deletion removed before they were sent are reported as gone."""
     for _ in range(5):
         bench.publish("a")
     subscription = bench.subscribe("a", start="earliest", credit=2)
@@ -204,7 +204,7 @@ def test_a_deleted_topic_ends_in_a_gap(bench):
     assert sorted(received + told) == [1, 2, 3, 4, 5, 6]
 
 
-def test_messages_come_in_the_order_of_revisions(bench):
+def test_messages_are_delivered_in_revision_order(bench):
     """Over all topics of a pattern, replayed and live messages are ordered by revision."""
     topics = ["a.x", "b.x", "a.y.z", "c.x"]
     for n in range(40):
@@ -221,7 +221,7 @@ def test_messages_come_in_the_order_of_revisions(bench):
     assert all(message.topic != "a.y.z" for message in messages)
 
 
-def test_a_turn_is_one_batch_for_all(bench):
+def test_one_loop_turn_is_one_batch_for_all_subscribers(bench):
     """What one turn publishes is encoded once and sent once per connection, with all ids."""
     other = FakeOutlet()
     for outlet in (bench.outlet, bench.outlet, other):
@@ -268,8 +268,9 @@ def test_large_turns_are_split(bench, monkeypatch):
 
 
 @pytest.mark.parametrize("payload", [b"", b"x"])
-def test_messages_of_one_revision_stay_together(bench, monkeypatch, payload):
-    """Who falls behind among them gets the rest, also of topics that it has not seen before."""
+def test_a_revision_with_several_messages_is_delivered_whole(bench, monkeypatch, payload):
+    """A subscriber that falls behind among them gets the rest, also of topics that it has not
+    seen."""
     monkeypatch.setattr(fanout, "BATCH_MESSAGES_MAX", 1)
     subscription = bench.subscribe(">", credit=1)
     bench.settle()
@@ -334,7 +335,7 @@ def test_a_subscription_that_ended_gets_nothing(bench):
     assert bench.fanout.subscriptions == {}
 
 
-def test_lost_track_loses_nothing(bench):
+def test_missed_events_lose_no_message(bench):
     """When events may have been missed, every subscription reads on from where it is."""
     subscription = bench.subscribe(">", start="earliest")
     bench.settle()
@@ -349,8 +350,9 @@ def test_lost_track_loses_nothing(bench):
     assert bench.seen(subscription) == [("a", 1), ("a", 2), ("a", 3), ("b", 1)]
 
 
-def test_topics_are_looked_at_in_steps(bench, monkeypatch):
-    """A pattern with many topics is prepared in steps, and every message still comes once."""
+def test_many_topics_are_scanned_in_steps(bench, monkeypatch):
+    """A pattern with many topics is prepared in steps, and every message is still delivered
+    once."""
     monkeypatch.setattr(replay, "READ_AHEAD_TOTAL", 8)
     for n in range(30):
         bench.publish(f"t{n % 10}")
@@ -382,9 +384,9 @@ def test_position_and_lag_are_visible(bench):
     assert bench.info(subscription).lag == 4
 
 
-def test_every_lag_is_what_a_walk_over_the_topics_gives(bench):
-    """Whoever waits for credit is shown what it lacks, whatever its pattern and place, and also
-    when retention has taken some of it."""
+def test_lag_matches_a_full_scan_of_the_topics(bench):
+    """A subscription that waits for credit shows its true lag, for any pattern and position, even
+    after retention has removed some of it."""
     retention = Retention(max_messages=3)
     bench.machine.apply(TopicCreate(NS, "b.short", retention))
     waiting = []
@@ -400,9 +402,9 @@ def test_every_lag_is_what_a_walk_over_the_topics_gives(bench):
     assert len(set(lags)) > 6
 
 
-def test_a_look_at_live_subscriptions_reads_no_topic(bench, monkeypatch: pytest.MonkeyPatch):
-    """However many topics there are, those who lag cost one look at them for each pattern, and
-    those who are live none at all."""
+def test_listing_live_subscriptions_reads_no_topic(bench, monkeypatch: pytest.MonkeyPatch):
+    """However many topics there are, lagging subscriptions cost one scan per pattern, and live ones
+    none."""
     for n in range(130):
         bench.publish(f"t.{n}")
     for _ in range(20):
@@ -428,7 +430,7 @@ def test_a_look_at_live_subscriptions_reads_no_topic(bench, monkeypatch: pytest.
     assert len(reads) == 261
 
 
-def test_no_more_is_worked_out_than_is_shown(bench, monkeypatch: pytest.MonkeyPatch):
+def test_listing_computes_no_more_than_it_shows(bench, monkeypatch: pytest.MonkeyPatch):
     """The list ends with the last subscription that is shown, and shows few positions of each."""
     monkeypatch.setattr(fanout, "SUBSCRIPTIONS_SHOWN_MAX", 3)
     monkeypatch.setattr(fanout, "POSITIONS_SHOWN_MAX", 2)
@@ -442,9 +444,9 @@ def test_no_more_is_worked_out_than_is_shown(bench, monkeypatch: pytest.MonkeyPa
     assert [one.positions for one in shown] == [{"a": 2, "b": 1}] * 3
 
 
-def test_a_crowd_is_sent_messages_in_turns(bench, monkeypatch: pytest.MonkeyPatch):
-    """Of many subscriptions to a topic some get a message in each turn, and nobody who reads
-    another topic waits for them; all get every message once."""
+def test_a_large_fanout_is_spread_over_loop_turns(bench, monkeypatch: pytest.MonkeyPatch):
+    """Of many subscriptions to a topic some get a message in each turn, and readers of other topics
+    do not wait for them; all get every message once."""
     monkeypatch.setattr(fanout, "GROUP_MEMBERS_MAX", 3)
     monkeypatch.setattr(fanout, "BATCH_MESSAGES_MAX", 4)
     crowd = [bench.subscribe("a", outlet=FakeOutlet()) for _ in range(10)]
@@ -470,9 +472,9 @@ def test_a_crowd_is_sent_messages_in_turns(bench, monkeypatch: pytest.MonkeyPatc
     assert bench.seen(late) == [("a", 11)]
 
 
-def test_nobody_is_put_off_for_ever(bench, monkeypatch):
-    """Whoever has to wait for a crowd gets its turn also while that has new messages all the
-    time."""
+def test_a_large_fanout_starves_no_subscription(bench, monkeypatch):
+    """A subscription queued behind a large fan-out is served even while that keeps getting
+    messages."""
     monkeypatch.setattr(fanout, "GROUP_MEMBERS_MAX", 3)
     for _ in range(3):
         bench.subscribe("busy", outlet=FakeOutlet())
@@ -653,8 +655,8 @@ TestManySubscriptions.settings = settings(max_examples=250, stateful_step_count=
 
 
 @pytest.mark.parametrize("pattern", ["other.{}", "other.{}.>", "*.{}"])
-def test_a_message_costs_no_more_beside_the_patterns_of_others(bench, pattern: str):
-    """Publishing takes the same steps beside few and many patterns, also after one has come."""
+def test_publish_cost_is_independent_of_other_patterns(bench, pattern: str):
+    """Publishing takes the same steps with few and with many patterns, also after one is added."""
 
     def publish() -> None:
         bench.publish("orders.new")

@@ -1,4 +1,4 @@
-"""Who is told that a consumer group has messages, and how often the server looks for them."""
+"""Which members are notified that their group has messages, and how often the server checks."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ NS, GROUP = "default", "billing"
 
 
 class Followed:
-    """A group on a machine in miniature, whose followers note what they are told."""
+    """A group on an in-memory state machine, whose followers record their notifications."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, topics: int) -> None:
         self.machine = FakeMachine(DOMAIN, sessions=1)
@@ -72,10 +72,10 @@ class Followed:
         return looks
 
 
-async def test_nobody_looks_on_for_what_another_one_was_told_of(
+async def test_announced_messages_are_not_checked_for_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Who waits beside a slow member costs nothing until something happens."""
+    """A member that waits beside a slow one costs nothing until something happens."""
     followed = Followed(monkeypatch, 1)
     followed.group.mark(followed.topics)
     first, second = followed.join(1), followed.join(2)
@@ -90,8 +90,8 @@ async def test_nobody_looks_on_for_what_another_one_was_told_of(
     second.cancel()
 
 
-async def test_topics_that_stand_still_hide_no_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However many there are that nobody takes from, the others are found."""
+async def test_idle_topics_do_not_hide_active_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    """However many topics no member takes from, the others are found."""
     followed = Followed(monkeypatch, 2 * TOPICS_PER_CHECK + 1)
     followed.group.mark(followed.topics)
     followers = [followed.join(1)]
@@ -106,10 +106,10 @@ async def test_topics_that_stand_still_hide_no_others(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("gives_credit", [True, False])
-async def test_what_one_member_leaves_is_for_the_next(gives_credit: bool) -> None:
-    """Who waits hears of it as soon as another one has taken its message, or given one back.
+async def test_remaining_messages_wake_the_next_member(gives_credit: bool) -> None:
+    """A waiting member is notified as soon as another has taken its message, or returned one.
 
-    Whoever can't tell that it waits again, as over HTTP, hears of everything.
+    A member that can't signal that it waits again, as over HTTP, gets every notification.
     """
     small = Small()
     session = small.node.open_session(1)
@@ -140,11 +140,11 @@ async def test_what_one_member_leaves_is_for_the_next(gives_credit: bool) -> Non
         member.cancel_stream(stream)
 
 
-async def test_many_groups_hear_of_a_message_one_after_the_other(
+async def test_many_groups_are_notified_in_batches(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Of very many groups that wait for a message some are told, and the next ones when those have
-    taken it, or have not for a while."""
+    """Of very many waiting groups some are notified, and the next ones when those have taken the
+    message, or have not for a while."""
     monkeypatch.setattr(feed, "TAKE_SECONDS", 0)
     small = Small()
     session = small.node.open_session(1)
@@ -168,8 +168,10 @@ async def test_many_groups_hear_of_a_message_one_after_the_other(
     assert await told() == 2 * GROUPS_AT_ONCE + 1
 
 
-async def test_very_many_groups_take_note_in_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody waits until all groups know that there is a message."""
+async def test_many_groups_are_marked_over_several_loop_turns(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The event loop is not blocked until all groups have been marked as having a message."""
     monkeypatch.setattr(feed, "GROUPS_PER_TURN", 2)
     small, noted = Small(), list[str]()
     member, names = small.connect(), [f"group-{number}" for number in range(5)]
@@ -185,8 +187,8 @@ async def test_very_many_groups_take_note_in_turns(monkeypatch: pytest.MonkeyPat
     assert noted == names
 
 
-async def test_messages_of_one_turn_are_noted_once_and_none_is_missed() -> None:
-    """Whoever begins to wait between two messages of a topic hears of the second one."""
+async def test_no_message_is_missed_within_one_loop_turn() -> None:
+    """A member that starts waiting between two messages of a topic is notified of the second."""
     small = Small()
     small.node.execute(ConsumerGroupSet(NS, GROUP, "orders.>", start="latest"))
     member = small.connect()
@@ -200,10 +202,10 @@ async def test_messages_of_one_turn_are_noted_once_and_none_is_missed() -> None:
     assert [len(member.items(stream, MessagesReady)) for stream in (first, second)] == [1, 1]
 
 
-async def test_a_group_that_selects_is_told_of_its_own_messages(
+async def test_a_filtering_group_is_woken_only_by_its_messages(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Others wake nobody; but after a thousand of them somebody moves the group on."""
+    """Other messages wake no member, but after a thousand of them one advances the group."""
     followed = Followed(monkeypatch, 0)
     followed.machine.apply(ConsumerGroupSet(NS, GROUP, "orders.>", headers={"kind": "x"}))
     topic = "orders.new"

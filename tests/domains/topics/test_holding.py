@@ -1,4 +1,4 @@
-"""Consumer groups that select messages, begin with a time, or hold retention."""
+"""Consumer groups that filter messages, start at a time, or hold retention."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def tick(machine: FakeMachine, kind: str, count: int = 1) -> None:
             machine.run_timer(key)
 
 
-def test_a_full_topic_takes_nothing_that_would_push_out_held_messages(machine) -> None:
+def test_a_full_topic_rejects_rather_than_evicts_held_messages(machine) -> None:
     """The error names the group; each message that is handled makes room for one."""
     make(machine, hold=True)
     publish(machine, 3)
@@ -93,8 +93,9 @@ def test_a_full_topic_takes_nothing_that_would_push_out_held_messages(machine) -
         publish(machine)
 
 
-def test_what_comes_again_is_still_there(machine) -> None:
-    """Whether its member was lost, gave it back, or rejected it: a dead letter has its own copy."""
+def test_messages_awaiting_redelivery_are_retained(machine) -> None:
+    """The message stays whether its member was lost, returned it or rejected it; a dead letter has
+    its own copy."""
     make(machine, hold=True)
     publish(machine, 3)
     first = take(machine, 1, 1)
@@ -114,8 +115,8 @@ def test_what_comes_again_is_still_there(machine) -> None:
     assert sequences(take(machine, 3)) == [2, 3, 4]
 
 
-def test_a_message_makes_room_for_what_it_publishes(machine) -> None:
-    """A handler may answer in the same topic, though that was full."""
+def test_an_acknowledgement_makes_room_for_its_publishes(machine) -> None:
+    """A handler may publish to the same topic, even if that was full."""
     make(machine, hold=True)
     publish(machine, 3)
     taken = take(machine, limit=1)
@@ -142,8 +143,8 @@ def test_a_planned_message_waits_for_room(machine) -> None:
 
 
 @pytest.mark.parametrize("way", ["remove", "hold", "pattern"])
-def test_a_group_that_is_removed_or_changed_lets_go(machine, way: str) -> None:
-    """At once: publishers go on."""
+def test_removing_or_changing_a_group_releases_its_hold(machine, way: str) -> None:
+    """The hold ends at once, and publishers continue."""
     make(machine, hold=True)
     publish(machine, 3)
     take(machine, limit=1)
@@ -157,8 +158,8 @@ def test_a_group_that_is_removed_or_changed_lets_go(machine, way: str) -> None:
     assert kept(machine) == [3, 4, 5]
 
 
-def test_a_group_can_begin_to_hold_later(machine) -> None:
-    """What comes again from then on stays as well."""
+def test_an_existing_group_can_start_to_hold(machine) -> None:
+    """From then on, messages that await redelivery are retained as well."""
     make(machine)
     publish(machine, 3)
     taken = take(machine, limit=1)
@@ -168,8 +169,8 @@ def test_a_group_can_begin_to_hold_later(machine) -> None:
         publish(machine)
 
 
-def test_messages_that_are_too_old_stay_until_they_are_handled(machine) -> None:
-    """Age refuses no publication; what is old goes soon after the group has handled it."""
+def test_expired_messages_stay_until_they_are_handled(machine) -> None:
+    """Age rejects no publish; an expired message is deleted soon after the group has handled it."""
     machine.apply(TopicCreate(NS, "orders", Retention(8000, 0, 0)))
     make(machine, hold=True)
     publish(machine, 4)
@@ -190,8 +191,8 @@ def test_messages_that_are_too_old_stay_until_they_are_handled(machine) -> None:
     assert model.decode_head(message.value).revision_before > 0
 
 
-def test_what_a_group_does_not_want_it_does_not_hold(machine) -> None:
-    """It has only messages with its headers, and retention takes the others."""
+def test_a_group_does_not_hold_filtered_out_messages(machine) -> None:
+    """It holds only messages with its headers, and retention removes the others."""
     make(machine, hold=True, headers={"region": "eu"})
     publish(machine, 10, region="us")
     publish(machine, region="eu")
@@ -207,8 +208,8 @@ def test_what_a_group_does_not_want_it_does_not_hold(machine) -> None:
     assert (sequences(taken), taken.gaps) == ([24], []), "it lacks nothing that it wants"
 
 
-def test_a_group_moves_over_what_it_does_not_want(machine) -> None:
-    """A thousand messages cost one entry, and it has the next of its own then."""
+def test_a_group_skips_filtered_out_messages(machine) -> None:
+    """Skipping a thousand messages costs one entry, and the group then gets its next match."""
     machine.apply(TopicCreate(NS, "orders", Retention(0, 0, 0)))
     make(machine, headers={"region": "eu"})
     publish(machine, FILTER_SCAN_MAX, region="us")
@@ -220,8 +221,8 @@ def test_a_group_moves_over_what_it_does_not_want(machine) -> None:
     assert (sequences(last), last.has_more) == ([FILTER_SCAN_MAX + 3], False)
 
 
-def test_a_group_lacks_only_what_it_wants(machine) -> None:
-    """What others publish in the same topics is nothing that it has left alone."""
+def test_a_backlog_counts_only_matching_messages(machine) -> None:
+    """Messages in the same topics that the group filters out do not count as its backlog."""
     machine.apply(TopicCreate(NS, "orders", Retention(0, 0, 0)))
     make(machine, headers={"region": "eu"})
     publish(machine, 5, region="us")
@@ -237,8 +238,8 @@ def test_a_group_lacks_only_what_it_wants(machine) -> None:
     assert position() == ConsumerPosition("orders", 6, 1)
 
 
-def test_a_group_can_begin_with_a_time(machine) -> None:
-    """Also with one that is to come by a wrong clock: it has all that is published later."""
+def test_a_group_can_start_at_a_time(machine) -> None:
+    """Even with a future time from a wrong clock, it gets everything that is published later."""
     times = []
     for _ in range(3):
         machine.meta.clock_ms += 1000
@@ -253,8 +254,8 @@ def test_a_group_can_begin_with_a_time(machine) -> None:
     assert sequences(taken) == [4]
 
 
-def test_no_more_groups_hold_than_can_be_looked_at(machine) -> None:
-    """The next one is refused; one that lets go makes room."""
+def test_the_number_of_holding_groups_is_limited(machine) -> None:
+    """The next group is rejected; one that releases its hold makes room."""
     for number in range(holding.HOLDERS_MAX):
         make(machine, f"holder{number}", hold=True)
     with pytest.raises(Exhausted):
@@ -264,8 +265,8 @@ def test_no_more_groups_hold_than_can_be_looked_at(machine) -> None:
     make(machine, hold=True)
 
 
-def test_holding_costs_publishers_nothing_until_the_topic_is_full(machine) -> None:
-    """Nobody looks for groups before a message has to go."""
+def test_holding_is_free_until_the_topic_is_full(machine) -> None:
+    """Groups are not looked up before a message has to be evicted."""
     machine.apply(TopicCreate(NS, "orders", Retention(0, 1000, 0)))
     publish(machine, 5)
     before = steps_of(lambda: publish(machine))

@@ -1,4 +1,4 @@
-"""Topics of a restored cluster: consumers that go on from positions of before miss nothing."""
+"""Topics of a restored cluster: consumers that resume from earlier positions miss nothing."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ def sequences(bench: Bench, **start: Any) -> tuple[list[int], list[TopicGap]]:
 
 
 @pytest.mark.parametrize("position", [11, 20, 25, 4000])
-def test_a_position_of_a_former_life_is_behind_every_new_message(bench: Bench, position: int):
-    """Whoever had read messages that the restore took back gets all new ones, and is told."""
+def test_a_position_from_before_a_restore_skips_no_new_message(bench: Bench, position: int):
+    """A consumer that had read messages lost by the restore gets all new ones, and a gap."""
     begin(bench, LIFE)
     for _ in range(15):
         bench.publish("a")
@@ -52,8 +52,9 @@ def test_a_position_of_a_former_life_is_behind_every_new_message(bench: Bench, p
 
 
 @pytest.mark.parametrize("position", [0, 3, 9, 10])
-def test_a_position_that_the_backup_has_goes_on_without_a_gap(bench: Bench, position: int):
-    """Whoever had read only what the backup has gets the rest of it and all new ones, untold."""
+def test_a_position_within_the_backup_resumes_without_a_gap(bench: Bench, position: int):
+    """A consumer that had read only what the backup has gets the rest and all new messages, without
+    a gap."""
     begin(bench, LIFE)
     for _ in range(5):
         bench.publish("a")
@@ -78,8 +79,8 @@ def test_two_lives_of_one_backup_share_no_sequence(bench: Bench):
     )
 
 
-def test_a_topic_that_the_backup_does_not_know_begins_above(bench: Bench):
-    """A topic that was begun after the backup, and is begun again, uses no sequence twice."""
+def test_a_topic_missing_from_the_backup_reuses_no_sequence(bench: Bench):
+    """A topic that was created after the backup, and is created again, uses no sequence twice."""
     begin(bench, LIFE)
     bench.machine.apply(TopicCreate(NS, "b", Retention()))
     bench.publish("b")
@@ -89,8 +90,9 @@ def test_a_topic_that_the_backup_does_not_know_begins_above(bench: Bench):
     assert bench.gaps(subscription) == [TopicGap("b", LIFE, 7)]
 
 
-def test_a_topic_that_was_empty_or_deleted_goes_on_above(bench: Bench):
-    """A topic without messages at the restore goes on above its former life as well."""
+def test_an_empty_or_deleted_topic_reuses_no_sequence(bench: Bench):
+    """A topic without messages at the restore also continues above the sequences of its former
+    life."""
     bench.machine.apply(TopicDelete(NS, "a"))
     begin(bench, LIFE)
     bench.publish("a")
@@ -98,8 +100,9 @@ def test_a_topic_that_was_empty_or_deleted_goes_on_above(bench: Bench):
     assert sequences(bench, after={"a": 12}) == ([LIFE], [TopicGap("a", LIFE, 12)])
 
 
-def test_revisions_lead_to_the_right_place_in_every_life(bench: Bench):
-    """Behind any revision the messages with a higher one come, whichever life they are of."""
+def test_starting_at_a_revision_works_across_restores(bench: Bench):
+    """After any revision the messages with a higher one are delivered, whichever life they are
+    from."""
     for life in (LIFE, LATER_LIFE):
         begin(bench, life)
         for _ in range(7):
@@ -117,8 +120,8 @@ def test_revisions_lead_to_the_right_place_in_every_life(bench: Bench):
         assert bench.gaps(behind) == []
 
 
-def test_limits_count_messages_and_not_numbers(bench: Bench):
-    """What a topic keeps, and how far a subscription is behind, counts what is there."""
+def test_limits_count_messages_not_sequence_numbers(bench: Bench):
+    """Retention and a subscription's lag count the messages that exist."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 12, 0)))
     begin(bench, LIFE)
     bench.publish("a")
@@ -133,7 +136,7 @@ def test_limits_count_messages_and_not_numbers(bench: Bench):
     assert (shown.messages, shown.first_sequence) == (12, 5)
 
 
-def test_a_record_is_as_before_unless_there_was_a_restore(bench: Bench):
+def test_topic_records_keep_their_encoding_without_a_restore(bench: Bench):
     """A cluster that was never restored stores topics in the bytes that older members write."""
     stored = bench.machine.get(model.topic_key(NS, "a"))
     assert stored is not None

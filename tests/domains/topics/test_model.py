@@ -44,7 +44,7 @@ def test_wildcards_stand_for_tokens(pattern, topic, matching):
 
 @given(topics=st.sets(topic_names, max_size=8), pattern=patterns)
 def test_the_range_of_a_pattern_misses_no_topic(topics, pattern):
-    """Listing a pattern gives exactly the topics that match it."""
+    """Listing a pattern returns exactly the topics that match it."""
     machine = FakeMachine(DOMAIN)
     for topic in sorted(topics):
         machine.apply(TopicCreate(NS, topic))

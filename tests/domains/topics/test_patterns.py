@@ -18,9 +18,11 @@ topic = st.lists(st.sampled_from(["a", "b", "c"]), min_size=1, max_size=5).map("
 
 
 @given(st.sets(pattern), st.sets(pattern), st.lists(topic))
-def test_matches_are_those_of_each_pattern_alone(kept: set[str], gone: set[str], topics: list[str]):
-    """The index gives what comparing a topic with one pattern after the other gives, also once
-    patterns have been taken out again."""
+def test_the_index_agrees_with_matching_each_pattern(
+    kept: set[str], gone: set[str], topics: list[str]
+):
+    """The index returns the same as comparing a topic with each pattern, also after patterns have
+    been removed."""
     patterns: Patterns[str] = Patterns()
     for each in kept | gone:
         patterns.add(each, each)

@@ -97,7 +97,7 @@ def run_timer(machine: FakeMachine, kind: str) -> int:
 
 
 def test_an_id_is_published_once(machine: FakeMachine) -> None:
-    """A second message with the id and payload of another is that one, whatever its headers say."""
+    """A second message with the same id and payload is a duplicate, whatever its headers."""
     first = publish(machine, id="42")
     publish(machine)
     again = publish(machine, id="42", headers={"try": "2"})
@@ -108,7 +108,7 @@ def test_an_id_is_published_once(machine: FakeMachine) -> None:
 
 
 def test_an_id_belongs_to_one_payload(machine: FakeMachine) -> None:
-    """Another payload under a known id is refused, and the error tells which message has it."""
+    """Another payload under a known id is rejected, and the error names the message that has it."""
     publish(machine, "a", id="42")
     publish(machine, "b", id="43", delay_ms=1000)
     with pytest.raises(AlreadyExists, match="'42' is that of message 1 ") as refusal:
@@ -118,8 +118,9 @@ def test_an_id_belongs_to_one_payload(machine: FakeMachine) -> None:
         publish(machine, "other", id="43")
 
 
-def test_a_repeated_message_needs_no_second_guard(machine: FakeMachine) -> None:
-    """Whoever asks again is told of the message, also if its guard or expectation is outdated."""
+def test_a_duplicate_skips_the_guard_check(machine: FakeMachine) -> None:
+    """A repeated publish returns the original message, even if its guard or expectation is
+    outdated."""
     publish(machine, id="42", expected_sequence=0)
     stale = Guard("locks", NS, "a", 7, 1, "me")
     assert not publish(machine, id="42", expected_sequence=0, guard=stale).changed
@@ -139,7 +140,7 @@ def test_ids_are_known_after_their_messages_are_gone(machine: FakeMachine) -> No
 def test_the_number_of_ids_is_bounded(
     machine: FakeMachine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The oldest ids give way to new ones; the others stay known."""
+    """New ids evict the oldest; the others stay known."""
     monkeypatch.setattr(message_ids, "IDS_MAX", 5)
     for number in range(12):
         publish(machine, id=str(number))
@@ -153,7 +154,7 @@ def test_the_number_of_ids_is_bounded(
 
 
 def test_ids_are_forgotten_with_time(machine: FakeMachine, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An id is known for a day and no eighth more, by ticks; then nothing is left of it."""
+    """An id is known for a day and at most an eighth more, by ticks; then nothing is left of it."""
     monkeypatch.setattr(message_ids, "SLICE_MAX", 2)
     for number in range(5):
         publish(machine, id=str(number))
@@ -191,8 +192,8 @@ def test_an_expected_sequence_must_be_the_last(machine: FakeMachine) -> None:
     assert machine.get(model.topic_key(NS, "new")) is None, "what is refused makes no topic"
 
 
-def test_what_a_topic_tells_is_what_is_expected(machine: FakeMachine) -> None:
-    """The last sequence that `topics.get` tells is the right one, also of a topic that is empty."""
+def test_the_reported_last_sequence_is_the_expected_one(machine: FakeMachine) -> None:
+    """The last sequence that `topics.get` reports is the one to expect, also for an empty topic."""
     publish(machine)
     publish(machine)
     machine.apply(TopicDelete(NS, TOPIC))
@@ -210,7 +211,7 @@ def test_what_a_topic_tells_is_what_is_expected(machine: FakeMachine) -> None:
 # ---------------------------------------------------------------- later
 
 
-def test_a_planned_message_comes_at_its_time(machine: FakeMachine) -> None:
+def test_a_planned_message_is_published_at_its_time(machine: FakeMachine) -> None:
     """It gets its sequence when it is published, not before its time, and once."""
     later = publish(machine, "later", headers={"a": "b"}, delay_ms=1000)
     assert (later.sequence, later.at_ms) == (0, NOW_MS + 1000)
@@ -227,13 +228,13 @@ def test_a_planned_message_comes_at_its_time(machine: FakeMachine) -> None:
     assert machine.scan(*records.due_at()) == []
 
 
-def test_a_time_that_is_past_is_now(machine: FakeMachine) -> None:
-    """A message for a time that has come is published at once."""
+def test_a_message_planned_for_the_past_is_published_at_once(machine: FakeMachine) -> None:
+    """A message whose time has passed is published at once."""
     assert publish(machine, at_ms=NOW_MS).sequence == 1
     assert publish(machine, at_ms=NOW_MS + 1).sequence == 0
 
 
-def test_planned_messages_come_in_order(machine: FakeMachine) -> None:
+def test_planned_messages_are_published_in_order(machine: FakeMachine) -> None:
     """The soonest comes first; of equal times the one that was planned first."""
     publish(machine, "c", at_ms=NOW_MS + 20)
     publish(machine, "a", at_ms=NOW_MS + 10)
@@ -244,7 +245,7 @@ def test_planned_messages_come_in_order(machine: FakeMachine) -> None:
     assert payloads(machine) == "a c " + " ".join(map(str, range(12)))
 
 
-def test_a_planned_message_has_its_id(machine: FakeMachine) -> None:
+def test_planned_messages_are_deduplicated_by_id(machine: FakeMachine) -> None:
     """A message is planned once for an id, and known by it once it is published."""
     first = publish(machine, id="42", delay_ms=1000)
     again = publish(machine, id="42", delay_ms=5000)
@@ -256,7 +257,8 @@ def test_a_planned_message_has_its_id(machine: FakeMachine) -> None:
 
 
 def test_a_planned_message_can_be_cancelled(machine: FakeMachine) -> None:
-    """What is cancelled never comes, and can be planned anew; what has come can't be cancelled."""
+    """A cancelled message is never published, and can be planned again; a published one can't be
+    cancelled."""
     publish(machine, id="42", delay_ms=1000)
     machine.apply(PlannedMessageCancel(NS, TOPIC, "42"))
     assert planned(machine) == []
@@ -280,8 +282,8 @@ def test_one_entry_publishes_a_bounded_part(machine: FakeMachine) -> None:
     assert (len(messages(machine)), len(messages(machine, "large"))) == (DUE_PER_ENTRY + 1, 1)
 
 
-def test_a_full_topic_holds_nobody_up(machine: FakeMachine) -> None:
-    """A planned message whose topic is held by a consumer group comes when there is room."""
+def test_a_planned_message_waits_for_room_in_a_full_topic(machine: FakeMachine) -> None:
+    """A planned message whose topic is held by a consumer group is published when there is room."""
     machine.apply(TopicCreate(NS, "full", Retention(0, 1, 0)))
     machine.apply(ConsumerGroupSet(NS, "slow", "full", hold=True))
     publish(machine, "first", "full")
@@ -297,7 +299,7 @@ def test_a_full_topic_holds_nobody_up(machine: FakeMachine) -> None:
 
 
 def test_a_delay_outlives_a_clock_that_was_ahead(machine: FakeMachine) -> None:
-    """A delay that began at a time which is still to come begins anew; a planned time stays."""
+    """A delay that began at a time still in the future restarts; a planned time stays."""
     hour_ms = 3_600_000
     machine.meta.clock_ms = NOW_MS + hour_ms
     publish(machine, "delay", delay_ms=1000)
@@ -315,7 +317,8 @@ def test_a_delay_outlives_a_clock_that_was_ahead(machine: FakeMachine) -> None:
 
 
 def test_planned_messages_are_listed_by_topic(machine: FakeMachine) -> None:
-    """A list has those of the topics that match, and goes on behind any of them."""
+    """A list has the planned messages of the matching topics, and can continue after any of
+    them."""
     for topic in ("a.b", "a.c", "a", "b"):
         for id in ("1", "2 2"):
             publish(machine, topic=topic, id=id, delay_ms=1)
@@ -328,7 +331,7 @@ def test_planned_messages_are_listed_by_topic(machine: FakeMachine) -> None:
         assert planned(machine, after=message.place) == every[number:]
 
 
-def test_a_list_shows_how_payloads_begin(machine: FakeMachine) -> None:
+def test_a_list_truncates_large_payloads(machine: FakeMachine) -> None:
     """Of a large payload a list has the first characters and the size."""
     for text in ("ä" * 1000, "x" + "ä" * 1000, "x" * 1024):
         publish(machine, text, id="1", delay_ms=1)
@@ -339,7 +342,7 @@ def test_a_list_shows_how_payloads_begin(machine: FakeMachine) -> None:
         machine.apply(PlannedMessageCancel(NS, TOPIC, "1"))
 
 
-def test_a_list_hides_what_somebody_may_not_read(machine: FakeMachine) -> None:
+def test_a_list_hides_what_the_user_may_not_read(machine: FakeMachine) -> None:
     """Planned messages are shown to those who may publish, payloads to those who may read them."""
     publish(machine, topic="a", delay_ms=1)
     publish(machine, topic="b", delay_ms=1)
@@ -387,8 +390,8 @@ def test_a_deleted_topic_leaves_nothing_behind(
     assert not publish(machine, "new", id="l9").changed
 
 
-def test_ids_are_known_for_as_long_after_a_deletion(machine: FakeMachine) -> None:
-    """The age of ids is measured anew with a topic that is made anew."""
+def test_a_recreated_topic_keeps_ids_for_the_full_time(machine: FakeMachine) -> None:
+    """The age of ids is measured afresh when a topic is created again."""
     for number in range(3):
         publish(machine, id=str(number))
     for _ in range(message_ids.TICKS):
@@ -400,8 +403,8 @@ def test_ids_are_known_for_as_long_after_a_deletion(machine: FakeMachine) -> Non
         assert not publish(machine, id="new").changed
 
 
-def test_a_restore_starts_what_is_timed(machine: FakeMachine) -> None:
-    """Ids that come back from an earlier revision are forgotten in their time, leftovers go on."""
+def test_a_restore_restarts_the_cleanup_timers(machine: FakeMachine) -> None:
+    """Restored ids expire in their time, and the deletion of leftovers resumes."""
     for kind in (message_ids.KIND, leftovers.KIND):
         key = systemkey.pack(NS, "topics", kind, TOPIC)
         with machine.entry():
@@ -412,7 +415,7 @@ def test_a_restore_starts_what_is_timed(machine: FakeMachine) -> None:
 # ---------------------------------------------------------------- several at once
 
 
-def test_several_messages_are_one_revision(machine: FakeMachine) -> None:
+def test_a_batch_is_published_in_one_revision(machine: FakeMachine) -> None:
     """Messages of several topics have their order, one revision, and an answer for each."""
     drafts = [MessageDraft(topic, b"%d" % n) for n, topic in enumerate(("a", "b", "a"))]
     drafts.append(MessageDraft("a", b"3", expected_sequence=2, id="42"))
@@ -423,8 +426,8 @@ def test_several_messages_are_one_revision(machine: FakeMachine) -> None:
     assert (payloads(machine, "a"), payloads(machine, "b")) == ("0 2 3", "1")
 
 
-def test_one_refusal_refuses_all(machine: FakeMachine) -> None:
-    """If one message is refused, none is published, and the error tells which it was."""
+def test_one_rejected_message_rejects_the_batch(machine: FakeMachine) -> None:
+    """If one message is rejected, none is published, and the error names it."""
     drafts = [MessageDraft("a", b"0"), MessageDraft("b", b"1", expected_sequence=7)]
     with pytest.raises(SequenceDiffers, match=r"^messages\[1\]: expected_sequence") as refusal:
         machine.apply(TopicPublishMany(NS, drafts))
@@ -434,7 +437,7 @@ def test_one_refusal_refuses_all(machine: FakeMachine) -> None:
         machine.apply(TopicPublishMany(NS, drafts[:1], Guard("locks", NS, "a", 7, 1, "me")))
 
 
-def test_messages_are_repeated_together(machine: FakeMachine) -> None:
+def test_a_batch_with_ids_can_be_retried(machine: FakeMachine) -> None:
     """A batch whose messages have ids can be sent again as a whole, and changes nothing."""
     drafts = [MessageDraft("a", b"%d" % n, id=str(n)) for n in range(3)]
     first = machine.apply(TopicPublishMany(NS, drafts[:2]))
@@ -464,8 +467,8 @@ def test_messages_are_repeated_together(machine: FakeMachine) -> None:
         ({"headers": {"a": "\0"}}, "headers.a"),
     ],
 )
-def test_bad_fields_are_named(options: dict[str, Any], field: str) -> None:
-    """A message that can't be published is refused with the name of its field, in a batch too."""
+def test_an_invalid_message_is_rejected_by_field(options: dict[str, Any], field: str) -> None:
+    """An invalid message is rejected with the name of its field, in a batch too."""
     fields = {"topic": TOPIC, "payload": b"x"} | options
     good, bad = MessageDraft(TOPIC, b"x"), MessageDraft(**fields)
     with pytest.raises(InvalidRequest, match=rf"^messages\[1\]\.{field}: ") as refusal:
@@ -477,7 +480,7 @@ def test_bad_fields_are_named(options: dict[str, Any], field: str) -> None:
 
 
 @pytest.mark.parametrize("count", [0, PUBLISHED_MAX + 1, 2000])
-def test_the_number_of_messages_is_limited(count: int) -> None:
+def test_the_batch_size_is_limited(count: int) -> None:
     """A batch has from 1 to 250 messages; the error says so."""
     with pytest.raises(InvalidRequest, match="messages: from 1 to 250 of them"):
         check_publish_many(TopicPublishMany(NS, [MessageDraft(TOPIC, b"")] * count))

@@ -1,4 +1,4 @@
-"""Subscriptions that begin with a time or the present state, or want some of the messages."""
+"""Subscriptions that start at a time or the current state, or filter messages."""
 
 from __future__ import annotations
 
@@ -79,10 +79,10 @@ def publish(bench: Bench, topic: str = "a", kind: str = "x") -> TopicMessage:
 
 @pytest.mark.parametrize("headers", [{}, {"kind": "x"}])
 @pytest.mark.parametrize("start", ["earliest", "latest", "last", "time"])
-def test_all_that_is_wanted_comes_once(
+def test_every_matching_message_is_delivered_once(
     bench: Bench, monkeypatch: pytest.MonkeyPatch, start: str, headers: dict[str, str]
 ) -> None:
-    """Whatever happens to connections, and whenever; in the order of revisions."""
+    """Matching messages arrive once, in revision order, whenever and however connections break."""
     monkeypatch.setattr(fanout, "FILTER_SCAN_MAX", 3)
     monkeypatch.setattr(selection, "FILTER_SCAN_MAX", 3)
     for seed in range(8):
@@ -129,8 +129,8 @@ def test_all_that_is_wanted_comes_once(
         reader.subscription.cancel()
 
 
-def test_what_was_left_out_is_no_gap(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Retention may take what nobody wanted; what it takes of the rest is told."""
+def test_filtered_out_messages_are_not_a_gap(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Retention may remove filtered-out messages silently; removed matching ones are reported."""
     monkeypatch.setattr(fanout, "FILTER_SCAN_MAX", 5)
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 3, 0)))
     reader = Reader(bench, headers={"kind": "x"})
@@ -156,8 +156,8 @@ def test_what_was_left_out_is_no_gap(bench: Bench, monkeypatch: pytest.MonkeyPat
     assert reader.seen[2:] == [("a", 25), ("a", 26), ("a", 27)]
 
 
-def test_a_slow_client_hears_of_no_gap_either(bench: Bench) -> None:
-    """What retention took while its connection was full had been left out before."""
+def test_a_slow_client_gets_no_gap_for_filtered_messages(bench: Bench) -> None:
+    """What retention removed while its connection was full had already been filtered out."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 3, 0)))
     reader = Reader(bench, headers={"kind": "x"})
     publish(bench)
@@ -174,7 +174,7 @@ def test_a_slow_client_hears_of_no_gap_either(bench: Bench) -> None:
     assert (reader.seen, reader.gaps) == ([("a", 1), ("a", 22)], [])
 
 
-def test_what_is_left_out_is_not_sent(bench: Bench) -> None:
+def test_filtered_out_messages_are_not_sent(bench: Bench) -> None:
     """Others have it encoded for themselves; a thousand messages cost one short item."""
     whole, some = Reader(bench), Reader(bench, headers={"kind": "x"})
     bench.settle()
@@ -190,7 +190,7 @@ def test_what_is_left_out_is_not_sent(bench: Bench) -> None:
     assert len(whole.seen) == 1000
 
 
-def test_a_time_is_found_without_reading_what_lies_before(bench: Bench) -> None:
+def test_a_start_time_is_found_without_a_full_scan(bench: Bench) -> None:
     """A topic with sixteen times as many messages takes a few steps more."""
     steps = []
     for count in (100, 1500):
@@ -210,8 +210,8 @@ def test_a_time_is_found_without_reading_what_lies_before(bench: Bench) -> None:
     assert steps[1] < 2 * steps[0]
 
 
-def test_the_present_state_costs_by_topic(bench: Bench) -> None:
-    """Not by message: each topic is looked at once, however much it keeps."""
+def test_the_current_state_costs_one_read_per_topic(bench: Bench) -> None:
+    """Each topic is read once, however many messages it keeps."""
     steps = []
     for count in (10, 300):
         for _ in range(count):
@@ -232,7 +232,7 @@ def test_the_present_state_costs_by_topic(bench: Bench) -> None:
     assert steps[1] == steps[0]
 
 
-def test_a_time_to_come_is_now(bench: Bench) -> None:
+def test_a_future_start_time_means_now(bench: Bench) -> None:
     """A client whose clock is ahead misses nothing, also after a lost connection."""
     reader = Reader(bench, start="time", position=bench.machine.meta.clock_ms + 3000)
     reader.read()

@@ -1,4 +1,4 @@
-"""SignalBatch and requests at one member: who gets them, and what becomes of the others."""
+"""Signals and requests at one member: who receives them, and what happens to undelivered ones."""
 
 from __future__ import annotations
 
@@ -64,8 +64,8 @@ def questions(connection: TestedConnection, id: int) -> list[TopicQuestion]:
 # ---------------------------------------------------------------- signals
 
 
-async def test_signals_reach_those_who_listen_in_order_and_leave_no_trace(small: Small) -> None:
-    """Everybody with a matching pattern gets them, in order; the keyspace does not change."""
+async def test_signals_reach_listeners_in_order_and_are_not_stored(small: Small) -> None:
+    """Every listener with a matching pattern gets them, in order; the keyspace does not change."""
     one, other = small.connect(), small.connect()
     ids = [one.send_request(TopicListen(NS, pattern)) for pattern in ("a.*", "b", ">", ">")]
     elsewhere = other.send_request(TopicListen("elsewhere", ">"))
@@ -84,7 +84,7 @@ async def test_signals_reach_those_who_listen_in_order_and_leave_no_trace(small:
     assert heard(one, ids[3]) == [*all_of_them, b"4"]
 
 
-async def test_who_begins_to_listen_gets_only_what_comes_later(small: Small) -> None:
+async def test_a_new_listener_gets_only_later_signals(small: Small) -> None:
     """A signal of the same turn that was sent before is not for a new listener."""
     connection = small.connect()
     first = connection.send_request(TopicListen(NS, "a"))
@@ -96,7 +96,7 @@ async def test_who_begins_to_listen_gets_only_what_comes_later(small: Small) -> 
 
 
 async def test_without_credit_signals_are_lost_and_counted(small: Small) -> None:
-    """The number of the lost ones comes where they are missing, as soon as there is credit."""
+    """The number of lost signals is reported in their place, as soon as there is credit."""
     connection = small.connect()
     id = connection.send_request(TopicListen(NS, "a", credit=2))
     signal(connection, "a", b"1", b"2", b"3", b"4")
@@ -112,8 +112,9 @@ async def test_without_credit_signals_are_lost_and_counted(small: Small) -> None
     assert heard(connection, id) == [b"1", b"2", 2, b"5", 1, b"7"]
 
 
-async def test_a_connection_that_is_not_read_costs_no_memory(small: Small) -> None:
-    """What comes while it is full is lost, and told once it is read; others get everything."""
+async def test_a_connection_that_is_not_read_buffers_no_signals(small: Small) -> None:
+    """Signals for a full connection are dropped, and reported once it is read; others get
+    everything."""
     slow, quick = small.connect(), small.connect()
     ids = slow.send_request(TopicListen(NS, "a")), quick.send_request(TopicListen(NS, "a"))
     slow.set_full(True)
@@ -129,7 +130,7 @@ async def test_a_connection_that_is_not_read_costs_no_memory(small: Small) -> No
     assert heard(slow, ids[0]) == [3, b"y"]
 
 
-async def test_a_burst_comes_in_several_items(
+async def test_a_burst_is_split_into_several_items(
     small: Small, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Items have a bounded size, also if they begin with empty signals; nothing is missing."""
@@ -145,7 +146,7 @@ async def test_a_burst_comes_in_several_items(
     assert sizes == [3, 2, 1, 1, 1]
 
 
-async def test_nothing_is_left_of_those_who_have_gone(small: Small) -> None:
+async def test_an_unused_namespace_is_forgotten(small: Small) -> None:
     """Once nobody listens or serves in a namespace, the member forgets it."""
     exchange = exchange_of(small.node)  # type: ignore[arg-type]
     connection = small.connect()
@@ -170,8 +171,8 @@ async def test_nothing_is_left_of_those_who_have_gone(small: Small) -> None:
         (SignalSend(NS, "a", b"", {str(n): "" for n in range(65)}), "headers"),
     ],
 )
-async def test_bad_input_is_named(small: Small, request_: Any, field: str) -> None:
-    """What can't be sent or listened to gets an error that names the field."""
+async def test_invalid_input_is_rejected_by_field(small: Small, request_: Any, field: str) -> None:
+    """An invalid send or listen request gets an error that names the field."""
     with pytest.raises(InvalidRequest) as refused:
         small.connect().ask(request_)
     assert refused.value.details["field"] == field
@@ -189,7 +190,8 @@ def reply(connection: TestedConnection, question: TopicQuestion, **fields: Any) 
 
 
 async def test_servers_share_requests_and_each_is_answered_once(small: Small) -> None:
-    """Who has least to do gets the next one; the first answer counts, and finds its caller."""
+    """The least busy server gets the next request; the first answer counts, and reaches its
+    caller."""
     caller, one, other = small.connect(), small.connect(), small.connect()
     streams = one.send_request(TopicServe(NS, "price")), other.send_request(TopicServe(NS, "*"))
     ids = [ask(caller, b"%d" % number) for number in range(4)]
@@ -203,8 +205,8 @@ async def test_servers_share_requests_and_each_is_answered_once(small: Small) ->
     assert answers == [TopicAnswer(b"=%d" % number) for number in range(4)]
 
 
-async def test_nobody_who_serves_is_told_at_once(small: Small) -> None:
-    """Without a server, or with busy ones only, the caller hears so, and why."""
+async def test_a_request_without_a_free_server_fails_at_once(small: Small) -> None:
+    """Without a server, or with only busy ones, the caller gets an error that says why."""
     caller, server = small.connect(), small.connect()
     assert isinstance(caller.failures[ask(caller)], NotServed)
     server.send_request(TopicServe(NS, "price", credit=1))
@@ -215,7 +217,7 @@ async def test_nobody_who_serves_is_told_at_once(small: Small) -> None:
 
 
 async def test_an_error_of_the_server_reaches_the_caller(small: Small) -> None:
-    """It says that it is one, and which."""
+    """The caller's error says that it came from the server, and which error it was."""
     caller, server = small.connect(), small.connect()
     stream = server.send_request(TopicServe(NS, "price"))
     id = ask(caller)
@@ -226,7 +228,8 @@ async def test_an_error_of_the_server_reaches_the_caller(small: Small) -> None:
 
 
 async def test_a_request_is_not_sent_twice(small: Small) -> None:
-    """If its server goes without an answer, it may have been handled: nobody else gets it."""
+    """If its server leaves without an answer, it may have been handled, so no other server gets
+    it."""
     caller, one, other = small.connect(), small.connect(), small.connect()
     one.send_request(TopicServe(NS, "price"))
     id = ask(caller)
@@ -236,8 +239,8 @@ async def test_a_request_is_not_sent_twice(small: Small) -> None:
     assert questions(other, stream) == []
 
 
-async def test_what_a_server_gives_back_is_for_another_one(small: Small) -> None:
-    """A request that nobody has looked at is answered elsewhere, and the giver gets no more."""
+async def test_a_returned_request_goes_to_another_server(small: Small) -> None:
+    """A request that was returned unhandled is answered elsewhere, and that server gets no more."""
     caller, one, other = small.connect(), small.connect(), small.connect()
     streams = [one.send_request(TopicServe(NS, "price"))]
     id = ask(caller)
@@ -250,7 +253,7 @@ async def test_what_a_server_gives_back_is_for_another_one(small: Small) -> None
     assert caller.answers[id][1] == TopicAnswer(b"1")
 
 
-async def test_who_serves_one_topic_can_not_answer_for_another(small: Small) -> None:
+async def test_a_server_cannot_answer_for_another_topic(small: Small) -> None:
     """An answer counts in the topic of its request only, for which its sender has permission."""
     caller, server = small.connect(), small.connect()
     stream = server.send_request(TopicServe(NS, "price"))
@@ -262,8 +265,8 @@ async def test_who_serves_one_topic_can_not_answer_for_another(small: Small) -> 
     assert caller.answers[id][1].payload == b"right"
 
 
-async def test_requests_end_in_time_and_leave_nothing(small: Small) -> None:
-    """After its time the caller hears of it; nothing is kept of the request, here or there."""
+async def test_a_request_times_out_and_leaves_no_state(small: Small) -> None:
+    """The caller gets a timeout; nothing is kept of the request on either side."""
     exchange = exchange_of(small.node)  # type: ignore[arg-type]
     caller, server = small.connect(), small.connect()
     server.send_request(TopicServe(NS, "price"))
@@ -280,8 +283,8 @@ async def test_requests_end_in_time_and_leave_nothing(small: Small) -> None:
     assert [len(each.questions) for each in servers.members] == [0]
 
 
-def test_a_member_that_gives_no_answer_is_asked_last() -> None:
-    """If it is gone, and nobody misses it yet, that costs one request, and not each."""
+def test_an_unresponsive_member_is_asked_last() -> None:
+    """A member that is gone but not yet detected costs one request, not every request."""
     asked, time_outs = list[int](), list[Any]()
 
     class Others:
@@ -309,7 +312,7 @@ def test_a_member_that_gives_no_answer_is_asked_last() -> None:
     assert asked == [1, 2]
 
 
-async def test_waiting_requests_have_a_limit(small: Small, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pending_requests_are_limited(small: Small, monkeypatch: pytest.MonkeyPatch) -> None:
     """Beyond its share a caller gets an error that names the limit; answers make room again."""
     monkeypatch.setattr(requests, "CALLER_BYTES_MAX", 2 * requests.REQUEST_BYTES + 2)
     caller, server = small.connect(), small.connect()
@@ -323,7 +326,7 @@ async def test_waiting_requests_have_a_limit(small: Small, monkeypatch: pytest.M
     assert ask(caller) not in caller.failures
 
 
-async def test_signals_over_http(small: Small) -> None:
+async def test_signals_and_requests_work_over_http(small: Small) -> None:
     """A signal and a request are sent by POST; without a server the answer is 404."""
     connection = small.connect()
     id = connection.send_request(TopicListen(NS, "a"))

@@ -78,7 +78,7 @@ async def ask(client: TestedConnection, topic: str) -> Any:
 async def test_signals_reach_the_listeners_of_every_member(
     clients: Clients, cluster: Together, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Those of one sender come in order, also if they leave in several parts; none is written."""
+    """Signals of one sender arrive in order, even if sent in several parts; none is stored."""
     monkeypatch.setattr(exchange, "PART_BYTES", 100)
     monkeypatch.setattr(listeners, "BATCH_SIGNALS_MAX", 7)
     revision = cluster.members["a"].node.revision
@@ -117,7 +117,7 @@ async def test_requests_are_answered_at_any_member(clients: Clients) -> None:
 
 
 async def test_members_share_the_requests_of_one_client(clients: Clients) -> None:
-    """Servers at other members have their part, if those at hand are at work."""
+    """Servers at other members get their share when the local ones are busy."""
     streams = {
         name: client.send_request(TopicServe(NS, "work")) for name, client in clients.items()
     }
@@ -134,8 +134,11 @@ async def test_members_share_the_requests_of_one_client(clients: Clients) -> Non
     assert counts == dict.fromkeys(NAMES, 3)
 
 
-async def test_a_lost_member_costs_nothing(clients: Clients, cluster: Together) -> None:
-    """Without it signals and requests go on; who asked there hears that nobody knows."""
+async def test_signals_and_requests_survive_a_lost_member(
+    clients: Clients, cluster: Together
+) -> None:
+    """They continue without that member; a request in flight to it fails with an unknown
+    outcome."""
     lost = cluster.follower()
     here, there = (clients[name] for name in NAMES if name != lost)
     stream = clients[lost].send_request(TopicServe(NS, "only"))
