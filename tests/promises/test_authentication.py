@@ -1,4 +1,4 @@
-"""Promises about who may do what."""
+"""Promises about authentication and permissions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.api.people import ROOT, Person, allow, propose
 from tests.api.users import KEYS, PASSWORD, guarded
 
 
-def test_38_rights_count_when_a_write_is_made():
+def test_38_permissions_are_checked_when_a_write_is_applied():
     """A permission that is revoked while a write is in flight no longer applies to it."""
     member = people.guarded()
     people.allow(member, "ana", KeyPermission(2, b"k"))
@@ -29,7 +29,7 @@ def test_38_rights_count_when_a_write_is_made():
     assert member.value(b"k") == b"1"
 
 
-async def test_38_streams_end_with_the_right_to_them(tmp_path: Path):
+async def test_38_revoking_a_permission_ends_its_streams(tmp_path: Path):
     """Revoking a permission ends the streams that needed it, and no others."""
     async with running(tmp_path, domains=apis()) as member, asyncio.timeout(50):
         await member.node.execute(auth.AuthInit(password_hash="hash"))
@@ -44,9 +44,9 @@ async def test_38_streams_end_with_the_right_to_them(tmp_path: Path):
         assert bob.is_open(other)
 
 
-async def test_39_nothing_is_answered_without_proof(tmp_path: Path):
-    """With authentication on, anonymous callers are refused every route and operation that is not
-    listed as open."""
+async def test_39_anonymous_requests_are_rejected(tmp_path: Path):
+    """With authentication on, anonymous callers are rejected on every route and operation that is
+    not listed as open."""
     async with guarded(tmp_path, domains=apis()) as house, asyncio.timeout(50):
         await house.add_user("nothing")
         walk = test_walk.Walk((await house.member.ask("GET", "/openapi.json")).json)
@@ -56,7 +56,7 @@ async def test_39_nothing_is_answered_without_proof(tmp_path: Path):
         await test_walk.test_operations_without_proof(house)
 
 
-async def test_40_what_was_withdrawn_is_void(tmp_path: Path):
+async def test_40_revoked_credentials_are_invalid(tmp_path: Path):
     """Tokens end with a logout or a change of password, API keys when they are revoked, and both
     with their user, even if a later user has the same name."""
     async with guarded(tmp_path) as house, asyncio.timeout(50):

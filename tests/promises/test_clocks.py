@@ -15,7 +15,7 @@ from tests.replica.member import Member
 from tests.replica.test_clock import HOUR_MS, YEAR_MS, keep_writing, upgraded
 
 
-def test_24_wall_clocks_end_nothing():
+def test_24_wall_clock_jumps_expire_nothing():
     """While the leader's wall clock jumps by years, back and forth, leases and places in a queue
     last exactly as long as they would."""
     rng, member = random.Random(5), Member()

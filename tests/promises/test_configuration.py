@@ -58,7 +58,7 @@ def wanted(version: ConfigVersion | None, name: str, former: Pair) -> Pair:
     return Pair(**document) if document.get("left") == document.get("right") else former
 
 
-async def test_51_programs_go_on_with_what_fits(tmp_path: Path) -> None:
+async def test_51_programs_keep_the_newest_valid_configuration(tmp_path: Path) -> None:
     """Through writes, trials, rollbacks, invalid versions and deletions, each instance has the
     newest valid document that is meant for it, also after a broken connection and during an
     outage."""

@@ -22,9 +22,9 @@ GROUP = ("default", "billing")
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_52_a_message_is_with_one_member(seed: int):
-    """Members come and die, the cluster restarts: each message is handled by one at a time, and
-    what it writes is written once."""
+def test_52_a_message_is_held_by_one_member(seed: int):
+    """While members join and die and the cluster restarts, each message is handled by one member at
+    a time, and its writes are applied once."""
     rng, member = random.Random(seed), Member()
     member.execute(ConsumerGroupSet(*GROUP, "orders"))
     sessions = {number: member.open_session(number, 600_000) for number in (1, 2)}

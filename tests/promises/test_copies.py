@@ -14,7 +14,7 @@ from coordinator_sdk._connection.clock import now
 from tests.api.member import running
 
 
-async def test_48_a_local_copy_is_of_one_revision(
+async def test_48_a_local_copy_shows_one_revision(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two ranges of keys and a service change in turn, and no read of the copy sees them out of

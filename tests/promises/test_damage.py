@@ -1,4 +1,4 @@
-"""Promises about damage, wrong states and full disks."""
+"""Promises about corruption, diverged state and full disks."""
 
 from __future__ import annotations
 
@@ -26,10 +26,9 @@ from tests.storage import test_tables, test_upkeep
 KEYS = 40
 
 
-async def test_32_an_altered_bit_is_told(tmp_path: Path):
-    """Whichever bit of its files a disk alters: the member does not start, or has the newest
-    version of every key as it was. No altered user, role, API key or lease is taken, and no altered
-    backup."""
+async def test_32_a_flipped_bit_is_detected(tmp_path: Path):
+    """Whichever bit of its files a disk flips, the member does not start, or has the newest version
+    of every key intact. No corrupted user, role, API key, lease or backup is accepted."""
     rng, whole = random.Random(31), tmp_path / "whole"
     async with running(whole) as node:
         for number in range(KEYS):
@@ -64,7 +63,7 @@ async def test_32_an_altered_bit_is_told(tmp_path: Path):
 
 
 @pytest.mark.parametrize("leads", [False, True])
-def test_33_a_member_that_differs_answers_nobody(leads: bool):
+def test_33_a_diverged_member_rejects_all_requests(leads: bool):
     """While others write, a member whose state has diverged is detected within the bound, refuses
     all requests, and has the state of the others soon after."""
 
@@ -91,9 +90,9 @@ def test_33_a_member_that_differs_answers_nobody(leads: bool):
     play(scene)
 
 
-def test_34_full_space_stops_only_what_needs_it():
-    """With the quota used up, puts and publishes are refused; reads, deletions, locks, sessions and
-    renewals go on, and deleting makes room without an operator."""
+def test_34_a_full_quota_rejects_only_what_needs_space():
+    """With the quota used up, puts and publishes are rejected; reads, deletions, locks, sessions
+    and renewals continue, and deleting makes room without an operator."""
     member = Member()
     member.open_session(5)
     token = member.execute(LockAcquire("default", "l", 5, "me", "t5")).token
@@ -110,6 +109,6 @@ def test_34_full_space_stops_only_what_needs_it():
     assert member.value(b"ballast") is None
 
 
-async def test_35_disk_space_comes_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_35_disk_space_is_reclaimed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """A mostly empty state database shrinks while others read and write."""
     await test_upkeep.test_what_compaction_took_comes_back(tmp_path, monkeypatch)

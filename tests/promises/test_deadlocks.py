@@ -1,4 +1,4 @@
-"""Promises about those who wait for each other."""
+"""Promises about deadlocks."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Worker:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_43_nobody_waits_for_ever_in_a_circle(seed: int) -> None:
+def test_43_no_worker_waits_forever_in_a_deadlock(seed: int) -> None:
     """Workers acquire things in any order and wait without a timeout, and all keep making
     progress."""
     rng, member = random.Random(seed), Member()

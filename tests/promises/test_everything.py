@@ -1,4 +1,4 @@
-"""Promises that hold for whatever is asked."""
+"""Promises that hold for every request."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ BAD: tuple[tuple[str, str, Any, str], ...] = (
 
 
 async def test_36_bad_input_never_reaches_the_log(tmp_path: Path):
-    """Whatever is wrong with a request, it is refused with the name of the field, and the log is as
-    it was."""
+    """Whatever is wrong with a request, it is rejected with the name of the field, and the log is
+    unchanged."""
     async with running(tmp_path, domains=apis()) as member, asyncio.timeout(50):
         before = member.node.replica.standing.last_index
         for method, target, body, field in BAD:
@@ -39,8 +39,8 @@ async def test_36_bad_input_never_reaches_the_log(tmp_path: Path):
         assert member.node.replica.standing.last_index == before
 
 
-async def test_37_what_is_over_a_limit_is_told(tmp_path: Path):
-    """A request over a limit is refused with the limit's name, harms nothing that exists, and
+async def test_37_an_exceeded_limit_is_named_in_the_error(tmp_path: Path):
+    """A request over a limit is rejected with the limit's name, harms nothing that exists, and
     succeeds once there is room."""
     limits = few(streams_per_connection=3, leases=4, leases_reserve=0)
     async with (

@@ -76,7 +76,7 @@ class Crew:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_44_nobody_waits_at_a_barrier_for_who_is_gone(seed: int):
+def test_44_a_barrier_never_waits_for_a_lost_member(seed: int):
     """Through joins, leaves, losses and restarts, a barrier passes exactly when all members have
     arrived, and members that wait for one that is gone are notified."""
     crew = Crew(seed)
@@ -109,7 +109,7 @@ def test_44_nobody_waits_at_a_barrier_for_who_is_gone(seed: int):
 
 
 async def test_45_a_part_has_one_owner():
-    """While processes come and go, no two work on the same part; in the end the last one has
+    """While processes join and leave, no two work on the same part; in the end the last one has
     all."""
     owners: Counter[int] = Counter()
     steps: list[int] = []

@@ -38,7 +38,7 @@ def passes(member: Member, session: int, token: int) -> bool:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_46_one_leads_on_where_the_other_ends(seed: int):
+def test_46_a_hand_over_leaves_no_gap_in_leadership(seed: int):
     """However a leader that was asked to leave ends, its successor has a live token from that
     revision on, and the old token is void."""
     rng, member = random.Random(seed), Member()

@@ -70,7 +70,7 @@ def test_42_one_run_leaves_one_outcome(seed: int) -> None:
     assert len(past) > 5
 
 
-async def test_42_over_broken_connections() -> None:
+async def test_42_a_job_runs_once_despite_broken_connections() -> None:
     """Although connections break all the time, each job is done once, and all get its outcome."""
     rng, runs = random.Random(41), []
 

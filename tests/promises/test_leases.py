@@ -35,8 +35,8 @@ SERVICE = ("default", "web", "one")
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_17_nothing_expires_early(seed: int):
-    """A lease that is renewed at any member now and then, while leaders lose power, stand still or
-    are cut off, lives at least for its TTL from the last renewal that was acknowledged."""
+    """A lease that is renewed at any member now and then, while leaders lose power, pause or are
+    cut off, lives at least for its TTL from the last acknowledged renewal."""
 
     async def scene(members: Members) -> None:
         rng, loop = random.Random(seed), members.cluster.loop
@@ -87,7 +87,7 @@ def test_17_nothing_expires_early(seed: int):
 
 
 @pytest.mark.parametrize("heartbeat_ms", [10, 10_000])
-def test_18_what_is_not_renewed_ends_in_time(heartbeat_ms: int):
+def test_18_an_unrenewed_lease_expires_in_time(heartbeat_ms: int):
     """Leases of any length end within a second of their TTL, however rare heartbeats are."""
 
     async def scene(members: Members) -> None:
@@ -113,7 +113,7 @@ def test_18_what_is_not_renewed_ends_in_time(heartbeat_ms: int):
     play(scene, size=1)
 
 
-def test_18_a_leader_that_stutters_ends_leases():
+def test_18_leases_expire_despite_repeated_leader_pauses():
     """A little of every pause counts against a lease, so that none lives forever."""
     member, pauses = Member(), 0
     member.grant(5, 2000)
@@ -127,7 +127,7 @@ def test_18_a_leader_that_stutters_ends_leases():
 
 
 def test_19_a_process_that_was_replaced_changes_nothing():
-    """An earlier process's updates to an instance are refused; an operator's maintenance outlasts
+    """An earlier process's updates to an instance are rejected; an operator's maintenance outlasts
     new processes, new sessions and the absence of the instance."""
     member = upgraded()
     for session in (5, 6, 7):

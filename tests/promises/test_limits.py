@@ -107,9 +107,9 @@ class Crowd(Member):
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_50_all_together_keep_to_the_rate(seed: int):
+def test_50_all_clients_together_keep_to_the_rate(seed: int):
     """Through arrivals, deaths and changes of leader, no interval uses more than the burst plus its
-    refill; and refilled units are used, in the order of asking."""
+    refill; and refilled units are used, in request order."""
     crowd = Crowd(seed)
     for _ in range(250):
         crowd.step()

@@ -111,7 +111,7 @@ def passes(queue: Queue, token: int, session: int) -> bool:
 
 @pytest.mark.parametrize("kind", ["locks", "elections"])
 @pytest.mark.parametrize("seed", [1, 2])
-def test_11_one_live_token(kind: str, seed: int):
+def test_11_only_the_current_fencing_token_is_live(kind: str, seed: int):
     """Whatever holders do, tokens grow, and only the current holder's token lets a write through,
     also after restarts."""
     queue, grants = Queue(kind, seed), [(0, 0)]
@@ -136,7 +136,7 @@ def test_11_one_live_token(kind: str, seed: int):
 
 @pytest.mark.parametrize("kind", ["locks", "elections"])
 @pytest.mark.parametrize("seed", [3, 4])
-def test_12_first_come_first_served(kind: str, seed: int):
+def test_12_locks_are_granted_in_request_order(kind: str, seed: int):
     """Through releases, withdrawals and deaths anywhere in the queue, the first remaining contender
     holds it, and the others wait in the order in which they asked."""
     queue = Queue(kind, seed)
@@ -175,7 +175,7 @@ class Readers(Queue):
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_11_a_lock_is_held_alone_or_shared(seed: int):
+def test_11_a_lock_is_either_exclusive_or_shared(seed: int):
     """The lock has either one exclusive holder or only shared ones, and only holders can write. A
     downgrade admits the shared waiters, and ends the old token."""
     queue, tokens, most = Readers(seed), dict[int, int](), 0
@@ -218,7 +218,7 @@ def test_11_a_transaction_takes_only_a_free_lock(seed: int):
 
 
 @pytest.mark.parametrize("seed", [3, 4])
-def test_12_nobody_overtakes_who_wants_a_lock_alone(seed: int):
+def test_12_readers_do_not_overtake_a_writer(seed: int):
     """Readers that come after a writer wait behind it, and are granted together after it."""
     queue = Readers(seed)
     for _ in range(60):
@@ -230,9 +230,9 @@ def test_12_nobody_overtakes_who_wants_a_lock_alone(seed: int):
 
 @settings(max_examples=40)
 @given(st.integers(1000, 8000), st.randoms(use_true_random=False))
-def test_13_a_loss_is_told_before_the_next_grant(ttl_ms: int, chance: random.Random):
-    """However long renewals and their answers take, and although the holder's clock is slower by a
-    twentieth, it stops trusting its lock before the cluster can give that to the next."""
+def test_13_a_holder_notices_its_loss_before_the_next_grant(ttl_ms: int, chance: random.Random):
+    """However long renewals and their responses take, and although the holder's clock is slower by
+    a twentieth, it stops trusting its lock before the cluster can grant it to the next."""
     member = Member()
     renewals = LeaseRenewals()
 
@@ -304,7 +304,7 @@ async def test_14_a_member_that_stops_answering_costs_no_lock(tmp_path: Path, le
         assert not done, [lock.reason_lost for lock in held]
 
 
-async def test_15_no_body_waits_long_at_its_end(monkeypatch: pytest.MonkeyPatch):
+async def test_15_leaving_a_body_takes_bounded_time(monkeypatch: pytest.MonkeyPatch):
     """Leaving the body of anything held ends within its bound while the cluster does not answer."""
     for kind in ("lock", "registration"):
         retry = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)

@@ -57,7 +57,7 @@ def test_26_a_minority_may_fail(size: int):
     play(scene, size)
 
 
-async def test_27_a_backup_holds_what_was_acknowledged(tmp_path: Path):
+async def test_27_a_backup_holds_every_acknowledged_write(tmp_path: Path):
     """A backup from any member, taken while others write, has every change acknowledged before it;
     a member that can't be sure of that refuses."""
     async with together(tmp_path) as cluster, asyncio.timeout(50):
@@ -86,14 +86,14 @@ async def test_27_a_backup_holds_what_was_acknowledged(tmp_path: Path):
 
 
 @pytest.mark.parametrize("seed", range(1000, 1008))
-def test_28_a_restore_gives_nothing_out_twice(seed: int):
+def test_28_a_restore_reuses_no_revision_token_or_sequence(seed: int):
     """However often, and in whatever order, backups are restored, also with several of the restored
-    clusters alive at once: no revision, fencing token or sequence comes twice or is lower."""
+    clusters alive at once: no revision, fencing token or sequence repeats or decreases."""
     assert restores(seed) == []
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_29_consumers_go_on_after_a_restore(seed: int):
+def test_29_consumers_resume_after_a_restore(seed: int):
     """Whatever a consumer had read before the restore, it gets every message published since, and a
     gap is reported if it had read more than the backup has."""
     rng, bench = random.Random(seed), Bench()

@@ -1,4 +1,4 @@
-"""The page of promises, the tests of them, and the program say the same."""
+"""docs/guarantees.md, the tests of its promises, and the code agree."""
 
 from __future__ import annotations
 
@@ -82,8 +82,8 @@ def figures() -> dict[int, list[str]]:
     }
 
 
-def test_the_page_shows_the_figures_of_the_program(repository: Path):
-    """Every figure among the promises is that of the program, and none is missing."""
+def test_the_documented_figures_match_the_code(repository: Path):
+    """Every figure in the promises equals the one in the code, and none is missing."""
     page = (repository / "docs" / "guarantees.md").read_text(encoding="utf-8")
     shown = {int(number): FIGURE.findall(LINK.sub("]", text)) for number, text in ROW.findall(page)}
     assert {number: found for number, found in shown.items() if found} == figures()
@@ -91,7 +91,8 @@ def test_the_page_shows_the_figures_of_the_program(repository: Path):
 
 
 def test_every_promise_has_its_tests(repository: Path):
-    """Each number stands for one promise, and has tests named after it, which name no other."""
+    """Each number stands for one promise and has tests named after it, and no test has another
+    number."""
     page = (repository / "docs" / "guarantees.md").read_text(encoding="utf-8")
     promised = [int(number) for number, _ in ROW.findall(page)]
     files = sorted(HERE.glob("test_*.py"))

@@ -14,7 +14,7 @@ from tests.replica.member import Member
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_53_a_message_with_an_id_comes_once(seed: int):
+def test_53_a_message_with_an_id_is_published_once(seed: int):
     """Programs republish their own and each other's messages, at once or for later, and the cluster
     restarts: each message is stored once, with the sequence that all callers got, and none
     early."""

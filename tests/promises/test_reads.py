@@ -25,7 +25,7 @@ def is_new(members: Members, old: Host) -> bool:
     return members.cluster.leader not in (None, old)
 
 
-def test_07_reads_see_what_was_acknowledged_before():
+def test_07_reads_see_every_acknowledged_write():
     """Any member's answer, even from a leader that does not know yet that it is cut off, includes
     every write that was acknowledged before the read."""
 
@@ -60,7 +60,7 @@ def test_07_reads_see_what_was_acknowledged_before():
 
 def test_08_any_member_answers_without_a_leader():
     """An isolated member answers serializable reads, reports for how long it has been isolated, and
-    refuses reads that ask for a lower age, also after a restart."""
+    rejects reads that ask for a lower age, also after a restart."""
 
     async def scene(members: Members) -> None:
         await members.leader().execute(Put(b"k", b"v"))
@@ -94,7 +94,7 @@ def test_08_any_member_answers_without_a_leader():
     play(scene)
 
 
-async def test_09_keys_never_go_back_for_one_client():
+async def test_09_reads_of_one_client_are_monotonic():
     """A client asks every member for a state no older than what it has seen, and a lagging member
     does not answer from its own state."""
     asked: list[Range] = []
@@ -107,7 +107,7 @@ async def test_09_keys_never_go_back_for_one_client():
             seen = (await client.kv.put("a", "x")).revision
 
 
-def test_09_a_member_that_is_behind_does_not_answer():
+def test_09_a_lagging_member_returns_no_stale_state():
     """A member that is cut off from newer writes refuses, or waits until it has caught up."""
 
     async def scene(members: Members) -> None:
@@ -134,7 +134,7 @@ def test_09_a_member_that_is_behind_does_not_answer():
     play(scene)
 
 
-def test_10_the_past_can_be_read():
+def test_10_past_revisions_are_readable_until_compacted():
     """Every revision can be read as it was until it is compacted; after that the error says so."""
 
     async def scene(members: Members) -> None:

@@ -61,8 +61,8 @@ class Leader(Member):
 @pytest.mark.parametrize("tries", [1, 2])
 @pytest.mark.parametrize("seed", [1, 2])
 def test_41_a_planned_time_has_one_run(tries: int, seed: int):
-    """With leaders that come and go, clocks that jump by days in both directions, and workers that
-    die, no planned time begins more often than it may, and none has a second turn."""
+    """With changing leaders, clocks that jump by days in both directions, and workers that die, no
+    planned time starts more often than it may, and none is handled a second time."""
     rng, leader = random.Random(seed), Leader()
     leader.execute(ScheduleSet(*NAME, "1s", tries=tries, keep=3))
     tokens: dict[int, set[int]] = {}

@@ -89,7 +89,7 @@ class Crowd:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_11_no_more_permits_than_there_are(seed: int):
+def test_11_held_permits_never_exceed_the_limit(seed: int):
     """The permits held stay within the limit, also after restarts, and only live grants let a write
     through."""
     crowd, most = Crowd(seed), 0
@@ -107,7 +107,7 @@ def test_11_no_more_permits_than_there_are(seed: int):
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_12_permits_are_granted_in_the_order_of_asking(seed: int):
+def test_12_permits_are_granted_in_request_order(seed: int):
     """No holder has overtaken an earlier waiter, and no waiter waits for permits that are free."""
     crowd = Crowd(seed)
     for _ in range(80):

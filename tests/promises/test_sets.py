@@ -76,7 +76,7 @@ class Crowd:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_49_several_locks_are_held_all_or_none(seed: int):
+def test_49_a_lock_set_is_held_entirely_or_not_at_all(seed: int):
     """However a set loses a lock, and after restarts, either all its locks guard its writes or none
     does, no other owner holds any of them, and the first in the queues holds all."""
     crowd, most = Crowd(seed), 0

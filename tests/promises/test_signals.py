@@ -113,9 +113,9 @@ class Server:
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_54_a_request_is_handled_once_at_most(seed: int):
-    """While servers come, go and die, and links between members break, "answered" and "not handled"
-    are always true, and no request is handled twice."""
+async def test_54_a_request_is_handled_at_most_once(seed: int):
+    """While servers join, leave and die, and links between members break, "answered" and "not
+    handled" are always true, and no request is handled twice."""
     cluster = Cluster(seed)
     rng = cluster.rng
     await turns()
@@ -171,7 +171,7 @@ async def test_54_a_request_is_handled_once_at_most(seed: int):
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_54_signals_come_in_order_and_never_twice(seed: int):
+async def test_54_signals_arrive_in_order_and_never_twice(seed: int):
     """While links break and readers are slow, a listener gets each sender's signals in order, at
     worst with gaps; a slow listener knows how many it has dropped."""
     cluster = Cluster(seed)

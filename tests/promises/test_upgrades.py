@@ -19,9 +19,9 @@ from tests.replica.raw import raw_of
 from tests.replica.test_formats import publish
 
 
-def test_30_what_older_members_do_not_know_waits():
-    """Until the last member is upgraded, a later command is refused with the names of those that
-    are missing, and never reaches the log; everything else goes on."""
+def test_30_new_commands_wait_for_the_last_upgrade():
+    """Until the last member is upgraded, a newer command is rejected with the names of the members
+    still to upgrade, and never reaches the log; everything else keeps working."""
     member = Member()
     machine, raw = member.machine, raw_of(member.replica)
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
@@ -49,7 +49,7 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(300)
-async def test_30_an_upgrade_costs_nothing(release: Release, tmp_path: Path):
+async def test_30_a_rolling_upgrade_loses_nothing(release: Release, tmp_path: Path):
     """Three members are upgraded one after the other under load, each kind leading in turn: no call
     fails, nothing is lost or doubled, no session ends."""
     await upgrade_under_load(release, tmp_path)
@@ -59,7 +59,7 @@ async def test_30_an_upgrade_costs_nothing(release: Release, tmp_path: Path):
 @pytest.mark.process
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("opens", [open_directory, open_backup])
-def test_31_what_earlier_releases_stored_opens_whole(opens, release: Release, tmp_path: Path):
-    """A directory of an earlier release, whose process was killed, is all there with this one, and
-    so is a backup."""
+def test_31_data_of_earlier_releases_opens_intact(opens, release: Release, tmp_path: Path):
+    """The data directory of an earlier release, whose process was killed, opens complete with this
+    one, and so does a backup."""
     opens(release, tmp_path)

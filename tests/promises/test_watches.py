@@ -30,7 +30,7 @@ def break_off(client: Client, rng: random.Random) -> None:
         socket.abort(ConnectionLost("by a test"))
 
 
-async def test_20_a_watch_sees_everything_once(tmp_path: Path):
+async def test_20_a_watch_sees_every_change_once(tmp_path: Path):
     """With its connection broken again and again, a watch reports each change once, in order, and
     those of one transaction in one revision; if its history is compacted, it gets an error."""
     rng = random.Random(1)
@@ -102,7 +102,7 @@ async def test_21_a_subscription_sees_every_message_once(tmp_path: Path):
                 await anext(subscription)
 
 
-def test_22_messages_stay_for_their_age():
+def test_22_messages_are_kept_for_their_maximum_age():
     """Whatever wall clocks say, a message is removed no earlier than the maximum age of its topic,
     and no later than an eighth of that, or a second, afterwards."""
     rng, member, age_ms = random.Random(3), Member(), 16_000

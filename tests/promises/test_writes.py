@@ -42,8 +42,8 @@ def ask(node: Node, body: Any, **who: Any) -> list[Outcome]:
 
 
 def test_01_an_acknowledged_write_survives():
-    """What was acknowledged is there after the power of all machines was cut at that moment, again
-    and again, and after one of the disks is gone as well."""
+    """Acknowledged writes survive repeated power cuts of all machines at the moment of the
+    acknowledgement, and the loss of one disk as well."""
 
     async def scene(members: Members) -> None:
         told = {}
@@ -114,9 +114,9 @@ def test_02_large_results_are_kept_up_to_their_bounds(over: bool):
     assert CLIENT_BYTES_MAX >= 4 * LARGE_RESULT_BYTES_MAX
 
 
-def test_03_who_is_connected_is_never_forgotten(monkeypatch: pytest.MonkeyPatch):
-    """However many clients come and go, a connected one stays known, and a disconnected one stays
-    known until three quarters of the bound have connected after it."""
+def test_03_a_connected_client_is_never_evicted(monkeypatch: pytest.MonkeyPatch):
+    """However many clients connect and leave, a connected one stays known, and a disconnected one
+    stays known until three quarters of the bound have connected after it."""
     most = 80
     monkeypatch.setattr(requests, "CLIENTS_MAX", most)
     member = upgraded()
@@ -144,9 +144,9 @@ def test_03_who_is_connected_is_never_forgotten(monkeypatch: pytest.MonkeyPatch)
     assert not known(2)
 
 
-def test_04_not_applied_is_true():
-    """While members are cut off and come back, nothing that was refused as not applied is ever
-    there, and everything that was acknowledged is."""
+def test_04_a_write_reported_as_not_applied_never_appears():
+    """While members are cut off and rejoin, no write that was rejected as not applied ever appears,
+    and every acknowledged one does."""
 
     async def scene(members: Members) -> None:
         asked: dict[bytes, list[Outcome]] = {}
@@ -195,9 +195,9 @@ def test_04_not_applied_is_true():
 
 
 @pytest.mark.parametrize("stands", ["at a member alone", "in the log of the leader"])
-def test_05_what_is_in_doubt_ends(stands: str):
-    """With the others away for a minute, an abandoned change is either never applied or, if it is
-    in a log, decided before any later write."""
+def test_05_a_write_in_doubt_is_decided_before_later_writes(stands: str):
+    """With the other members unreachable for a minute, an abandoned change is either never applied
+    or, if it is in a log, decided before any later write."""
 
     async def scene(members: Members) -> None:
         await members.leader().execute(ClientRegister(CLIENT))
@@ -228,7 +228,7 @@ def test_05_what_is_in_doubt_ends(stands: str):
     play(scene)
 
 
-def test_06_all_or_nothing():
+def test_06_transactions_and_session_ends_are_atomic():
     """A transaction that fails at any of its operations leaves no trace, and a session ends in one
     revision with everything attached to it."""
     member = Member()
