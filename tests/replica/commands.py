@@ -1,4 +1,4 @@
-"""Strategies: commands whose values meet each other, and commands that nobody sends."""
+"""Strategies: commands whose values collide, and commands that no client would send."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ _PLAIN: dict[Any, list[Any]] = {
 
 
 def anything(kind: Any, random: Random, depth: int = 2) -> Any:
-    """Give some value of a type as far as decoding checks it, sensible or not."""
+    """Return some value of a type as far as decoding checks it, sensible or not."""
     origin, args = get_origin(kind), get_args(kind)
     if origin is typing.Annotated:
         return anything(args[0], random, depth)

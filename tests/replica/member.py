@@ -51,7 +51,7 @@ def run(coroutine: Coroutine[Any, Any, Result]) -> Result:
 
 
 class Answer:
-    """What the proposer of a command is told."""
+    """The outcome that the proposer of a command receives."""
 
     def __init__(self) -> None:
         self.outcomes: list[Outcome] = []
@@ -66,7 +66,7 @@ class Answer:
         return self.outcomes[0]
 
     def result(self) -> Any:
-        """Give the result, or raise the error."""
+        """Return the result, or raise the error."""
         if self.outcome.error is not None:
             raise error_from_wire(*self.outcome.error)
         return self.outcome.result
@@ -187,14 +187,14 @@ class Member:
         return answer
 
     def execute(self, body: Any, **who: Any) -> Any:
-        """Apply a command; give its result or raise its error."""
+        """Apply a command; return its result or raise its error."""
         answer = self.propose(body, **who)
         self.settle()
         assert not self.faults, self.faults
         return answer.result()
 
     def refusal(self, body: Any, **who: Any) -> CoordinatorError:
-        """Apply a command that must be refused; give the error."""
+        """Apply a command that must be rejected; return the error."""
         answer = self.propose(body, **who)
         self.settle()
         assert not self.faults, self.faults
@@ -219,7 +219,7 @@ class Member:
         return lease
 
     def value(self, key: bytes) -> bytes | None:
-        """Give the published value of a user key."""
+        """Return the published value of a user key."""
         record = self.machine.keyspace.get(USER, key)
         return None if record is None else record.value
 
@@ -237,7 +237,7 @@ class Member:
         self.start()
 
     def stop(self) -> None:
-        """Stop in good order, without bringing the database up to date."""
+        """Stop cleanly, without bringing the database up to date."""
         self.log.close()
 
     def crash(self, keep_bytes: int = 0) -> None:
@@ -246,13 +246,13 @@ class Member:
         self.database.crash()
 
     def reloaded(self) -> Machine:
-        """Give the machine that a start would load, after bringing the database up to date."""
+        """Return the machine that a start would load, after bringing the database up to date."""
         self.save()
         return run(load_machine(self.domains, MemoryStateStore(self.database)))
 
 
 def state_of(machine: Machine) -> dict[str, Any]:
-    """Give everything that is replicated, in a comparable form."""
+    """Return everything that is replicated, in a comparable form."""
     keyspace = machine.keyspace
     table = machine.requests
     return {

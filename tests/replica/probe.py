@@ -14,7 +14,7 @@ NAME = "probe"
 
 
 def key(name: str, kind: str = "record") -> bytes:
-    """Give a key of the domain."""
+    """Return a key of the domain."""
     return systemkey.pack("default", NAME, kind, name)
 
 
@@ -25,7 +25,7 @@ class Done(Struct, array_like=True):
 
 
 class Do(Struct, array_like=True, tag="probe.do"):
-    """Write records, start and cancel timers, and then perhaps be refused."""
+    """Write records, start and cancel timers, and then optionally be rejected."""
 
     puts: list[str] = []
     value: bytes = b""
@@ -38,7 +38,7 @@ class Do(Struct, array_like=True, tag="probe.do"):
 
 
 def apply_do(txn: DomainTxn, command: Do) -> Done:
-    """Do as told."""
+    """Apply a `Do`."""
     for name in command.puts:
         txn.put(key(name), command.value, command.lease)
     for name in command.deletes:

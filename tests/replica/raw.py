@@ -1,4 +1,4 @@
-"""Gives tests what is Raft's below a replica."""
+"""Access to the Raft internals of a replica."""
 
 from coordinator.raft import RawNode
 from coordinator.replica.raft_order import RaftOrder
@@ -6,11 +6,11 @@ from coordinator.replica.replica import Replica
 
 
 def order_of(replica: Replica) -> RaftOrder:
-    """Give the order of a replica's commands."""
+    """Return the order of a replica's commands."""
     assert isinstance(replica.order, RaftOrder)
     return replica.order
 
 
 def raw_of(replica: Replica) -> RawNode:
-    """Give the consensus core below it."""
+    """Return the consensus core below it."""
     return order_of(replica).raw

@@ -98,8 +98,8 @@ def test_lost_effect_changes_the_chain(number: int):
         LockAcquire("default", "m", 6, "me", "t", timeout_ms=5000),
     ],
 )
-def test_what_no_row_shows_changes_the_chain(body: Struct):
-    """From format 2 on the chain tells of leases, timers, clients, members, quota and alarms: two
+def test_changes_outside_the_keyspace_change_the_chain(body: Struct):
+    """From format 2 on the chain covers leases, timers, clients, members, quota and alarms: two
     members of which one has lost such a change have different chains after the next entry."""
     chains = []
     for is_lost in (False, True):
@@ -118,8 +118,8 @@ def test_what_no_row_shows_changes_the_chain(body: Struct):
     assert chains[0] != chains[1]
 
 
-def test_the_first_format_has_the_chain_of_its_release():
-    """As long as an older member is there, the chain is worked out as it is there."""
+def test_format_1_keeps_the_chain_of_its_release():
+    """While an older member is in the cluster, the chain is computed the way that member does."""
     member, _ = written()
     assert member.machine.format == 1
     assert (member.machine.index, member.machine.chain.hex()) == RELEASED
@@ -150,8 +150,8 @@ def test_wrong_value_changes_the_chain(monkeypatch: pytest.MonkeyPatch):
     assert machine.chain != member.machine.chain
 
 
-def test_every_entry_moves_the_chain():
-    """Every entry gives another chain, also one that changes nothing."""
+def test_every_entry_changes_the_chain():
+    """Every entry yields a new chain value, even one that changes nothing."""
     member = Member()
     chains = [member.machine.chain]
     for body in (Put(b"a", b"1"), Put(b"a", b"1", lease=404), Delete(b"zz"), LeaseGrant(1000, 5)):

@@ -15,8 +15,9 @@ def chain(entry: int, parted: int = 1 << 60) -> bytes:
     return b"%d %d" % (entry, parted if entry >= parted else 0)
 
 
-def test_a_minority_is_wrong():
-    """Whoever differs from more than half of all voters is wrong, also if others are silent."""
+def test_a_member_that_differs_from_the_majority_is_wrong():
+    """A member that differs from more than half of all voters is wrong, even if others are
+    silent."""
     table = ChainTable(1)
     table.record(1, 10, chain(10))
     table.record(3, 10, chain(10, 5))
@@ -27,8 +28,8 @@ def test_a_minority_is_wrong():
     assert not table.judge(11, VOTERS).is_split
 
 
-def test_a_learner_has_no_weight():
-    """What a learner tells makes no majority, but it may be found wrong."""
+def test_a_learner_does_not_count_for_the_majority():
+    """A learner's chain does not count for a majority, but it may be found wrong."""
     table = ChainTable(1)
     for member, parted in ((1, 99), (2, 99), (7, 5), (8, 5), (9, 5)):
         table.record(member, 10, chain(10, parted))
@@ -36,10 +37,9 @@ def test_a_learner_has_no_weight():
 
 
 @given(st.integers(1, 500), st.lists(st.integers(1, 500), max_size=20))
-def test_where_two_part_lies_between_what_was_the_same_and_what_was_not(
-    parted: int, entries: list[int]
-):
-    """In whatever order chains arrive, the entry that parted two members lies in what is told."""
+def test_the_reported_range_contains_the_diverging_entry(parted: int, entries: list[int]):
+    """In whatever order chains arrive, the entry at which two members diverged lies in the reported
+    range."""
     table = ChainTable(1)
     for entry in entries:
         table.record(1, entry, chain(entry))
@@ -53,8 +53,8 @@ def test_where_two_part_lies_between_what_was_the_same_and_what_was_not(
         assert difference.is_exact == (difference.same + 1 == parted == difference.first)
 
 
-def test_a_rebuilt_member_is_the_same_again():
-    """Once a member tells the right chain, what it told of its former state is void."""
+def test_a_rebuilt_member_agrees_again():
+    """Once a member reports the right chain, its reports about its former state are void."""
     table = ChainTable(1)
     for entry in (10, 20):
         for member, parted in ((1, 99), (2, 99), (3, 5)):
@@ -66,7 +66,7 @@ def test_a_rebuilt_member_is_the_same_again():
     assert table.judge(20, VOTERS).wrong == ()
 
 
-def test_it_is_bounded():
+def test_the_chain_table_is_bounded():
     """However many entries are named, only the latest are remembered."""
     table = ChainTable(1)
     for entry in range(1, 10 * ENTRIES_MAX):

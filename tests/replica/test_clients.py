@@ -1,4 +1,4 @@
-"""Who is forgotten by the request table, and how much it keeps; the same on every member."""
+"""Which clients the request table evicts, and how much it keeps; the same on every member."""
 
 import pytest
 
@@ -29,9 +29,9 @@ def knows(member: Member, client: int) -> bool:
     return member.machine.requests.knows(client)
 
 
-def test_who_lives_is_not_forgotten(member: Member) -> None:
-    """However many come, a client that is told to live stays, whether it changes anything or not;
-    one that is lost goes when so many others have come since."""
+def test_a_live_client_is_not_evicted(member: Member) -> None:
+    """A client that is reported as alive stays, whether or not it writes; a lost one is evicted
+    once enough others have registered since."""
     for number in range(1, 10):
         member.register(100 + number)
         if number % 2:
@@ -42,8 +42,8 @@ def test_who_lives_is_not_forgotten(member: Member) -> None:
     assert isinstance(member.refusal(Put(b"a", b"2"), client=LOST, sequence=1), OutcomeUnknown)
 
 
-def test_greeting_again_counts_as_life(member: Member) -> None:
-    """A client that comes back is as new as one that comes first."""
+def test_registering_again_counts_as_activity(member: Member) -> None:
+    """A client that returns counts as recent as a new one."""
     for client in (101, 102, 103):
         member.register(client)
     member.register(LOST)
@@ -52,7 +52,7 @@ def test_greeting_again_counts_as_life(member: Member) -> None:
     assert (knows(member, LOST), knows(member, DAEMON)) == (True, False)
 
 
-def test_a_goodbye_leaves_nothing(member: Member) -> None:
+def test_a_goodbye_removes_the_client(member: Member) -> None:
     """A client that said goodbye is forgotten, unless it has been used since."""
     said = member.machine.index
     member.execute(Put(b"a", b"2"), client=DAEMON, sequence=2, floor=2)
@@ -61,7 +61,8 @@ def test_a_goodbye_leaves_nothing(member: Member) -> None:
 
 
 def test_a_large_result_is_kept(member: Member) -> None:
-    """Whoever takes a job out of a queue gets it, though the first answer was lost."""
+    """A client that pops a large job from a queue gets it on retry if the first response was
+    lost."""
     job = bytes(1 << 20)
     member.execute(Put(b"job", job))
     first = member.execute(Delete(b"job", prev_kv=True), client=DAEMON, sequence=2)
@@ -73,8 +74,8 @@ def test_a_large_result_is_kept(member: Member) -> None:
 
 
 def test_results_are_bounded(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Results take a bounded number of bytes, of one client and of all: the oldest give way, and
-    are told as applied."""
+    """Results take a bounded number of bytes, per client and in all: the oldest are evicted, and
+    then reported as applied."""
     monkeypatch.setattr(requests, "CLIENT_BYTES_MAX", 5000)
     monkeypatch.setattr(requests, "TABLE_BYTES_MAX", 7000)
 

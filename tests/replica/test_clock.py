@@ -40,9 +40,9 @@ def wrong_for_a_moment(member: Member, ahead_ms: int = YEAR_MS) -> None:
         member.execute(Put(b"k", b"wrong"))
 
 
-def test_a_moment_a_year_ahead_leaves_no_trace():
-    """Once the leader's clock is right again, so are timestamps, and times lead to the revisions
-    that they led to."""
+def test_a_brief_clock_jump_of_a_year_leaves_no_trace():
+    """Once the leader's clock is right again, so are timestamps, and times map to the same
+    revisions as before."""
     member = upgraded()
     keep_writing(member, 60_000)
     before_ms, before = member.wall_ms, member.machine.keyspace.revision
@@ -59,8 +59,9 @@ def test_a_moment_a_year_ahead_leaves_no_trace():
     assert state_of(member.reloaded()) == state_of(member.machine)
 
 
-def test_api_keys_live_as_long_as_they_were_meant_to():
-    """A key from before is good again, one made meanwhile has its own time, and not a year more."""
+def test_api_keys_keep_their_lifetime_across_a_clock_jump():
+    """An earlier key is valid again, and one created during the jump has its own lifetime, not a
+    year more."""
     member = guarded(upgraded())
     allow(member, "ana", "lock:acquire")
     member.execute(UserGrantRole("ana", "root"), **who(member, "root"))
@@ -92,8 +93,8 @@ def test_api_keys_live_as_long_as_they_were_meant_to():
             put(key)
 
 
-def test_history_is_not_compacted_for_a_moment_ahead():
-    """Periodic compaction takes nothing early while a clock is ahead, and goes on afterwards."""
+def test_a_clock_jump_causes_no_early_compaction():
+    """Periodic compaction removes nothing early while a clock is ahead, and resumes afterwards."""
     member = upgraded()
     housekeeping = Housekeeping(
         member.machine, HistoryRetention(HOUR_MS, 0, 0), member.machine.quota_bytes
@@ -120,8 +121,8 @@ def test_history_is_not_compacted_for_a_moment_ahead():
     assert 0 < compacted_to() <= revisions - HOUR_MS // 20_000 + 1
 
 
-def test_older_members_have_a_clock_that_stays_ahead():
-    """As long as a member does not know that the clock may come back, nobody lets it."""
+def test_the_clock_stays_ahead_with_older_members():
+    """While any member does not know that the clock may go back, it does not go back."""
     member = Member()
     member.execute(Put(b"k", b"v"))
     wrong_for_a_moment(member)
@@ -134,7 +135,7 @@ def test_older_members_have_a_clock_that_stays_ahead():
 
 
 @pytest.mark.parametrize("behind_ms", [500, 5000, HOUR_MS, 20 * DAY_MS, YEAR_MS])
-def test_time_cannot_be_where_the_cluster_has_been_at_work(behind_ms: int):
+def test_the_clock_never_returns_to_a_time_of_normal_work(behind_ms: int):
     """A leader whose clock is behind does not bring back what has expired."""
     leap, clock_ms = ClockJump(), 0
     for told_ms in range(2_000_000_000_000 - 40 * DAY_MS, 2_000_000_000_000, 9000):
@@ -143,8 +144,8 @@ def test_time_cannot_be_where_the_cluster_has_been_at_work(behind_ms: int):
     assert leap.follow(clock_ms, clock_ms + 1) == clock_ms + 1
 
 
-def test_several_wrong_clocks_one_after_the_other():
-    """Leaders that are wrong by different times, one after the other, leave no trace either."""
+def test_successive_wrong_clocks_leave_no_trace():
+    """Successive leaders whose clocks are wrong by different amounts leave no trace either."""
     leap, clock_ms, right_ms = ClockJump(), 0, 2_000_000_000_000
     for ahead_ms in (0, YEAR_MS, 3 * YEAR_MS, 3 * YEAR_MS, DAY_MS, YEAR_MS, 0, 50 * YEAR_MS, 0):
         for _ in range(5):
@@ -153,8 +154,9 @@ def test_several_wrong_clocks_one_after_the_other():
         assert clock_ms == right_ms + ahead_ms
 
 
-def test_a_long_leap_that_held_is_true():
-    """After a month of work behind a leap there is no way back over it; 1970 is never believed."""
+def test_a_clock_jump_becomes_final_after_a_month():
+    """After a month of work since a jump the clock does not go back over it; 1970 is never
+    believed."""
     leap, clock_ms = ClockJump(), 0
     clock_ms = leap.follow(clock_ms, 2_000_000_000_000)
     assert leap.follow(clock_ms, EARLIEST_MS - 1) == clock_ms

@@ -1,4 +1,4 @@
-"""What a command does to a member, and what a refused one does not."""
+"""The effects of a command on a member, and that a rejected one has none."""
 
 import pytest
 
@@ -57,7 +57,7 @@ def test_one_entry_is_one_revision():
     assert len(member.published[-1][1]) == 3
 
 
-def test_commands_of_one_turn_stay_apart():
+def test_commands_of_one_turn_are_separate_entries():
     """Commands proposed in one turn are entries of their own, answered in their order."""
     member = Member()
     answers = [member.propose(Put(b"k", b"%d" % number)) for number in range(5)]
@@ -91,8 +91,8 @@ def test_commands_of_one_turn_stay_apart():
     ],
     ids=lambda body: type(body).__name__,
 )
-def test_refused_command_changes_nothing(body: object):
-    """A refused command leaves keys, history, leases, timers and sessions as they were."""
+def test_a_rejected_command_changes_nothing(body: object):
+    """A rejected command leaves keys, history, leases, timers and sessions as they were."""
     member = Member((*Member().domains, PROBE))
     member.execute(Put(b"a", b"1"))
     member.grant(5)
@@ -109,8 +109,8 @@ def test_refused_command_changes_nothing(body: object):
     assert state_of(member.reloaded()) == state_of(member.machine)
 
 
-def test_timer_survives_a_refused_restart_of_it():
-    """A timer that a refused command set anew still runs out when it would have."""
+def test_a_rejected_command_does_not_restart_a_timer():
+    """A timer that a rejected command restarted still fires at its original time."""
     member = Member((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=1000))
     member.advance(600)
@@ -121,8 +121,8 @@ def test_timer_survives_a_refused_restart_of_it():
     assert fired.value == b"1"
 
 
-def test_refused_timer_hook_changes_nothing_and_ends():
-    """A timer whose hook is refused is gone, changes nothing, and is not tried for ever."""
+def test_a_rejected_timer_hook_changes_nothing_and_ends():
+    """A timer whose hook is rejected is gone, changes nothing, and is not retried forever."""
     member = Member((PROBE,))
     member.execute(Do(timers=["refuse"], duration_ms=1000))
     before = member.machine.keyspace.meta
@@ -171,8 +171,8 @@ def test_session_that_ended_cannot_acquire():
     assert isinstance(member.refusal(LockAcquire("default", "l", 6, "me")), SessionNotFound)
 
 
-def test_full_keyspace_refuses_what_grows_it():
-    """At the quota writes are refused with NOSPACE, in every form and whatever their size."""
+def test_a_full_keyspace_rejects_growth():
+    """At the quota writes are rejected with NOSPACE, in every form and whatever their size."""
     member = Member()
     for number in range(1200):
         member.execute(Put(b"many/%04d" % number, b""))
@@ -188,7 +188,7 @@ def test_full_keyspace_refuses_what_grows_it():
     assert member.value(b"a") is None
 
 
-def test_full_keyspace_still_gives_back():
+def test_a_full_keyspace_allows_releases_and_deletes():
     """At the quota release, revoke, expiry, delete, compaction and lock leases still work."""
     member = Member()
     member.open_session(6)
@@ -207,8 +207,9 @@ def test_full_keyspace_still_gives_back():
     member.execute(SessionClose(9))
 
 
-def test_consumer_groups_go_on_in_a_full_keyspace():
-    """Retention may wait for what they handle, also for a group that only comes now."""
+def test_consumer_groups_work_in_a_full_keyspace():
+    """Retention may be waiting for them to handle messages, even for a group that is created only
+    now."""
     member = Member()
     member.open_session(6)
     member.execute(TopicPublish("default", "t", b"1"))
@@ -220,7 +221,7 @@ def test_consumer_groups_go_on_in_a_full_keyspace():
 
 
 def test_no_space_clears_by_itself():
-    """Once compaction has dropped enough, writes pass again without anyone's doing."""
+    """Once compaction has dropped enough, writes pass again without intervention."""
     member = Member()
     full(member)
     member.execute(Delete(b"ballast"))
@@ -232,8 +233,8 @@ def test_no_space_clears_by_itself():
 
 
 @pytest.mark.parametrize(("format", "is_refused"), [(4, False), (5, True)])
-def test_an_alarm_raised_by_hand_refuses_growth(format: int, is_refused: bool):
-    """Whoever raises NOSPACE stops what needs room until it is disarmed, from format 5 on."""
+def test_a_manual_nospace_alarm_rejects_growth(format: int, is_refused: bool):
+    """From format 5 on, raising NOSPACE rejects writes that need space until it is disarmed."""
     member = Member()
     member.machine.format = format
     member.execute(Put(b"a", b"1"))

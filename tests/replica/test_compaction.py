@@ -1,4 +1,4 @@
-"""Compaction: forgets the past step by step, the same steps on every member."""
+"""Compaction removes history step by step, with the same steps on every member."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def churned(rounds: int) -> Member:
     return member
 
 
-def test_compaction_forgets_the_past_only():
+def test_compaction_removes_only_older_history():
     """After a compaction the present and every revision from there on are as they were."""
     member = churned(60)
     keyspace = member.machine.keyspace
@@ -37,8 +37,8 @@ def test_compaction_forgets_the_past_only():
         assert raised.value.details["compact_revision"] == middle
 
 
-def test_compaction_needs_a_revision_between():
-    """Compacting to the future, or to where it has been compacted already, is refused."""
+def test_compaction_rejects_future_and_compacted_revisions():
+    """Compacting to a future revision, or to one that is already compacted, is rejected."""
     member = churned(20)
     revision = member.machine.keyspace.revision
     assert isinstance(member.refusal(Compact(revision + 1)), FutureRevision)
@@ -78,7 +78,7 @@ def test_sweep_is_sliced_and_deterministic():
 
 
 def test_dropped_rows_leave_the_database():
-    """What compaction drops is deleted from the state database; what is read still lies there."""
+    """Rows that compaction drops are deleted from the state database; readable ones remain."""
     member = churned(300)
     member.execute(Delete(b"k3"))
     member.save()
@@ -94,7 +94,7 @@ def test_dropped_rows_leave_the_database():
 
 
 def test_idle_member_writes_no_revision():
-    """An idle member with nothing to forget writes no entry at all."""
+    """An idle member with nothing to compact writes no entry at all."""
     member = churned(10)
     member.grant(5, 10_000_000)
     index, revision = member.machine.index, member.machine.keyspace.revision

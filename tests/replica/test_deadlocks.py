@@ -1,4 +1,4 @@
-"""Whoever closes a circle of waiters is refused, and nobody else."""
+"""Deadlock detection rejects the request that closes a cycle of waiters, and no other."""
 
 from __future__ import annotations
 
@@ -154,8 +154,9 @@ class World:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_exactly_those_are_refused_who_would_wait_for_ever(seed: int) -> None:
-    """Whatever tasks take and await, who is refused could never go on, and who is not could."""
+def test_exactly_the_deadlocking_requests_are_rejected(seed: int) -> None:
+    """Whatever tasks hold and await, a rejected one could never have proceeded, and any other
+    could."""
     rng, world = random.Random(seed), World(5)
     refused = waited = 0
     for _ in range(400):
@@ -191,8 +192,8 @@ def test_exactly_those_are_refused_who_would_wait_for_ever(seed: int) -> None:
     assert waited
 
 
-def test_the_circle_is_spelled_out() -> None:
-    """The refusal says who holds and awaits what, on which host."""
+def test_the_error_describes_the_cycle() -> None:
+    """The error says who holds and awaits what, on which host."""
     world = World(3)
     first, second, third = world.tasks
     world.ask(first, "locks", "a")
@@ -212,8 +213,8 @@ def test_the_circle_is_spelled_out() -> None:
     assert world.machine.published == before
 
 
-def test_who_is_not_overtaken_can_be_in_the_way() -> None:
-    """One permit is free, but somebody waits for more: the error names who it is."""
+def test_an_earlier_waiter_can_be_part_of_a_deadlock() -> None:
+    """One permit is free, but an earlier waiter needs more: the error names that waiter."""
     world = World(2)
     first, second = world.tasks
     world.ask(first, "semaphores", "s")
@@ -222,8 +223,8 @@ def test_who_is_not_overtaken_can_be_in_the_way() -> None:
         world.ask(first, "semaphores", "s")
 
 
-def test_who_holds_nothing_leaves_no_record() -> None:
-    """A waiter that holds nothing costs what it did; of the others nothing stays."""
+def test_a_waiter_that_holds_nothing_needs_no_extra_record() -> None:
+    """A waiter that holds nothing has no extra record; that of any other ends with its wait."""
     world = World(3)
     first, second, third = world.tasks
     world.ask(first, "locks", "a")
@@ -241,8 +242,8 @@ def test_who_holds_nothing_leaves_no_record() -> None:
     assert not [key for key in world.machine.live if b"blocked" in key]
 
 
-def test_only_what_lives_and_is_ones_own_counts() -> None:
-    """Claims to hold what is gone, or what somebody else holds, change nothing."""
+def test_only_own_live_grants_count_as_held() -> None:
+    """Claims to hold a grant that has ended, or one of another owner, change nothing."""
     world = World(2)
     first, second = world.tasks
     world.ask(first, "locks", "a")
@@ -259,8 +260,8 @@ def test_only_what_lives_and_is_ones_own_counts() -> None:
     assert not [key for key in world.machine.live if b"blocked" in key]
 
 
-def test_what_another_user_holds_does_not_count() -> None:
-    """Nobody can have others refused by claims about what they hold."""
+def test_grants_of_another_user_do_not_count() -> None:
+    """A user can't get others rejected by claims about what they hold."""
     world = World(2)
     first, second = world.tasks
     world.ask(first, "locks", "a")
@@ -274,8 +275,8 @@ def test_what_another_user_holds_does_not_count() -> None:
     assert not [key for key in world.machine.live if b"blocked" in key]
 
 
-def test_a_lock_taken_by_force_breaks_the_chain() -> None:
-    """What a waiter has lost meanwhile is in nobody's way."""
+def test_a_forced_release_breaks_the_cycle() -> None:
+    """A grant that a waiter has lost meanwhile blocks no other request."""
     world = World(2)
     first, second = world.tasks
     world.ask(first, "locks", "a")
@@ -285,8 +286,8 @@ def test_a_lock_taken_by_force_breaks_the_chain() -> None:
     assert world.ask(first, "locks", "b")
 
 
-def test_older_members_refuse_nobody() -> None:
-    """While the cluster has format 2 nothing is written down, and the circle is let be."""
+def test_format_2_detects_no_deadlock() -> None:
+    """While the cluster has format 2 nothing is recorded, and a cycle is not rejected."""
     world = World(2)
     first, second = world.tasks
     world.machine.format = 2
@@ -298,8 +299,9 @@ def test_older_members_refuse_nobody() -> None:
     assert len(world.machine.live) == keys + 6
 
 
-def test_a_wait_that_ends_late_leaves_the_next_one_known() -> None:
-    """Who gave up one wait and waits elsewhere is still found, whenever the first one ends."""
+def test_a_late_end_of_one_wait_keeps_the_next_recorded() -> None:
+    """An owner that abandoned one wait and waits elsewhere is still found, whenever the first
+    ends."""
     world = World(2)
     first, second = world.tasks
     world.ask(first, "locks", "a")
@@ -315,8 +317,8 @@ def test_a_wait_that_ends_late_leaves_the_next_one_known() -> None:
         world.ask(second, "locks", "a")
 
 
-def test_who_is_in_nobodys_way_costs_no_search(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The search begins only if somebody waits for what the asker holds."""
+def test_a_request_that_blocks_no_waiter_costs_no_search(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The search starts only if another owner waits for what the caller holds."""
     searches: list[deadlocks.Wait] = []
     monkeypatch.setattr(deadlocks.Search, "find_cycle", lambda _, wait: searches.append(wait))
     world = World(3)
@@ -331,8 +333,8 @@ def test_who_is_in_nobodys_way_costs_no_search(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.parametrize("bound", ["EXAMINED_MAX", "READ_MAX"])
-def test_a_search_has_an_end(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
-    """Beyond some waiters, or records, the search gives up, and refuses nobody."""
+def test_the_deadlock_search_is_bounded(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
+    """Beyond a number of waiters or records, the search stops and rejects nothing."""
     monkeypatch.setattr(deadlocks, bound, 3)
     for length, is_found in ((3, True), (4, False)):
         world = World(length)

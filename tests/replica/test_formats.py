@@ -1,4 +1,4 @@
-"""The cluster's format: what all members understand, worked out from the log."""
+"""The cluster's format: what all members understand, derived from the log."""
 
 from typing import Any, ClassVar
 
@@ -50,8 +50,8 @@ def publish(member: Member, id: int, format: int) -> int:
 
 
 def test_the_format_is_that_of_the_oldest_member():
-    """A cluster uses what all its members understand: it changes over when the last one, voter or
-    learner, has been upgraded or removed, also one that was added and has not come yet."""
+    """A cluster uses what all its members understand: it switches when the last one, voter or
+    learner, has been upgraded or removed, including one that was added and has not started yet."""
     member = Member()
     assert member.machine.format == 1
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
@@ -65,7 +65,7 @@ def test_the_format_is_that_of_the_oldest_member():
     assert other.machine.format == FORMAT
 
 
-def test_the_format_never_falls():
+def test_the_format_never_decreases():
     """Once in use, a format stays: no later member and no restart takes it back."""
     member = Member()
     assert publish(member, MEMBER, FORMAT) == FORMAT
@@ -77,8 +77,8 @@ def test_the_format_never_falls():
 
 
 def test_an_old_alarm_ends_with_the_last_upgrade():
-    """NOSPACE refused nothing before format 5: left over from then, it does not stop all writes
-    once the last member is upgraded, whichever way that comes. CORRUPT stays."""
+    """NOSPACE rejected nothing before format 5: left over from then, it does not stop all writes
+    once the last member is upgraded, however that happens. CORRUPT stays."""
     for last in (MemberPublish(8, "m8", [], 8, FORMAT), MemberRemove(8)):
         member = Member()
         member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
@@ -105,9 +105,9 @@ def test_commands_see_the_format_of_their_place_in_the_log():
     assert bell(member) == FORMAT
 
 
-def test_what_came_later_waits_for_the_last_upgrade():
-    """A later command, or a later field that is used, is refused while a member would not know it,
-    with the names of those who have to be upgraded; what was there before is not."""
+def test_newer_commands_wait_for_the_last_upgrade():
+    """A newer command, or a newer field that is used, is rejected while a member would not know it,
+    with the names of the members to upgrade; older commands are not."""
     member = Member([BELLS])
     machine = member.machine
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
@@ -137,7 +137,7 @@ def test_later_fields_come_last():
 
 
 def test_operations_inside_a_transaction_count(monkeypatch: pytest.MonkeyPatch):
-    """What came later is found wherever it stands inside a command."""
+    """A newer operation or field is found wherever it is nested in a command."""
     machine = Member().machine
     machine.since[(Put, "guard")] = FORMAT
     inner = Txn([], [Put(b"a", b"b")], [])
@@ -146,7 +146,7 @@ def test_operations_inside_a_transaction_count(monkeypatch: pytest.MonkeyPatch):
     assert formats.refusal(machine, Txn([], [], [inner])) is not None
 
 
-def test_members_do_not_propose_what_others_can_not_read():
+def test_members_do_not_propose_what_others_cannot_read():
     """What a leader proposes on its own waits for the last upgrade, too."""
     member = Member([BELLS])
     before = member.replica.standing.last_index

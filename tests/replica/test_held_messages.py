@@ -1,4 +1,4 @@
-"""Nothing is said in a term, or about a vote, that a crash would make this member forget."""
+"""No message is sent in a term, or about a vote, that a crash would make this member forget."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def durable(replica: Replica, effects: Effects) -> list[Message]:
 
 
 def test_a_vote_waits_for_the_disk():
-    """A vote leaves when it is durable, not before."""
+    """A vote is sent when it is durable, not before."""
     replica, term = member_of_three()
     raw_of(replica).forget_leader()
     last = replica.standing.last_index
@@ -63,7 +63,7 @@ def test_a_candidate_waits_for_the_disk():
 
 
 def test_an_answer_in_a_new_term_waits_for_the_disk():
-    """A follower that has met a new term answers heartbeats of it when the term is durable."""
+    """A follower that has seen a new term answers its heartbeats once the term is durable."""
     replica, term = member_of_three()
     raw_of(replica).step(Message(MessageType.MSG_HEARTBEAT, 2, 3, term + 1, context=b"round"))
     effects = replica.turn()
@@ -71,7 +71,7 @@ def test_an_answer_in_a_new_term_waits_for_the_disk():
     assert kinds(durable(replica, effects)) == [MessageType.MSG_HEARTBEAT_RESP]
 
 
-def test_what_comes_later_waits_as_well():
+def test_later_messages_wait_until_a_new_term_is_durable():
     """While a new term is not durable, answers of later turns wait behind it, in order."""
     replica, term = member_of_three()
     appends: list[Append] = []
@@ -90,9 +90,9 @@ def test_what_comes_later_waits_as_well():
     assert kinds(left[3:]) == [MessageType.MSG_READ_INDEX]
 
 
-def test_of_two_terms_the_later_counts():
-    """With two new terms on their way to the disk, the first that is durable releases nothing of
-    the second."""
+def test_each_of_two_new_terms_waits_for_its_own_write():
+    """With two new terms being written, the first becoming durable releases no message of the
+    second."""
     replica, term = member_of_three()
     raw_of(replica).step(Message(MessageType.MSG_HEARTBEAT, 2, 3, term + 1, context=b"1"))
     first = replica.turn()
@@ -103,8 +103,8 @@ def test_of_two_terms_the_later_counts():
     assert [message.context for message in durable(replica, second)] == [b"2"]
 
 
-def test_nothing_waits_for_what_is_no_promise():
-    """A commit index that has moved holds nothing back: it may be forgotten."""
+def test_a_new_commit_index_holds_no_message_back():
+    """A commit index that has advanced holds nothing back: it may be forgotten."""
     replica, term = member_of_three()
     last = replica.standing.last_index
     entry = Entry(term, last + 1)
@@ -119,7 +119,7 @@ def test_nothing_waits_for_what_is_no_promise():
 
 
 def test_entries_are_acknowledged_when_durable():
-    """An acknowledgement of entries leaves after them, while they leave at once from the leader."""
+    """An acknowledgement is sent after its entries are durable; the leader sends them at once."""
     replica, term = member_of_three()
     last = replica.standing.last_index
     entry = Entry(term, last + 1)
@@ -132,8 +132,8 @@ def test_entries_are_acknowledged_when_durable():
 
 
 @pytest.mark.parametrize("voters", [3, 5])
-def test_a_leader_sends_before_its_own_disk(voters: int):
-    """What a leader sends while nothing of it is durable is appends, heartbeats and snapshots."""
+def test_a_leader_sends_before_its_own_write_is_durable(voters: int):
+    """Before its own write is durable, a leader sends appends, heartbeats and snapshots."""
     group = Replicas(voters)
     leader = group.leader
     group.propose(Put(b"a", b"1"))

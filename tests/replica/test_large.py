@@ -91,8 +91,8 @@ def test_reads_between_slices_see_the_published_state():
     assert len(member.published[-1][1]) == COUNT
 
 
-def test_many_small_entries_leave_moments_between_them():
-    """Of entries that are applied one by one, some are; then the caller may look at the time."""
+def test_small_entries_are_applied_in_bounded_batches():
+    """One call applies a bounded number of single entries; then the caller can check the time."""
     member = Member((PROBE,))
     answers = [member.propose(LeaseGrant(10_000, lease)) for lease in range(1, 60)]
     member.turn()
@@ -121,8 +121,8 @@ def test_ticks_and_proposals_pass_between_slices():
     assert len(seen) == 1
 
 
-def test_nobody_gives_up_while_a_large_entry_is_applied():
-    """However long a large entry takes, what others ask for meanwhile is done, not refused."""
+def test_no_request_fails_while_a_large_entry_is_applied():
+    """However long a large entry takes, requests made meanwhile are served, not rejected."""
     member = filled()
     answer = begin(member, Delete(b"k/", b"k0"))
     later = member.propose(Put(b"later", b"1"))
@@ -150,8 +150,8 @@ def telling(member: Member) -> list[int]:
     return slices
 
 
-def test_the_end_of_a_large_entry_is_as_short_as_its_slices():
-    """What is left to do for all changes together, when a large entry is complete, is little."""
+def test_finishing_a_large_entry_is_as_short_as_a_slice():
+    """Little work is left for all changes together once the last slice is applied."""
     member = filled()
     told = telling(member)
     answer = begin(member, Delete(b"k/", b"k0"))
@@ -163,8 +163,8 @@ def test_the_end_of_a_large_entry_is_as_short_as_its_slices():
     assert max(steps[len(steps) // 2 :]) <= max(steps[:3])
 
 
-def test_an_applied_entry_is_told_of_to_its_end():
-    """Whoever watches hears of all changes of an entry, even if another state comes right after."""
+def test_watchers_get_all_events_of_an_applied_entry():
+    """Watchers get all changes of an entry, even if the state is replaced right afterwards."""
     member = filled()
     told = telling(member)
     begin(member, Delete(b"k/", b"k0"))
@@ -174,7 +174,7 @@ def test_an_applied_entry_is_told_of_to_its_end():
     assert sum(told) == COUNT
 
 
-def test_member_catches_up_with_a_half_applied_entry_after_a_crash():
+def test_a_half_applied_entry_is_redone_after_a_crash():
     """A crash in the middle of a large entry leaves nothing of it; the restart applies it whole."""
     member = filled()
     member.save()
@@ -186,7 +186,7 @@ def test_member_catches_up_with_a_half_applied_entry_after_a_crash():
 
 
 @pytest.mark.parametrize("kind", ["close", "delete"])
-def test_a_state_saved_between_slices_has_nothing_of_the_entry(kind: str):
+def test_a_state_saved_between_slices_omits_the_entry(kind: str):
     """Whenever it is saved, as for a snapshot, the entry can be applied to what was saved."""
     member = filled(lease=6)
     member.register(21)
@@ -219,8 +219,8 @@ def test_a_state_saved_between_slices_has_nothing_of_the_entry(kind: str):
     ],
     ids=["guard", "lease"],
 )
-def test_refused_large_command_changes_nothing(body: object, error: type[Exception]):
-    """A large command that is refused, early or late, changes nothing."""
+def test_a_rejected_large_command_changes_nothing(body: object, error: type[Exception]):
+    """A large command that is rejected, early or late, changes nothing."""
     member = filled()
     before = state_of(member.machine)
     assert isinstance(member.refusal(body), error)
@@ -274,7 +274,7 @@ def test_sum_of_ranges_makes_a_transaction_large(body: Txn):
 
 
 def test_large_lease_keeps_its_kind():
-    """Closing a plain lease as a session, or revoking a session, is refused at any size."""
+    """Closing a plain lease as a session, or revoking a session, is rejected at any size."""
     member = filled(lease=6)
     assert isinstance(member.refusal(LeaseRevoke(6)), CoordinatorError)
     member.grant(5, 600_000)
@@ -284,7 +284,7 @@ def test_large_lease_keeps_its_kind():
     assert count(member) == COUNT
 
 
-def test_slices_and_whole_give_the_same(monkeypatch: pytest.MonkeyPatch):
+def test_sliced_and_unsliced_apply_give_the_same_state(monkeypatch: pytest.MonkeyPatch):
     """An entry applied in slices leaves the same state and chain as one applied at once."""
     sliced, whole = filled(lease=6), filled(lease=6)
     bodies = [

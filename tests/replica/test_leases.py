@@ -1,4 +1,4 @@
-"""The leader's clock: nothing ends early, nothing is revived, nothing is forgotten."""
+"""Lease timing at the leader: no lease expires early, is revived or is overlooked."""
 
 import pytest
 
@@ -50,7 +50,7 @@ def test_expiry_of_another_term_is_void():
     assert member.machine.keyspace.leases.get(5) is not None
 
 
-def test_nothing_ends_early():
+def test_no_lease_expires_early():
     """A lease lives until its TTL after the last renewal has passed, and not much longer."""
     member = Member()
     member.grant(5, 3000)
@@ -92,9 +92,9 @@ def test_new_leader_gives_the_full_ttl():
 
 
 @pytest.mark.parametrize("keys", [0, 1, 30])
-def test_leases_that_end_together_leave_room_for_others(keys: int):
-    """However many leases are due, records of one batch are under way; the next one follows when
-    that is applied, and each lease ends."""
+def test_mass_expiry_is_proposed_one_batch_at_a_time(keys: int):
+    """However many leases are due, one batch of records is in flight; the next follows when that is
+    applied, and each lease ends."""
     member = Member()
     for lease in range(1, 3 * WORK_MAX + 1):
         member.grant(lease, 1000)
@@ -123,7 +123,7 @@ def stand_still(member: Member, ms: int) -> None:
 
 
 @pytest.mark.parametrize("still_ms", [400, 3000, 3_600_000])
-def test_a_standstill_takes_nothing_from_a_lease(still_ms: int):
+def test_a_leader_pause_does_not_shorten_a_lease(still_ms: int):
     """After a pause of the leader a lease has as much time as before it; then it ends, once."""
     member = Member()
     member.grant(5, 1000)
@@ -139,8 +139,8 @@ def test_a_standstill_takes_nothing_from_a_lease(still_ms: int):
     assert len(expiries(member)) == 1
 
 
-def test_what_came_during_a_standstill_is_read_before_anything_ends():
-    """A renewal that lay in a socket while the leader stood still counts, however late it is."""
+def test_renewals_queued_during_a_pause_precede_expiry():
+    """A renewal that waited in a socket while the leader was paused counts, however late it is."""
     member = Member()
     member.grant(5, 500)
     for _ in range(20):
@@ -151,8 +151,8 @@ def test_what_came_during_a_standstill_is_read_before_anything_ends():
         assert member.replica.clock.renew(5, member.now_ms) == 500
 
 
-def test_standstills_one_after_the_other_end_no_lease_that_is_renewed():
-    """However often the leader stands still, whoever renews in between keeps the lease."""
+def test_repeated_pauses_expire_no_renewed_lease():
+    """However often the leader pauses, a client that renews in between keeps its lease."""
     member = Member()
     member.grant(5, 2000)
     for _ in range(30):
@@ -161,7 +161,7 @@ def test_standstills_one_after_the_other_end_no_lease_that_is_renewed():
         assert member.replica.clock.renew(5, member.now_ms) == 2000
 
 
-def test_nothing_lives_for_ever_because_the_leader_stutters():
+def test_leases_expire_despite_repeated_leader_pauses():
     """A leader that is hardly ever awake still ends a lease, after a bounded number of pauses."""
     member = Member()
     member.grant(5, 2000)
@@ -174,8 +174,8 @@ def test_nothing_lives_for_ever_because_the_leader_stutters():
     assert pauses <= 2000 // CHECK_MS + DEFERRED_TICKS_MAX + 1
 
 
-def test_timers_get_the_time_back_as_well():
-    """Whoever waits for a lock for so long is not sent away because the leader stood still."""
+def test_a_leader_pause_does_not_shorten_a_timer():
+    """A wait for a lock does not time out because the leader was paused."""
     member = Member()
     for session in (1, 2):
         member.open_session(session, 60_000)
@@ -189,8 +189,9 @@ def test_timers_get_the_time_back_as_well():
     assert member.execute(waiting).state != QUEUED
 
 
-def test_reborn_lease_is_not_ended_by_an_old_expiry():
-    """An expiry that waits behind a stalled disk does not end a lease made anew meanwhile."""
+def test_a_recreated_lease_is_not_ended_by_an_old_expiry():
+    """An expiry that waits behind a stalled disk does not end a lease that was granted again
+    meanwhile."""
     member = Member()
     member.grant(5, 1000)
     member.advance(12_000, settles=False)
@@ -202,7 +203,7 @@ def test_reborn_lease_is_not_ended_by_an_old_expiry():
 
 
 @pytest.mark.parametrize("how", [LeaseRevoke(5), None], ids=["revoked", "expired"])
-def test_keys_go_with_their_lease_in_one_revision(how: object):
+def test_keys_are_deleted_with_their_lease_in_one_revision(how: object):
     """All keys of a lease go in one revision, whether it is revoked or expires."""
     member = Member()
     member.grant(5, 1000)
@@ -221,7 +222,7 @@ def test_keys_go_with_their_lease_in_one_revision(how: object):
 
 
 def test_hooks_beyond_a_thousand_continue():
-    """Beyond 1,000 records the hooks go on in continuation entries, in order, across a restart."""
+    """Beyond 1,000 records the hooks run in continuation entries, in order, across a restart."""
     member = Member((PROBE,))
     member.open_session(6, 60_000)
     count = 2 * HOOKS_PER_ENTRY + 500
@@ -254,7 +255,7 @@ def test_continuation_without_work_does_nothing():
     assert member.machine.keyspace.meta == before
 
 
-def test_session_that_ends_hands_its_locks_on():
+def test_an_expired_session_passes_its_locks_on():
     """When a session expires, its lock goes to the next waiter in the same revision."""
     member = Member()
     member.open_session(6, 1000)
@@ -282,7 +283,7 @@ def test_lease_bookkeeping_is_exact_after_reload():
     assert {lease: sorted(leases[lease].keys[USER]) for lease in leases} == {5: [b"a"], 7: [b"b"]}
 
 
-def test_undone_ends_and_grants_leave_the_clock_alone():
+def test_rolled_back_entries_leave_lease_deadlines_alone():
     """An entry that is undone has neither stopped the clock of a lease nor started one."""
     member = Member()
     member.grant(5, 1000)

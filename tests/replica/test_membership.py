@@ -1,4 +1,4 @@
-"""Changes of the members: judged alike by all, answered, and applied once."""
+"""Membership changes: decided alike by all members, answered, and applied once."""
 
 from typing import Any
 
@@ -40,7 +40,7 @@ def member() -> Member:
 
 
 def test_a_learner_is_added(member: Member):
-    """An added learner stands in the configuration and in the table, and has not come yet."""
+    """An added learner is in the configuration and in the table, and has not started yet."""
     result = member.execute(MemberAdd([URL], member=8, promote_when_ready=True))
     assert isinstance(result, MemberChangeResult)
     assert (result.member.member, result.member.peer_urls) == (8, [URL])
@@ -61,8 +61,8 @@ def test_a_learner_is_promoted(member: Member):
     assert member.machine.conf_state.voters == (MEMBER, 8)
 
 
-def test_a_removed_member_never_comes_back(member: Member):
-    """The id of a removed member is refused for ever: added, publishing or removed again."""
+def test_a_removed_member_id_is_never_reused(member: Member):
+    """The id of a removed member is rejected forever: added, publishing or removed again."""
     member.execute(MemberAdd([URL], member=8))
     result = member.execute(MemberRemove(8))
     assert (result.member.member, result.member.is_learner) == (8, True)
@@ -78,8 +78,8 @@ def test_a_removed_member_never_comes_back(member: Member):
         assert isinstance(member.refusal(MemberPublish(8, "back", [], 5)), NotFound)
 
 
-def test_addresses_change(member: Member):
-    """Peer URLs of a member are replaced, and stay when it makes itself known again."""
+def test_peer_urls_can_be_updated(member: Member):
+    """A member's peer URLs are replaced, and stay when it announces itself again."""
     other = "http://127.0.0.1:2399"
     result = member.execute(MemberUpdate(MEMBER, [other]))
     assert result.member.peer_urls == [other]
@@ -102,8 +102,10 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("body", "kind", "text"), REFUSED, ids=lambda one: type(one).__name__)
-def test_what_does_not_fit_changes_nothing(member: Member, body: Any, kind: Any, text: str):
-    """A change that does not fit is refused by its committed entry, in etcd's words."""
+def test_an_invalid_membership_change_changes_nothing(
+    member: Member, body: Any, kind: Any, text: str
+):
+    """An invalid change is rejected by its committed entry, with etcd's error text."""
     member.execute(MemberAdd([URL], member=8))
     before = state_of(member.machine)
     error = member.refusal(body)
@@ -139,7 +141,7 @@ def test_a_retry_gets_the_first_outcome(member: Member, body: Any, how: str):
         assert after[name] == before[name]
 
 
-def test_changes_take_turns(member: Member):
+def test_membership_changes_are_applied_one_at_a_time(member: Member):
     """Changes proposed in one turn are all applied, one after the other, among other commands."""
     second = MemberAdd(["http://127.0.0.1:2391"], member=9)
     bodies = [MemberAdd([URL], member=8), Put(b"a", b"1"), second, MemberRemove(8)]
@@ -165,7 +167,7 @@ def test_a_replay_leads_to_the_same_members(member: Member):
 
 
 def test_rows_of_older_releases_are_read():
-    """A row without peer URLs is one of a member that nobody gave any."""
+    """A row without peer URLs is read as a member that was given none."""
     old = msgspec.msgpack.encode([7, "first", ["http://127.0.0.1:2379"], 77, 1])
     assert msgspec.msgpack.decode(old, type=Row) == Row(
         7, "first", ["http://127.0.0.1:2379"], 77, 1
@@ -173,7 +175,7 @@ def test_rows_of_older_releases_are_read():
 
 
 def test_a_data_directory_is_bound_once(member: Member):
-    """A member is bound to the data directory that it first came with."""
+    """A member is bound to the data directory that it first started with."""
     member.execute(MemberAdd([URL], member=8))
     member.execute(MemberPublish(8, "second", ["http://127.0.0.1:2389"], 88))
     assert member.machine.members[8].is_started

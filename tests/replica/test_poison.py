@@ -23,7 +23,7 @@ BODIES = sorted(Machine(DOMAINS).applies, key=lambda kind: kind.__name__)
 @pytest.mark.parametrize("examples", [8, pytest.param(40, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("kind", BODIES, ids=lambda kind: kind.__name__)
 def test_no_command_stops_a_member(kind: type[Struct], examples: int):
-    """Whatever values its fields have, a command is applied or refused, and the next one works."""
+    """Whatever values its fields have, a command is applied or rejected, and the next one works."""
     for seed in range(examples):
         go_on_behind(a_struct(kind, Random(seed)), is_registered=seed % 2 == 0)
 
@@ -58,8 +58,8 @@ def rows_fit(member: Member) -> bool:
     return all(-(1 << 63) <= number < 1 << 63 for number in numbers)
 
 
-def test_fault_is_an_outcome_and_undone():
-    """A command over which the code stumbles is undone, reported, and has an outcome."""
+def test_a_crashing_command_is_rolled_back_and_answered():
+    """A command that hits a fault in the code is rolled back, reported, and has an outcome."""
 
     def stumble(txn: DomainTxn, command: Do) -> None:
         apply_do(txn, command)

@@ -1,4 +1,4 @@
-"""Reads: from when on the local state may be read, and that nothing older is ever shown."""
+"""Reads: when the local state may be read, and that no stale state is returned."""
 
 import pytest
 
@@ -45,8 +45,9 @@ def test_read_after_a_crash_sees_what_was_acknowledged_before(saves: bool):
     assert seen[0] == b"199"
 
 
-def test_read_without_a_leader_waits_and_is_refused():
-    """Without a leader a read waits for one, then is refused; never answered from what is there."""
+def test_a_read_without_a_leader_waits_and_then_fails():
+    """Without a leader a read waits for one, then is rejected; it is never answered from local
+    state."""
     member = Member()
     member.execute(Put(b"a", b"1"))
     member.stop()
@@ -61,8 +62,8 @@ def test_read_without_a_leader_waits_and_is_refused():
     assert isinstance(answers[0], NoLeader)
 
 
-def test_a_pause_is_nobodys_patience():
-    """Who asks just before or during a pause of the process waits as long as everybody else."""
+def test_a_process_pause_does_not_time_out_a_read():
+    """A read made just before or during a pause of the process waits as long as any other."""
     member = Member()
     member.stop()
     member.start(campaigns=False)

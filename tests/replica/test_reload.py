@@ -38,7 +38,7 @@ def settled(member: Member) -> dict[str, Any]:
 
 
 @given(STEPS)
-def test_reload_gives_everything_back(steps: list[Any]):
+def test_a_reload_restores_the_whole_state(steps: list[Any]):
     """Whatever was applied, loading the saved rows gives the same state, chain and all."""
     member = Member()
     member.register(21)

@@ -6,8 +6,9 @@ from tests.replica.member import Member
 from tests.replica.raw import raw_of
 
 
-def test_late_acknowledgement_of_a_removed_member_is_no_mistake():
-    """What a member wrote before its removal and is durable after it counts no more."""
+def test_a_late_ack_of_a_removed_member_is_ignored():
+    """A write that a member made before its removal, and that is durable after it, is not
+    counted."""
     member = Member()
     member.settle()
     replica = member.replica

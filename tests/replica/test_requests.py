@@ -80,8 +80,8 @@ def test_retry_gets_the_first_outcome(member: Member, body: object, how: str):
     assert after == before
 
 
-def test_same_number_for_another_command_is_refused(member: Member):
-    """A number that was used for one command is refused for any other."""
+def test_a_sequence_reused_for_another_command_is_rejected(member: Member):
+    """A sequence number that was used for one command is rejected for any other."""
     member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1)
     for body in (Put(b"a", b"2"), Put(b"b", b"1"), Delete(b"a")):
         assert isinstance(member.refusal(body, client=CLIENT, sequence=1), RequestReused)
@@ -89,7 +89,7 @@ def test_same_number_for_another_command_is_refused(member: Member):
     assert member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1).revision == 2
 
 
-def test_below_the_floor_is_refused(member: Member):
+def test_a_sequence_below_the_floor_is_rejected(member: Member):
     """A number below the client's floor applies nothing, even if it was never used."""
     member.execute(Put(b"a", b"1"), client=CLIENT, sequence=5, floor=5)
     assert isinstance(member.refusal(Put(b"b", b"1"), client=CLIENT, sequence=4), RequestReused)
@@ -106,7 +106,7 @@ def test_unknown_client_applies_nothing(member: Member):
 
 
 def test_window_is_bounded(member: Member):
-    """Beyond 256 outcomes at or above its floor, a client is refused until it raises the floor."""
+    """Beyond 256 outcomes at or above its floor, a client is rejected until it raises the floor."""
     for number in range(1, RECORDS_PER_CLIENT + 1):
         member.execute(Put(b"%d" % number, b"1"), client=CLIENT, sequence=number, floor=1)
     over = RECORDS_PER_CLIENT + 1
@@ -131,7 +131,8 @@ def test_outcomes_below_the_floor_are_forgotten(member: Member):
 
 
 def test_large_result_is_not_kept(member: Member):
-    """A result too large to keep is told as applied, with its revision, and not applied again."""
+    """A result too large to keep is reported as applied, with its revision, and not applied
+    again."""
     member.execute(Put(b"a", b"x" * (RESULT_BYTES_MAX + 1)))
     body = Put(b"a", b"small", prev_kv=True)
     revision = member.execute(body, client=CLIENT, sequence=1).revision
@@ -144,8 +145,8 @@ def test_large_result_is_not_kept(member: Member):
 
 
 def test_oldest_client_is_evicted(member: Member, monkeypatch: pytest.MonkeyPatch):
-    """Above the limit the client that changed something longest ago goes, in the same order
-    after a reload."""
+    """Above the limit the client whose last write is oldest is evicted, in the same order after a
+    reload."""
     monkeypatch.setattr(requests, "CLIENTS_MAX", 4)
     for client in (1, 2, 3):
         member.register(client)
@@ -197,6 +198,6 @@ class Grown(Struct, array_like=True, tag="bells.ring"):
 
 
 def test_later_fields_are_not_compared():
-    """Members of two releases keep the same checksum of a request, so either knows it again."""
+    """Members of two releases keep the same checksum of a request, so either recognizes a retry."""
     assert digest_of(Grown("a", 2, True)) == digest_of(Grown("a", 2)) == digest_of(Former("a", 2))
     assert digest_of(Grown("a", 2)) != digest_of(Grown("a", 3))

@@ -1,4 +1,4 @@
-"""Reads in a group: one round for many, lost rounds asked again, and nothing answered too early."""
+"""Read rounds in a cluster: one round for many reads, lost rounds retried, no answer too early."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ class Watched(Replicas):
         return answers
 
 
-def test_one_round_for_many():
-    """All reads that arrive in one turn share one question to the leader, and one answer."""
+def test_one_round_serves_many_reads():
+    """All reads that arrive in one turn share one request to the leader, and one response."""
     group = Watched()
     answers = group.read(2, 100)
     group.settle()
@@ -56,7 +56,7 @@ def test_one_round_for_many():
     assert len(group.contexts(ASK)) == len(group.contexts(ANSWER)) == 1
 
 
-def test_reads_gather_while_a_round_is_under_way():
+def test_reads_queue_while_a_round_is_in_flight():
     """A read never joins a round that began before it: it waits for the next one."""
     group = Watched()
     first = group.read(2)
@@ -83,9 +83,9 @@ def test_reads_gather_while_a_round_is_under_way():
     assert len(set(group.contexts(ASK))) == 2
 
 
-def test_a_lost_round_is_asked_again():
-    """A question or answer that got lost is asked again, with another context, for all that wait
-    by then."""
+def test_a_lost_round_is_retried():
+    """A round whose request or response was lost is retried, with a new context, for all reads that
+    wait by then."""
     for lost in (ASK, ANSWER):
         group = Watched()
         group.loses = lambda message, lost=lost: message.type == lost  # type: ignore[misc]
@@ -101,8 +101,8 @@ def test_a_lost_round_is_asked_again():
         assert len(contexts) == len(set(contexts)) == 2
 
 
-def test_a_late_answer_of_an_old_round():
-    """An answer to a question that has been asked anew confirms nobody."""
+def test_a_late_response_to_an_old_round_is_ignored():
+    """A response to a round that has been retried confirms no read."""
     group = Watched()
     kept: list[Message] = []
 
@@ -126,8 +126,8 @@ def test_a_late_answer_of_an_old_round():
 
 
 def test_contexts_differ_between_members_and_runs():
-    """Nobody takes the answer to another member's question, or to one of an earlier run, as its
-    own."""
+    """A member never accepts the response to another member's round, or to one of an earlier
+    run."""
     group = Watched()
     for member in (2, 3):
         group.read(member)
@@ -139,7 +139,7 @@ def test_contexts_differ_between_members_and_runs():
 
 def test_reads_wait_for_the_applied_state():
     """A read is answered when the entries up to its index are applied, not before; one that only
-    asks whether somebody leads does not wait for them."""
+    checks for a leader does not wait for them."""
     group = Watched()
     replica = group.by_id[2]
     apply = replica.apply
@@ -155,8 +155,8 @@ def test_reads_wait_for_the_applied_state():
     assert replica.machine.keyspace.revision == 2
 
 
-def test_entries_that_never_come():
-    """A read does not wait for ever for entries that are committed and do not arrive."""
+def test_a_read_fails_if_committed_entries_never_arrive():
+    """A read does not wait forever for entries that are committed and do not arrive."""
     group = Watched()
     group.loses = lambda message: message.type == MessageType.MSG_APP and message.to == 2
     group.execute(Put(b"a", b"1"))
@@ -182,9 +182,9 @@ def test_reads_wait_for_a_leader():
     assert answers == [None]
 
 
-def test_reads_give_up():
-    """Without a leader reads are refused when they have waited long enough: those under way, those
-    that gathered behind them, and none twice."""
+def test_reads_time_out_without_a_leader():
+    """Without a leader reads are rejected once they have waited long enough: those in flight, those
+    queued behind them, and none twice."""
     group = Watched()
     group.down = {2}
     asked = group.read(2)
@@ -201,7 +201,7 @@ def test_reads_give_up():
     assert len(asked) == len(gathered) == 1
 
 
-def test_reads_at_a_new_leader():
+def test_a_new_leader_commits_before_it_answers_reads():
     """A new leader answers no read before it has committed an entry of its own term."""
     group = Watched()
     group.execute(Put(b"a", b"1"))
@@ -220,7 +220,7 @@ def test_reads_at_a_new_leader():
     assert (at_leader, at_follower) == ([None], [None])
 
 
-def test_a_leader_that_was_replaced():
+def test_a_deposed_leader_answers_no_read():
     """A leader that does not know of its successor answers no read; when it knows, the read goes
     there and sees what was written meanwhile."""
     group = Watched()
@@ -242,8 +242,8 @@ def test_a_leader_that_was_replaced():
     assert former.machine.keyspace.revision == 2
 
 
-def test_a_round_moves_with_the_leader():
-    """When leadership moves, a round under way is asked anew at once."""
+def test_a_round_is_retried_at_a_new_leader():
+    """When leadership moves, a round in flight is retried at once."""
     group = Watched()
     group.loses = lambda message: message.type == ASK
     answers = group.read(3)

@@ -1,4 +1,4 @@
-"""Runs of plain commands leave what the general way leaves, entry by entry."""
+"""Applying a run of plain commands at once has the same result as applying each entry."""
 
 import random
 from collections import Counter
@@ -188,8 +188,8 @@ def whole_state(machine: Machine) -> dict[str, Any]:
 
 @pytest.mark.parametrize("format", [1, FORMAT])
 @pytest.mark.parametrize("has_users", [False, True])
-def test_runs_leave_what_the_general_way_leaves(format: int, has_users: bool):
-    """State, hash chains, events and rows are the same, whatever a run meets."""
+def test_runs_give_the_same_result_as_the_general_path(format: int, has_users: bool):
+    """State, hash chains, events and rows are the same, whatever a run contains."""
     applied_in_runs = Counter[type[Any]]()
     pushed_out = 0
     for seed in range(10):
@@ -220,8 +220,8 @@ def test_runs_leave_what_the_general_way_leaves(format: int, has_users: bool):
     assert pushed_out > 20
 
 
-def test_the_event_log_has_nothing_to_say_of_runs():
-    """What happens in runs is nothing that the event log tells: it does not see them."""
+def test_runs_contain_nothing_for_the_event_log():
+    """Nothing that happens in a run belongs in the event log, which does not see runs."""
     operations = {str(kind.__struct_config__.tag) for kind in machine_of(FORMAT).plain}
     told = frozenset[str]().union(*(api.events.operations for api in apis()))
     assert told

@@ -1,4 +1,4 @@
-"""Proposals whose entries another leader has replaced: each is told once, and told the truth."""
+"""Proposals whose entries another leader has replaced: each gets one answer, and a true one."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ def elect(group: Replicas, member: int) -> None:
     assert group.leader.standing.id == member
 
 
-def test_replaced_proposals_are_refused():
-    """What a deposed leader had proposed, and nobody else has, is refused as not applied: the one
-    whose place another entry took, and all behind it."""
+def test_replaced_proposals_are_rejected():
+    """Proposals of a deposed leader that no other member has are rejected as not applied: the one
+    whose index another entry took, and all after it."""
     group = Replicas(3)
     lost = cut_off(group, 5)
     elect(group, 2)
@@ -51,8 +51,8 @@ def test_replaced_proposals_are_refused():
     assert order_of(group.by_id[1])._in_flight == {}
 
 
-def test_a_successor_that_has_them_commits_them():
-    """What has reached the successor is applied, and its proposer gets the outcome."""
+def test_a_successor_commits_the_proposals_it_received():
+    """A proposal that has reached the successor is applied, and its proposer gets the outcome."""
     group = Replicas(3)
     former = group.by_id[1]
     outcomes: list[Outcome] = []
@@ -85,8 +85,8 @@ def test_no_outcome_is_mistaken_for_another():
 
 
 def test_without_a_quorum_the_outcome_is_unknown():
-    """A proposal without a request id is told after a while that its outcome is unknown; one with
-    a request id waits, as only the log can tell."""
+    """A proposal without a request id fails after a while with an unknown outcome; one with a
+    request id waits, as only the log can tell."""
     group = Replicas(3)
     group.execute(ClientRegister(5))
     [without] = cut_off(group, 1)
@@ -99,8 +99,9 @@ def test_without_a_quorum_the_outcome_is_unknown():
     assert len(without) == len(with_id) == 1
 
 
-def test_a_deposed_leader_refuses():
-    """Who does not lead proposes nothing, and says so at once; so does one deposed in between."""
+def test_a_deposed_leader_rejects_proposals():
+    """A member that does not lead proposes nothing, and says so at once; so does one deposed in
+    between."""
     group = Replicas(3)
     assert code(group.propose(PUT, 2)) == NoLeader.code
     outcomes: list[Outcome] = []
@@ -111,8 +112,8 @@ def test_a_deposed_leader_refuses():
     assert code(outcomes) == Unavailable.code
 
 
-def test_an_entry_expected_too_late():
-    """What is said to be at an index is believed only while that can still be found out."""
+def test_an_already_applied_index_cannot_be_expected():
+    """A proposal is expected at an index only while that can still be verified."""
     group = Replicas(3)
     follower = group.by_id[2]
     outcomes: list[Outcome] = []
@@ -122,9 +123,9 @@ def test_an_entry_expected_too_late():
     assert outcomes == []
 
 
-def test_an_entry_of_a_term_that_is_over():
-    """An entry of an earlier term can't be committed any more behind a later one: its proposer is
-    told without waiting for another entry there."""
+def test_a_proposal_of_a_past_term_fails_early():
+    """An entry of an earlier term can't be committed after one of a later term, so its proposer is
+    answered without waiting for another entry at that index."""
     group = Replicas(3)
     follower = group.by_id[3]
     old_term = group.leader.standing.term
@@ -137,8 +138,8 @@ def test_an_entry_of_a_term_that_is_over():
     assert code(outcomes) == Unavailable.code
 
 
-def test_two_that_expect_the_same_place():
-    """Of two proposals said to be at one index the one of the later term may be there."""
+def test_of_two_proposals_at_one_index_the_later_term_wins():
+    """Of two proposals expected at one index, the one of the later term may be there."""
     group = Replicas(3)
     follower = group.by_id[2]
     index, term = follower.machine.index + 1, follower.machine.term
@@ -151,8 +152,8 @@ def test_two_that_expect_the_same_place():
     assert not follower.order.expect(Proposal(PUT, first.append), index, term)
 
 
-def test_what_is_in_doubt_is_not_called_refused():
-    """A proposal of which an earlier try may be in the log is never said not to be applied."""
+def test_a_proposal_in_doubt_is_not_reported_as_rejected():
+    """A proposal of which an earlier try may be in the log is never reported as not applied."""
     group = Replicas(3)
     replica = group.by_id[2]
     outcomes: list[Outcome] = []

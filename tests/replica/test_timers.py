@@ -28,7 +28,7 @@ def test_timer_runs_once():
 
 
 def test_cancelled_timer_does_not_run():
-    """A cancelled timer does not run, even if its firing is on its way."""
+    """A cancelled timer does not run, even if its firing is in flight."""
     member = Member((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=1000))
     cancel = member.propose(Do(cancels=["t"]))
@@ -40,7 +40,7 @@ def test_cancelled_timer_does_not_run():
 
 
 def test_generation_stops_a_late_firing():
-    """A firing of an earlier generation does nothing to a timer that was set anew."""
+    """A firing of an earlier generation does nothing to a timer that was restarted."""
     member = Member((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=1000))
     generation = member.machine.timers.records[probe.key("t")].generation
@@ -54,7 +54,7 @@ def test_generation_stops_a_late_firing():
 
 
 def test_timer_that_is_shortened_runs_early():
-    """A timer set anew with a shorter duration runs after that one."""
+    """A timer that is restarted with a shorter duration runs after that one."""
     member = Member((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=60_000))
     member.execute(Do(timers=["t"], duration_ms=500))
@@ -94,8 +94,8 @@ def test_new_leader_starts_the_full_duration():
     assert state_of(member.reloaded()) == state_of(member.machine)
 
 
-def test_ended_deadlines_are_forgotten():
-    """Timers and leases that end long before their time leave nothing with the leader."""
+def test_cancelled_deadlines_do_not_accumulate():
+    """Timers and leases that end long before their deadline leave no state at the leader."""
     member = Member((PROBE,))
     clock = member.replica.clock
     for lease in range(1, 3001):
@@ -108,8 +108,9 @@ def test_ended_deadlines_are_forgotten():
         assert len(deadlines._heap) <= 2000
 
 
-def test_timer_of_a_refused_entry_is_as_before():
-    """A refused entry leaves the deadlines of timers that it had set anew, cancelled or begun."""
+def test_a_rejected_entry_leaves_timer_deadlines_alone():
+    """A rejected entry does not change the deadlines of timers that it restarted, cancelled or
+    started."""
     member = Member((PROBE,))
     member.execute(Do(timers=["again", "kept"], duration_ms=1000))
     member.refusal(Do(timers=["again", "new"], cancels=["kept"], duration_ms=9000, fails=True))
@@ -119,8 +120,8 @@ def test_timer_of_a_refused_entry_is_as_before():
     assert fired(member, "again") >= 1
 
 
-def test_deadlines_that_moved_do_not_hold_up_a_moment():
-    """Of many that were renewed together, a part is skipped in a moment; what is due comes next."""
+def test_stale_deadlines_are_skipped_in_bounded_steps():
+    """Of many deadlines that were renewed together, each call skips a part; the due one follows."""
     clock, count = DeadlineClock(), 3 * STALE_SKIPS_MAX
     for name in range(count):
         clock.set(name, 100)
