@@ -1,4 +1,4 @@
-"""A member with authentication on, and users who may this and that."""
+"""A member with authentication on, and users with various permissions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ ROOT = "root"
 
 
 def who(member: Member, user: str, scope: str = "") -> dict[str, Any]:
-    """Give what a proposal of a user carries, who has proved it just now."""
+    """Return the identity fields of a proposal by a user who has just logged in."""
     revision = member.machine.auth.revision
     return {"actor": user, "origin": "10.0.0.9:1", "auth_revision": revision, "scope": scope}
 

@@ -1,4 +1,4 @@
-"""Commands are judged where they are applied, by the state at their place in the log."""
+"""Commands are authorized when they are applied, by the state at their index in the log."""
 
 from __future__ import annotations
 
@@ -78,8 +78,9 @@ def may(member: Member, user: str, body: Any, scope: str = "") -> bool:
 
 
 @pytest.mark.parametrize("kind", BODIES, ids=lambda kind: kind.__name__)
-def test_whoever_has_no_role_changes_nothing(kind: type[Struct]):
-    """Every command of a user without a role, and of nobody, is denied and changes nothing."""
+def test_a_user_without_a_role_changes_nothing(kind: type[Struct]):
+    """Every command of an anonymous caller or a user without a role is denied and changes
+    nothing."""
     member = guarded()
     allow(member, "a")
     for seed in range(15):
@@ -121,8 +122,8 @@ def harmless(body: Any) -> bool:
     return not (body.compare or body.guard) and all(map(harmless, inner))
 
 
-def test_root_may_everything():
-    """Root is refused nothing for want of a right, whatever the state says otherwise."""
+def test_root_has_every_permission():
+    """Root is never denied for lack of a permission, whatever else the state says."""
     member = guarded()
     for body in (
         Put(b"k"),
@@ -140,7 +141,7 @@ def test_root_may_everything():
 
 
 def test_commands_of_members_need_no_permission():
-    """What a member does by itself is not judged: leases end, timers run, the quota changes."""
+    """A member's own commands are not checked: leases end, timers run, the quota changes."""
     member = guarded()
     allow(member, "a", both(b"k"))
     member.execute(LeaseGrant(1000, 7), **who(member, "a"))
@@ -154,7 +155,7 @@ def test_commands_of_members_need_no_permission():
         assert not may(member, "a", body)
 
 
-def test_authentication_that_is_off_allows_everything():
+def test_disabled_authentication_allows_everything():
     """While authentication is off everything is allowed to everybody, also after it was on."""
     member = guarded()
     assert isinstance(member.refusal(Put(b"k")), Unauthenticated)
@@ -167,7 +168,7 @@ def test_authentication_that_is_off_allows_everything():
 
 
 def test_reading_and_writing_keys_are_separate_rights():
-    """Reading, writing and both are three things; a delete needs its whole range."""
+    """Read, write and read-write are three permissions; a delete needs its whole range."""
     member = guarded()
     allow(member, "a", read(b"r"), write(b"w", b"x"), both(b"m"))
     assert may(member, "a", Put(b"w"))
@@ -219,8 +220,8 @@ def test_transactions_need_every_right(op: Any, is_allowed: bool, depth: int, in
         assert member.value(b"w") is None
 
 
-def test_large_commands_are_judged_before_their_first_slice():
-    """A range too large for one go is refused as a whole."""
+def test_large_commands_are_authorized_before_the_first_slice():
+    """A range that is too large for one slice is denied as a whole."""
     member = guarded()
     allow(member, "a", write(b"k", b"l"))
     for number in range(1100):
@@ -235,8 +236,8 @@ def test_large_commands_are_judged_before_their_first_slice():
 # ---------------------------------------------------------------- leases and sessions
 
 
-def test_leases_are_used_by_whoever_may_write_their_keys():
-    """A key may be tied to a lease, and a lease ended, only by who may write all its keys."""
+def test_using_a_lease_needs_write_access_to_all_its_keys():
+    """Only a user who may write all keys of a lease can attach a key to it, or end it."""
     member = guarded()
     allow(member, "a", both(b"a", b"b"))
     allow(member, "b", both(b"b", b"c"))
@@ -256,8 +257,8 @@ def test_leases_are_used_by_whoever_may_write_their_keys():
     assert member.value(b"a1") is None
 
 
-def test_sessions_belong_to_who_opened_them():
-    """Nobody but the opener and those who may operate sessions closes one or hangs keys on it."""
+def test_a_session_belongs_to_the_user_who_opened_it():
+    """Only the opener and users who may operate sessions can close one or attach keys to it."""
     member = guarded()
     allow(member, "a", DomainPermission("session:open", "*", "app"), both(b"k"))
     allow(member, "b", "session:open", both(b"k"))
@@ -310,7 +311,7 @@ def test_locks_belong_to_the_session_of_their_user():
 
 
 def test_candidacies_belong_to_their_user():
-    """As with locks; who may operate elections may withdraw any candidacy."""
+    """As with locks; a user who may operate elections can withdraw any candidacy."""
     member = guarded()
     allow(member, "a", "session:open", "election:campaign")
     allow(member, "b", "session:open", "election:campaign")
@@ -324,7 +325,7 @@ def test_candidacies_belong_to_their_user():
 
 
 def test_registrations_belong_to_their_user():
-    """Nobody replaces, removes or drains the instance of another, unless it operates services."""
+    """Only a user who may operate services replaces, removes or drains another user's instance."""
     member = guarded()
     allow(member, "a", "session:open", DomainPermission("service:register", "*", "web"))
     allow(member, "b", "session:open", "service:register")
@@ -343,7 +344,7 @@ def test_registrations_belong_to_their_user():
 
 
 def test_publishing_and_creating_topics_are_separate_rights():
-    """Publishing and creating are two things, by namespace and name."""
+    """Publishing and creating are separate permissions, by namespace and name."""
     member = guarded()
     allow(member, "a", DomainPermission("topic:publish", "default", "orders.*"))
     assert may(member, "a", TopicPublish("default", "orders.eu", b""))
@@ -357,8 +358,9 @@ def test_publishing_and_creating_topics_are_separate_rights():
     assert not may(member, "a", PlannedMessageCancel("default", "orders", "1"))
 
 
-def test_a_guard_tells_strangers_nothing():
-    """A guard with a foreign lock is refused alike, whether its token lives or not."""
+def test_a_guard_reveals_nothing_about_a_foreign_lock():
+    """A guard with another user's lock is rejected the same way, whether or not its token is
+    live."""
     member = with_locks()
     allow(member, "c", both(b"k"), "topic:publish")
     allow(member, "r", both(b"k"), "lock:read")
@@ -381,8 +383,8 @@ def test_a_guard_tells_strangers_nothing():
 # ---------------------------------------------------------------- who it is
 
 
-def test_a_command_counts_by_the_state_at_its_place():
-    """What was proposed before a revocation and comes after it in the log is denied."""
+def test_a_command_is_authorized_at_its_log_position():
+    """A command that was proposed before a revocation but follows it in the log is denied."""
     member = guarded()
     allow(member, "a", both(b"k"))
     known = who(member, "a")
@@ -395,8 +397,8 @@ def test_a_command_counts_by_the_state_at_its_place():
         late.result()
 
 
-def test_an_old_proof_is_void():
-    """Who proved it before the password changed, or whose user is gone, is refused."""
+def test_a_stale_login_is_rejected():
+    """A login from before a password change, or of a deleted user, is rejected."""
     member = guarded()
     allow(member, "a", both(b"k"))
     known = who(member, "a")
@@ -408,7 +410,7 @@ def test_an_old_proof_is_void():
 
 
 def test_api_keys_are_limited_expire_and_are_revoked():
-    """A key does what its one role allows, until its time by the clock of the log."""
+    """A key allows what its one role allows, until it expires by the clock of the log."""
     member = guarded()
     allow(member, "a", both(b"k"))
     allow(member, "b", both(b"other"))
@@ -427,7 +429,7 @@ def test_api_keys_are_limited_expire_and_are_revoked():
 
 
 def test_retries_of_another_user_learn_nothing():
-    """The outcome of a request belongs to its user; another one does not even learn of it."""
+    """The outcome of a request belongs to its user; another user does not even learn of it."""
     member = guarded()
     allow(member, "a", both(b"k"))
     allow(member, "b", both(b"k"))
@@ -444,8 +446,9 @@ def test_retries_of_another_user_learn_nothing():
     assert taken.agent == "new"
 
 
-def test_changes_of_the_members_are_judged():
-    """A change of the members is refused to who may not, on its own kind of entry too."""
+def test_membership_changes_need_a_permission():
+    """A membership change is denied to a user without the permission, on its own kind of entry
+    too."""
     member = guarded()
     allow(member, "a", "cluster:read")
     allow(member, "o", "cluster:admin")
@@ -458,7 +461,7 @@ def test_changes_of_the_members_are_judged():
 
 
 def test_administrators_are_not_root():
-    """Who may administer users may not become root, nor touch whoever is."""
+    """A user who may administer users can neither become root nor change a user who is."""
     member = guarded()
     allow(member, "adm", "auth:admin")
     allow(member, "a")
@@ -482,8 +485,8 @@ def test_administrators_are_not_root():
     assert may(member, ROOT, auth.UserDelete("deputy"))
 
 
-def test_no_clear_secret_is_applied():
-    """A password or secret that nobody has hashed is refused, and is not in the state."""
+def test_no_plaintext_secret_is_applied():
+    """A password or secret that is not hashed is rejected, and is not in the state."""
     member = guarded()
     root = who(member, ROOT)
     for body in (
@@ -497,8 +500,8 @@ def test_no_clear_secret_is_applied():
         assert "geheim" not in repr(body)
 
 
-def test_etcd_texts_reach_the_proposer():
-    """The refusals have etcd's texts."""
+def test_errors_have_the_texts_of_etcd():
+    """The errors that reach the proposer have etcd's texts."""
     member = Member()
     refusals: list[tuple[Any, str]] = [
         (auth.AuthEnable(), auth.ROOT_USER_MISSING),

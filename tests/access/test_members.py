@@ -1,4 +1,4 @@
-"""Who asks travels with a command, whichever member it is given to."""
+"""The caller's identity travels with a command, whichever member receives it."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ def code(group: Exchange, member: int, body: object, user: str, revision: int) -
     return "" if outcome.error is None else outcome.error[0]
 
 
-def test_a_follower_passes_on_who_asks():
-    """A command that a follower passes on is judged as its sender's, by all members alike."""
+def test_a_follower_forwards_the_identity_of_the_caller():
+    """A command that a follower forwards is authorized as its sender's, by all members alike."""
     group = Exchange()
     group.execute(auth.AuthInit(password_hash="h"))
     for body in (

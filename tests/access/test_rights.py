@@ -1,4 +1,4 @@
-"""Permissions as sets of keys and patterns of names, against counting by hand."""
+"""Permissions as sets of keys and patterns of names, checked against brute force."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_a_range_is_covered_if_all_its_keys_are(ranges, wanted):
 
 
 @given(st.lists(st.builds(KeyPermission, st.sampled_from([0, 1, 2]), KEYS, KEYS), max_size=5))
-def test_reading_and_writing_are_apart(permissions):
+def test_read_and_write_permissions_are_independent(permissions):
     """A key may be read, or written, if and only if some permission says so."""
     rights = Rights(permissions)
     for key in UNIVERSE:
@@ -58,8 +58,8 @@ def test_reading_and_writing_are_apart(permissions):
 
 
 @given(st.lists(RANGES, max_size=4), st.lists(st.sampled_from(UNIVERSE), max_size=8))
-def test_many_keys_at_once(ranges, keys):
-    """Asking for many keys at once is asking for each of them."""
+def test_checking_many_keys_equals_checking_each(ranges, keys):
+    """Checking many keys at once has the same result as checking each of them."""
     held = KeyIntervals(span for span in (interval_of(*one) for one in ranges) if span is not None)
     assert held.covers_all(keys) == all(held.covers(key) for key in keys)
 
@@ -91,7 +91,7 @@ def test_permissions_cover_a_range_together():
     ],
 )
 def test_a_star_matches_only_at_the_end_of_a_pattern(pattern: str, text: str, is_match: bool):
-    """A star at the end stands for any rest, and nowhere else for anything."""
+    """A star at the end matches any suffix; elsewhere it is not a wildcard."""
     assert matches(pattern, text) == is_match
 
 

@@ -1,4 +1,4 @@
-"""Users, roles and keys are part of the replicated state: stored, chained, and of no revision."""
+"""Users, roles and API keys are replicated state: stored, chained, and outside the revisions."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ ASKERS = st.sampled_from(["", "a", "b", ROOT])
     st.integers(0, 30),
     st.booleans(),
 )
-def test_replay_and_reload_give_the_same(
+def test_replay_and_reload_restore_the_same_users(
     steps: list[tuple[Any, str]], saved_at: int, registers: bool
 ):
-    """Whoever did what: a restart from any saved state has the same users, rights and chain."""
+    """After any changes, a restart from any saved state has the same users, rights and chain."""
     member = Member()
     if registers:
         member.register(21)
@@ -72,7 +72,7 @@ def test_replay_and_reload_give_the_same(
 
 
 def test_no_change_of_users_takes_a_revision():
-    """Users and roles come and go, and the keyspace stays at its revision."""
+    """Users and roles are added and removed, and the keyspace stays at its revision."""
     member = Member()
     member.execute(Put(b"k", b"1"))
     revision = member.machine.keyspace.revision
@@ -82,7 +82,7 @@ def test_no_change_of_users_takes_a_revision():
     assert member.machine.keyspace.revision == revision
 
 
-def test_the_chain_tells_of_users_and_roles():
+def test_the_chain_covers_users_and_roles():
     """Two members that differ in a password, a right or a secret have different chains."""
     chains = []
     for changes in (
@@ -100,8 +100,9 @@ def test_the_chain_tells_of_users_and_roles():
     assert len(dict.fromkeys(chains)) == len(chains)
 
 
-def test_a_restored_group_keeps_users_and_no_tokens():
-    """Users, roles and API keys are in a backup; what tokens were signed with counts no more."""
+def test_a_restore_keeps_users_and_voids_tokens():
+    """Users, roles and API keys are in a backup; the keys that signed tokens are no longer
+    valid."""
     member = guarded()
     allow(member, "a", both(b"k"))
     member.execute(TokenKeyAdd("1", b"s"))
@@ -117,8 +118,9 @@ def test_a_restored_group_keeps_users_and_no_tokens():
     assert loaded.auth.users == member.machine.auth.users
 
 
-def test_a_restored_group_believes_no_login_from_before():
-    """Whoever proved to be a user before, even after the backup was made, must do so again."""
+def test_a_restore_invalidates_earlier_logins():
+    """A user who logged in before the restore, even after the backup was made, must log in
+    again."""
     member = guarded()
     allow(member, "a", both(b"k"))
     before = member.machine.auth.revision
@@ -149,8 +151,9 @@ def told(member: Member) -> list[tuple[int, str, str, str, str]]:
     return [(begin, one.actor, one.origin, one.cause, one.operation) for begin, one in found]
 
 
-def test_the_trail_tells_whose_doing_each_revision_was():
-    """User, address and operation of each change; for a member's own doing, the cause."""
+def test_the_audit_trail_attributes_each_revision():
+    """It has the user, address and operation of each change; for a member's own change, the
+    cause."""
     member = guarded()
     allow(member, "a", both(b"k"))
     allow(member, "b", both(b"k"))
@@ -187,8 +190,9 @@ def test_similar_changes_within_a_second_share_an_audit_record():
     assert len(told(member)) == 2
 
 
-def test_the_trail_goes_with_the_history():
-    """Compaction drops the records that tell of nothing any more, and keeps the one in use."""
+def test_the_audit_trail_is_compacted_with_the_history():
+    """Compaction drops the records that cover only compacted revisions, and keeps the one in
+    use."""
     member = Member()
     for number in range(20):
         member.execute(Put(b"k", b"%d" % number), origin=f"x:{number}")
@@ -221,7 +225,7 @@ def test_the_audit_log_names_who_changed_users():
     assert all(b"hash" not in data for data in rows.values())
 
 
-def test_the_trail_of_users_is_bounded(monkeypatch: pytest.MonkeyPatch):
+def test_the_audit_trail_of_users_is_bounded(monkeypatch: pytest.MonkeyPatch):
     """Only the newest revisions of users and roles are remembered."""
     monkeypatch.setattr(audit_log, "AUTH_KEPT", 5)
     member = Member()
@@ -236,7 +240,7 @@ def test_the_trail_of_users_is_bounded(monkeypatch: pytest.MonkeyPatch):
 
 
 def test_an_entry_without_a_sender_leaves_no_record():
-    """An empty entry, as a new leader writes it, is nobody's doing."""
+    """An empty entry, as a new leader writes it, is attributed to no user."""
     member = Member()
     before = member.machine.audit_log.begins()
     member.machine.apply(Entry(member.machine.term, member.machine.index + 1))

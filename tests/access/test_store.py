@@ -186,8 +186,9 @@ def call(store: AuthStore, verb: str, args: tuple[Any, ...]) -> str:
 
 
 @given(st.lists(STEPS, max_size=40))
-def test_every_change_against_a_model(steps):
-    """Whatever is done in whatever order: the same users, roles, keys, rights and refusals."""
+def test_the_auth_store_agrees_with_a_model(steps):
+    """For any operations in any order, store and model have the same users, roles, keys, rights and
+    errors."""
     store, model = AuthStore(), Model()
     for verb, *args in steps:
         revision = store.revision
@@ -264,7 +265,7 @@ def test_a_new_password_voids_earlier_tokens():
         rights_of(store, "a", known, "", 0)
 
 
-def test_a_scope_only_takes_away():
+def test_a_scope_only_restricts():
     """A scope limits to one role that the user has; an unknown one to nothing."""
     store = with_user()
     store.role_add("s")
@@ -280,8 +281,8 @@ def test_a_scope_only_takes_away():
     assert not rights_of(store, "a", now, "role:r", 0).may_read(b"k")
 
 
-def test_an_api_key_stands_for_its_user_until_it_ends():
-    """An API key allows what its role allows; not after its end, nor revoked, nor another's."""
+def test_an_api_key_acts_as_its_user_until_it_ends():
+    """An API key allows what its role allows, unless it is expired, revoked or another user's."""
     store = with_user()
     store.user_add("b", "hash")
     store.key_create(ApiKeyRecord(10, "a", "r", b"s" * 32, 5000, "", 0))
@@ -301,7 +302,7 @@ def test_an_api_key_stands_for_its_user_until_it_ends():
         rights_of(store, "a", store.revision, scope, 0)
 
 
-def test_what_hangs_on_something_deleted_goes_with_it():
+def test_deleting_a_user_or_role_cascades():
     """A user's API keys end with it, and a role is taken from all who have it, in one revision."""
     store = AuthStore()
     store.role_add("r")
@@ -321,13 +322,13 @@ def test_what_hangs_on_something_deleted_goes_with_it():
 
 
 def test_a_request_without_a_user_gets_etcds_error():
-    """Without a user there is nothing but etcd's text for that."""
+    """A request without a user is rejected with etcd's error text for that."""
     with pytest.raises(Unauthenticated, match=auth.USER_EMPTY):
         rights_of(with_user(), "", 99, "", 0)
 
 
-def test_first_run_in_one_step():
-    """Root, its role and authentication come in one step, once."""
+def test_initial_setup_is_one_step():
+    """Root, its role and authentication are set up in one step, once."""
     store = AuthStore()
     with pytest.raises(CoordinatorError):
         store.init_root("")
@@ -339,8 +340,8 @@ def test_first_run_in_one_step():
         store.init_root("hash")
 
 
-def test_a_certificate_stands_for_one_user():
-    """A name in certificates that stands for one user is refused to another."""
+def test_a_certificate_name_maps_to_one_user():
+    """A certificate name that belongs to one user is rejected for another."""
     store = with_user()
     store.user_set_certificates("a", ["web-1"])
     store.user_set_certificates("a", ["web-1", "web-2"])
@@ -354,7 +355,7 @@ def test_a_certificate_stands_for_one_user():
 
 
 def test_token_keys_are_bounded():
-    """A new secret for tokens drops the oldest, and comes once."""
+    """A new signing secret for tokens evicts the oldest, and is added only once."""
     store = AuthStore()
     for number in range(10):
         store.add_token_key(str(number), b"s")
