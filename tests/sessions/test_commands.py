@@ -1,4 +1,4 @@
-"""Opening and closing sessions, on a machine in memory."""
+"""Opening and closing sessions, on an in-memory state machine."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def test_a_session_has_a_record_of_its_client():
 
 @pytest.mark.parametrize("session", [8, 9])
 def test_only_a_live_session_is_closed(session: int):
-    """Closing a session that has ended, or a lease that is none, is refused."""
+    """Closing a session that has ended, or a lease that is not a session, is rejected."""
     member = Member()
     member.open_session(8)
     member.execute(SessionClose(8))
