@@ -1,4 +1,4 @@
-"""Records whose struct got more fields."""
+"""Records whose struct has gained fields."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ def test_a_text_prefix_selects_the_names_that_begin_with_it(prefix: str, name: s
     assert (start <= systemkey.pack("locks", name) < end) == name.startswith(prefix)
 
 
-def test_other_keys_are_refused():
-    """A key that was not packed here is refused."""
+def test_a_foreign_key_is_rejected_by_unpack():
+    """A key that was not packed as a system key is rejected."""
     with pytest.raises(ValueError, match="unknown type byte"):
         systemkey.unpack(b"plain")
