@@ -393,7 +393,7 @@ def small_portions(monkeypatch) -> None:
 
 @pytest.mark.parametrize("examples", [50, pytest.param(250, marks=pytest.mark.slow)])
 def test_a_watch_sees_its_history_once_and_in_order(small_portions, examples: int) -> None:
-    """A watch sees every event of its span once, in order, or is told what it missed."""
+    """A watch sees every event of its span once, in order, or is notified of what it missed."""
 
     @settings(max_examples=examples, suppress_health_check=list(HealthCheck))
     @given(tail=st.sampled_from([0, 900, 1 << 20]), steps=walks(HubWalk, 40))
