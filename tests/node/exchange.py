@@ -1,4 +1,4 @@
-"""Replicas that forward commands and renewals to their leader; what lies between is by hand."""
+"""Replicas that forward commands and renewals to their leader; the test delivers the messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replicas that talk to each other directly: no disk, no network, and time by hand."""
+"""Replicas that talk to each other directly: no disk, no network, and a manual clock."""
 
 from __future__ import annotations
 

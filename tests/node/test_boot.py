@@ -1,4 +1,5 @@
-"""Starting: from nothing, from every state a crash can leave, and never from what is damaged."""
+"""Starting a node: from nothing, from every state that a crash can leave, and never from damaged
+data."""
 
 import asyncio
 import sqlite3
@@ -63,10 +64,10 @@ STEPS = ["make_directory", "open_log", "create_identity", "open_state", "begin",
 
 
 @pytest.mark.parametrize("step", STEPS)
-async def test_every_prefix_of_the_first_start_starts(
+async def test_interrupted_first_start_resumes(
     tmp_path: Path, step: str, monkeypatch: pytest.MonkeyPatch
 ):
-    """A first start that was cut off after any step goes on from there at the next start."""
+    """A first start interrupted after any step resumes at the next start."""
     first, second = tmp_path / "first", tmp_path / "second"
     with monkeypatch.context() as patch:
         if step == "make_directory":
@@ -100,7 +101,7 @@ async def test_every_prefix_of_the_first_start_starts(
 
 
 async def test_failed_start_leaves_nothing_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """A start that fails closes what it opened: no thread is left, and the next one may try."""
+    """A failed start closes what it opened: no thread is left, and another start may follow."""
     threads = threading.active_count()
     with monkeypatch.context() as patch:
         patch.setattr(boot, "raft_storage", crash_now)
@@ -113,7 +114,7 @@ async def test_failed_start_leaves_nothing_open(tmp_path: Path, monkeypatch: pyt
         await node.execute(Put(b"a", b"1"))
 
 
-async def test_crash_before_the_first_batch_of_state(tmp_path: Path):
+async def test_state_is_recovered_from_the_log_alone(tmp_path: Path):
     """A member that never wrote to the state database finds everything in its log."""
     first, second = tmp_path / "first", tmp_path / "second"
     node = Node(config(first), DOMAINS)
@@ -133,7 +134,7 @@ async def test_crash_before_the_first_batch_of_state(tmp_path: Path):
 
 
 async def test_second_process_is_refused(tmp_path: Path):
-    """A second member on a data directory is refused, and the first one goes on."""
+    """A second member on a data directory is refused, and the first keeps running."""
     async with running(tmp_path) as node:
         with pytest.raises(DirectoryInUse, match="in use"):
             await Node(config(tmp_path), DOMAINS).start()
@@ -184,8 +185,8 @@ async def test_damaged_record_is_refused(tmp_path: Path, altered: str):
 
 
 async def test_lost_state_database_is_refused(tmp_path: Path):
-    """A log whose beginning is gone needs its state database: without it nothing is made up,
-    and nothing is thrown away."""
+    """A log whose beginning is gone needs its state database: without it, nothing is invented and
+    nothing is discarded."""
     async with running(tmp_path) as node:
         first = names(tmp_path / "log")[0]
         while first in names(tmp_path / "log"):
@@ -204,8 +205,8 @@ async def test_lost_state_database_is_refused(tmp_path: Path):
     assert {name: after.get(name) for name in before} == before
 
 
-async def test_database_ahead_of_the_log(tmp_path: Path):
-    """A database ahead of a log that lost its tail goes on from the database."""
+async def test_start_uses_a_database_that_is_ahead_of_the_log(tmp_path: Path):
+    """When the log has lost its tail, the member resumes from the database that is ahead of it."""
     old, new, mixed = tmp_path / "old", tmp_path / "new", tmp_path / "mixed"
     async with running(new) as node:
         await node.execute(Put(b"a", b"1"))
@@ -223,9 +224,9 @@ async def test_database_ahead_of_the_log(tmp_path: Path):
         assert (value(node, b"a"), value(node, b"49")) == (b"2", b"1")
 
 
-async def test_starts_are_repeatable_under_load(tmp_path: Path):
-    """Copies of the directory taken while writes go on all start, with every write acknowledged
-    before the copy."""
+async def test_directory_copied_under_load_starts(tmp_path: Path):
+    """Every copy of the directory taken during writes starts, with every write acknowledged before
+    the copy."""
     async with running(tmp_path / "live") as node:
         acknowledged = 0
         snapshots: list[tuple[Path, int]] = []

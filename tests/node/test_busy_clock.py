@@ -1,6 +1,6 @@
-"""Much that ends or runs out together: soon, although only a little of it is under way at a time.
+"""Many simultaneous expiries finish soon, although only a few are in flight at a time.
 
-In virtual time, counted in beats of the leader.
+Measured in virtual time, in the leader's heartbeats.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ def beats(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return counted
 
 
-def test_leases_that_end_together_end_soon(beats: list[int]):
-    """A leader with leases to end looks at its clocks between its heartbeats as well."""
+def test_leases_that_expire_together_are_revoked_soon(beats: list[int]):
+    """A leader with leases to expire also checks its clocks between heartbeats."""
 
     async def scene(members: Members) -> None:
         leader = members.leader()
@@ -52,8 +52,9 @@ def test_leases_that_end_together_end_soon(beats: list[int]):
     play(scene, size=1)
 
 
-def test_retention_deletes_faster_than_anybody_publishes(beats: list[int]):
-    """What a lower limit leaves over goes slice by slice, many of them between two heartbeats."""
+def test_retention_deletes_many_slices_per_heartbeat(beats: list[int]):
+    """Messages above a lowered limit are deleted slice by slice, many slices between two
+    heartbeats."""
 
     async def scene(members: Members) -> None:
         leader = members.leader()

@@ -1,4 +1,4 @@
-"""What a member tells the cluster of the clients that have a connection to it."""
+"""What a member reports to the cluster about the clients connected to it."""
 
 from typing import Any
 
@@ -51,9 +51,9 @@ def door(monkeypatch: pytest.MonkeyPatch) -> Door:
     return Door()
 
 
-def test_who_is_connected_is_never_forgotten(door: Door) -> None:
-    """A client that only keeps its connection open stays known, however many others come and
-    break off."""
+def test_a_connected_client_is_never_forgotten(door: Door) -> None:
+    """A client that only keeps its connection open stays known, however many others connect and
+    drop."""
     door.upgrade()
     door.come(5)
     for client in range(100, 300):
@@ -64,8 +64,8 @@ def test_who_is_connected_is_never_forgotten(door: Door) -> None:
     assert len(door.told) <= 21
 
 
-def test_short_programs_leave_nothing(door: Door) -> None:
-    """Clients that say goodbye are gone from the table soon after."""
+def test_clients_that_say_goodbye_are_removed(door: Door) -> None:
+    """Clients that say goodbye are removed from the table soon after."""
     door.upgrade()
     for client in range(100, 130):
         door.presence.disconnected(door.come(client), is_goodbye=True)
@@ -75,8 +75,8 @@ def test_short_programs_leave_nothing(door: Door) -> None:
     assert len(door.member.machine.requests) == 0
 
 
-def test_an_idle_member_tells_nothing(door: Door) -> None:
-    """While nobody comes or goes, nothing is written, however long that lasts."""
+def test_an_idle_member_reports_nothing(door: Door) -> None:
+    """Nothing is written while no client connects or disconnects, however long that lasts."""
     door.upgrade()
     door.come(5)
     door.tick()
@@ -86,8 +86,9 @@ def test_an_idle_member_tells_nothing(door: Door) -> None:
     assert door.member.machine.index == before
 
 
-def test_what_could_not_be_told_is_told_later(door: Door) -> None:
-    """Without a leader goodbyes wait; one that comes back meanwhile is not gone."""
+def test_a_failed_report_is_retried(door: Door) -> None:
+    """Without a leader, goodbyes wait; a client that reconnects meanwhile is not reported as
+    gone."""
     door.upgrade()
     connections = [door.come(client) for client in (5, 6)]
     for connection in connections:
@@ -102,8 +103,8 @@ def test_what_could_not_be_told_is_told_later(door: Door) -> None:
     assert [[client for client, _ in told.gone] for told in door.told] == [[5, 6], [5]]
 
 
-def test_older_members_are_told_nothing(door: Door) -> None:
-    """Until all members understand it, nothing is told."""
+def test_nothing_is_reported_until_all_members_are_upgraded(door: Door) -> None:
+    """Nothing is reported until all members understand the report."""
     door.presence.disconnected(door.come(5), is_goodbye=True)
     door.tick()
     door.upgrade()

@@ -42,11 +42,11 @@ async def test_failed_sync_stops_the_node(tmp_path: Path, monkeypatch: pytest.Mo
         assert value(node, b"a") in (b"1", b"2")
 
 
-async def test_a_caller_that_can_not_be_answered_stops_nobody(
+async def test_a_raising_callback_does_not_stop_the_node(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ):
-    """A caller that raises when it is answered, as one does whose connection is gone, harms neither
-    the member nor anybody else."""
+    """A caller that raises when it is answered, as one with a closed connection does, harms neither
+    the member nor other callers."""
 
     def gone(answer: object) -> None:
         raise RuntimeError("the connection is gone")
@@ -79,8 +79,9 @@ async def test_failed_database_stops_the_node(tmp_path: Path):
         assert value(node, b"a") == b"1"
 
 
-async def test_full_disk_of_the_database(tmp_path: Path):
-    """A full disk under the database raises NOSPACE, refuses what grows, and passes by itself."""
+async def test_full_database_disk_raises_nospace_and_recovers(tmp_path: Path):
+    """A full disk under the database raises NOSPACE, refuses writes that need space, and recovers
+    automatically."""
     async with running(tmp_path) as node:
         store = node._persistence._store
         write, refused = store.write, asyncio.Event()
@@ -108,7 +109,7 @@ async def test_full_disk_of_the_database(tmp_path: Path):
         assert value(node, b"a") == b"3"
 
 
-async def test_stopping_node_refuses(tmp_path: Path):
+async def test_stopping_node_refuses_requests(tmp_path: Path):
     """A node that is shutting down refuses writes, reads and keepalives with `Stopping`."""
     async with running(tmp_path) as node:
         pass
@@ -129,8 +130,8 @@ def note(acknowledged: list[int], number: int, outcome: Outcome) -> None:
         acknowledged.append(number)
 
 
-async def test_stop_answers_nobody_wrongly(tmp_path: Path):
-    """Writes under way at a stop are either acknowledged and kept, or not acknowledged."""
+async def test_stop_loses_no_acknowledged_write(tmp_path: Path):
+    """Writes in flight at a stop are either acknowledged and kept, or not acknowledged."""
     acknowledged: list[int] = []
     node = Node(config(tmp_path), DOMAINS)
     await node.start()

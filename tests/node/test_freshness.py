@@ -1,4 +1,4 @@
-"""Reads that accept an age get no older state than that."""
+"""Reads with bounded staleness never get state older than their bound."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_without_a_bound_any_age_is_fresh():
     assert Reader().freshness.is_within(0)
 
 
-def test_one_read_serves_all_that_come_within_the_age():
+def test_one_linearizable_read_serves_all_reads_within_the_bound():
     """The state is as old as the beginning of the last linearizable read that succeeded."""
     reader = Reader()
     assert not reader.freshness.is_within(10_000)
@@ -52,8 +52,8 @@ def test_one_read_serves_all_that_come_within_the_age():
     assert reader.freshness.is_within(500)
 
 
-def test_a_read_that_failed_proves_nothing():
-    """Without a leader the state grows older, and who asked is told."""
+def test_a_failed_read_does_not_refresh_the_state():
+    """Without a leader the state keeps aging, and the caller gets the error."""
     reader = Reader()
     reader.read()
     reader.answer(NoLeader("no leader"))
@@ -61,8 +61,8 @@ def test_a_read_that_failed_proves_nothing():
     assert not reader.freshness.is_within(10_000)
 
 
-def test_answers_out_of_order_make_it_no_older():
-    """What is known already is not forgotten over an earlier read that ends later."""
+def test_out_of_order_answers_do_not_age_the_state():
+    """An earlier read that finishes later does not undo what is already known."""
     reader = Reader()
     reader.read()
     reader.now_ms += 100
@@ -74,7 +74,8 @@ def test_answers_out_of_order_make_it_no_older():
 
 
 def test_sleep_makes_the_state_older(monkeypatch: pytest.MonkeyPatch):
-    """The age of a state is measured by a clock that goes on while the machine is suspended."""
+    """The state's age is measured with a clock that keeps running while the machine is
+    suspended."""
     slept_ns = 0
     clocks = {getattr(time, name, None) for name in ("CLOCK_BOOTTIME", "CLOCK_MONOTONIC")}
 

@@ -1,4 +1,4 @@
-"""What a leader proposes without being asked: compaction and the quota."""
+"""What a leader proposes on its own: compaction and the quota."""
 
 from coordinator.domains import DOMAINS
 from coordinator.node.housekeeping import HistoryRetention, Housekeeping
@@ -49,7 +49,7 @@ def test_automatic_compaction_by_size() -> None:
     assert 40 < compact.revision < 60
 
 
-def test_a_full_keyspace_asks_for_compaction() -> None:
+def test_a_full_keyspace_triggers_compaction() -> None:
     """At the quota, compaction is proposed whatever the retention says."""
     machine = machine_with(100, clock_step_ms=1)
     machine.quota_bytes = 1000
@@ -59,16 +59,16 @@ def test_a_full_keyspace_asks_for_compaction() -> None:
     )
 
 
-def test_the_configured_quota_is_made_everybodys() -> None:
-    """A leader whose configuration names another quota proposes it, once it differs."""
+def test_the_leader_replicates_its_configured_quota() -> None:
+    """A leader proposes its configured quota when that differs from the cluster's."""
     machine = machine_with(1)
     assert due(machine, HistoryRetention(), quota=5_000_000) == [QuotaSet(5_000_000)]
     assert due(machine, HistoryRetention(), quota=QUOTA) == []
 
 
-def test_what_was_deleted_last_frees_its_space() -> None:
-    """At the quota all history goes in the end, up to the very last revision: a deletion frees
-    nothing until history reaches it."""
+def test_compaction_at_the_quota_reaches_the_last_revision() -> None:
+    """At the quota all history is eventually compacted, up to the last revision: a deletion frees
+    nothing until compaction reaches it."""
     machine = machine_with(50, clock_step_ms=1)
     txn = machine.keyspace.begin(machine.clock_ms)
     txn.delete(0, b"key")

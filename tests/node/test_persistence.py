@@ -1,4 +1,4 @@
-"""What a member keeps of itself beside the rows, and what it says of its disk."""
+"""What a member persists besides the rows, and what it reports about its disk."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from tests.node.snapshots.test_snapshots import put
 from tests.replica.raw import order_of
 
 
-async def test_when_revisions_happened_survives_a_stop(tmp_path: Path):
-    """A start knows when revisions happened, as far as they are not compacted."""
+async def test_revision_times_survive_a_restart(tmp_path: Path):
+    """After a restart, the times of all uncompacted revisions are still known."""
     async with running(tmp_path) as node:
         for number in range(20):
             await node.execute(Put(b"a", b"%d" % number))
@@ -37,8 +37,10 @@ async def test_when_revisions_happened_survives_a_stop(tmp_path: Path):
         assert len(node.keyspace.times) <= 1
 
 
-async def test_a_crash_loses_little_of_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """It is written now and then as well, and not only at a stop."""
+async def test_revision_times_mostly_survive_a_crash(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """Revision times are written periodically, not only at a stop."""
     monkeypatch.setattr(persistence, "TIMES_EVERY_MS", 0)
     machine = MemoryEnvironment()
     target = Target(tmp_path, machine)
@@ -67,8 +69,10 @@ def test_thinned_samples_keep_the_newest():
     assert TimeIndex().thinned(10) == []
 
 
-async def test_a_full_disk_is_told(tmp_path: Path, caplog: pytest.LogCaptureFixture):
-    """The log of the process says once that the disk is full, and once that it is no more."""
+async def test_a_full_disk_and_its_recovery_are_logged_once(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+):
+    """The process logs once that the disk is full, and once that it has space again."""
     target = Target(tmp_path, MemoryEnvironment())
     await target.start()
     caplog.set_level(logging.INFO, logger="coordinator.node")
@@ -85,8 +89,8 @@ async def test_a_full_disk_is_told(tmp_path: Path, caplog: pytest.LogCaptureFixt
 async def test_the_log_in_memory_is_bounded_by_bytes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """However few and large the entries are, those kept take no more than so many bytes; those that
-    a member will need after its snapshot stay longer, but not without a bound either."""
+    """The entries kept in memory stay within a byte limit, however few and large they are; those
+    that a member will need after its snapshot stay longer, but are bounded too."""
     monkeypatch.setattr(persistence, "CUT_CHECK_BYTES", 4_000)
     monkeypatch.setattr(persistence, "LOG_BYTES_MAX", 20_000)
     monkeypatch.setattr(persistence, "PINNED_BYTES_MAX", 50_000)
@@ -114,8 +118,8 @@ async def test_the_log_in_memory_is_bounded_by_bytes(
     await target.stop()
 
 
-async def test_a_member_alone_keeps_no_log_in_memory(tmp_path: Path):
-    """Entries that nobody else can ask for go as soon as the database has what they did."""
+async def test_a_single_member_keeps_no_log_in_memory(tmp_path: Path):
+    """Entries that no peer can request are dropped as soon as their effects are in the database."""
     target = Target(tmp_path, MemoryEnvironment())
     await target.start()
     await target.lead()
@@ -127,11 +131,10 @@ async def test_a_member_alone_keeps_no_log_in_memory(tmp_path: Path):
     await target.stop()
 
 
-async def test_the_past_is_read_in_parts_of_bounded_size(
+async def test_history_is_read_in_parts_of_bounded_size(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """However large old values are, few of them are read at a time; a watch that is behind gets
-    every event all the same."""
+    """Large old values are read a few at a time; a lagging watch still gets every event."""
     monkeypatch.setattr(state, "REVISIONS_BYTES", 30_000)
     monkeypatch.setattr(persistence, "REVISIONS_BYTES", 30_000)
     async with running(tmp_path) as node:

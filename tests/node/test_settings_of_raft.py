@@ -1,4 +1,4 @@
-"""The consensus core is set up so that nothing depends on clocks and nothing grows without end."""
+"""The Raft core is configured so that nothing depends on clocks and nothing grows without bound."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ def test_reads_do_not_trust_clocks():
     assert raft_config(Config(), 1, MemoryStorage(), 0, 1).read_only_option is ReadOnlyOption.SAFE
 
 
-def test_members_that_come_back_do_not_disturb():
+def test_pre_vote_and_check_quorum_are_enabled():
     """Pre-vote and check-quorum are on, and the core forwards no commands of its own."""
     made = raft_config(Config(), 1, MemoryStorage(), 0, 1)
     assert (made.pre_vote, made.check_quorum, made.disable_proposal_forwarding) == (True,) * 3
     assert made.async_storage_writes
 
 
-def test_everything_is_bounded():
-    """What is not committed, not applied, or on its way to a follower is bounded in bytes."""
+def test_pending_entries_are_bounded_in_bytes():
+    """Entries that are uncommitted, unapplied or in flight to a follower are bounded in bytes."""
     made = raft_config(Config(), 1, MemoryStorage(), 0, 1)
     mebibyte = 1 << 20
     assert 0 < made.max_uncommitted_size <= 64 * mebibyte

@@ -1,4 +1,4 @@
-"""In which order a turn does things."""
+"""The order of work within a turn."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Turning:
 
 
 async def test_a_follower_acknowledges_entries_before_it_applies_earlier_ones():
-    """The leader waits for the answer, and nobody for what a follower applies."""
+    """The leader waits for the acknowledgement, while nothing waits for a follower to apply."""
     replica = Replicas(3).by_id[2]
     member, last = Turning(replica), replica.standing.last_index
     for _ in range(2):
@@ -67,8 +67,9 @@ async def test_a_follower_acknowledges_entries_before_it_applies_earlier_ones():
     assert replica.machine.index == last + 1
 
 
-async def test_a_few_entries_are_written_without_another_thread():
-    """While another thread writes many, the next requests are taken."""
+async def test_small_batches_are_written_inline():
+    """A few entries are written inline; many go to another thread, so that the next requests are
+    accepted meanwhile."""
     replica = Replicas(3).leader
     member = Turning(replica)
     for count in (loop.INLINE_ENTRIES_MAX, loop.INLINE_ENTRIES_MAX + 1):

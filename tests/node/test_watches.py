@@ -1,4 +1,5 @@
-"""Watches of the past on a running node: fed from the state database while it goes on writing."""
+"""Watches from past revisions on a running node, fed from the state database while writes
+continue."""
 
 import asyncio
 from pathlib import Path
@@ -34,9 +35,9 @@ async def follow(node: Node, first: int, last: int) -> list[int]:
 
 
 @pytest.mark.parametrize("watches", [16, pytest.param(40, marks=pytest.mark.slow)])
-async def test_watches_of_the_past_end_in_the_present(tmp_path: Path, watches: int):
-    """Watches that begin in a past that only the database has get every revision once, in order,
-    while writes and other such watches come and go."""
+async def test_watches_from_the_database_catch_up_without_gaps(tmp_path: Path, watches: int):
+    """Watches that start at revisions which only the database has get every revision once, in
+    order, during writes and while other such watches open and close."""
     async with running(tmp_path) as node:
         for number in range(REVISIONS):
             node.propose(Put(b"k%d" % (number % 10), b"%d" % number), done=lambda outcome: None)
@@ -78,8 +79,8 @@ class Listener:
         self.heard += 1
 
 
-async def test_a_crowd_is_told_in_the_turns_that_follow(tmp_path: Path):
-    """However many watch a key, nobody waits for the next tick to hear of a change."""
+async def test_many_watchers_are_notified_without_waiting_for_a_tick(tmp_path: Path):
+    """However many watch a key, none waits for the next tick to be notified of a change."""
     async with running(tmp_path) as node:
         crowd = [Listener() for _ in range(3 * DELIVERIES_MAX)]
         for listener in crowd:

@@ -1,5 +1,5 @@
-"""Members compare their states all the time; one that differs is named, answers nobody, and is
-rebuilt from the others, whatever happens meanwhile."""
+"""Members compare their states continuously; a diverged member is identified, serves no requests,
+and is rebuilt from the others, whatever happens meanwhile."""
 
 from __future__ import annotations
 
@@ -57,8 +57,8 @@ async def healed(members: Members, node: Node) -> None:
     }
 
 
-def test_members_that_are_the_same_write_nothing():
-    """Members with one state find that out, and an idle cluster's log does not grow by it."""
+def test_equal_members_write_nothing_to_compare_states():
+    """Members with equal states confirm that without growing an idle cluster's log."""
 
     async def scene(members: Members) -> None:
         await write(members)
@@ -73,9 +73,10 @@ def test_members_that_are_the_same_write_nothing():
 
 
 @pytest.mark.parametrize("leads", [False, True])
-def test_a_member_that_differs_is_rebuilt(leads: bool):
-    """A value altered in the memory of one member, follower or leader, is found by the entry that
-    meets it: the others name that entry and go on; it answers nobody until it has their state."""
+def test_a_diverged_member_is_rebuilt(leads: bool):
+    """A value altered in the memory of a follower or leader is detected at the entry that touches
+    it: the others report that entry and continue, and the member serves no requests until it has
+    their state."""
 
     async def scene(members: Members) -> None:
         await write(members)
@@ -105,8 +106,9 @@ def test_a_member_that_differs_is_rebuilt(leads: bool):
     play(scene)
 
 
-def test_a_member_that_differs_starts_as_one():
-    """One that stops or loses power before it is rebuilt answers nobody after its start, either."""
+def test_a_diverged_member_serves_nothing_after_a_restart():
+    """A diverged member that stops or loses power before its rebuild still serves no requests after
+    it restarts."""
 
     async def scene(members: Members) -> None:
         await write(members)
@@ -130,8 +132,8 @@ def test_a_member_that_differs_starts_as_one():
 
 
 def test_damaged_rows_are_rebuilt():
-    """A row that was altered on the disk of a stopped member is found when it starts, and the
-    member is rebuilt; nobody has read it."""
+    """A row altered on the disk of a stopped member is detected at startup, and the member is
+    rebuilt before any client reads the row."""
 
     async def scene(members: Members) -> None:
         await write(members)
@@ -148,7 +150,7 @@ def test_damaged_rows_are_rebuilt():
     play(scene)
 
 
-def test_two_of_five_that_differ_alike():
+def test_two_equally_diverged_members_of_five_are_rebuilt():
     """Two members of five with the same wrong state are both rebuilt from the other three."""
 
     async def scene(members: Members) -> None:
@@ -165,9 +167,9 @@ def test_two_of_five_that_differ_alike():
     play(scene, size=5)
 
 
-def test_a_tie_stops_writes_until_somebody_decides():
-    """Two members, or two left of three, that differ can't know who is right: writes stop and say
-    why. Once the operator has removed one, the other goes on."""
+def test_a_tie_stops_writes_until_the_operator_removes_a_member():
+    """When two members, or the last two of three, diverge, neither can know which is right: writes
+    fail with the reason until the operator removes one."""
 
     async def scene(members: Members) -> None:
         await write(members)
@@ -192,7 +194,7 @@ def test_a_tie_stops_writes_until_somebody_decides():
 
 
 def test_a_tie_of_two_ends_with_the_removal_of_one():
-    """In a tie members can still be removed: what is left has a majority."""
+    """Members can still be removed during a tie, and the remainder then has a majority."""
 
     async def scene(members: Members) -> None:
         await write(members)
@@ -213,9 +215,9 @@ def test_a_tie_of_two_ends_with_the_removal_of_one():
     play(scene)
 
 
-def test_it_is_rebuilt_after_all_have_started_anew():
-    """A wrong member that stands where nobody remembers what was right learns it from what the
-    others agree on now."""
+def test_a_diverged_member_is_rebuilt_after_all_members_restart():
+    """A member that diverged at an index which no other member remembers is rebuilt from the state
+    that the others agree on now."""
 
     async def scene(members: Members) -> None:
         await write(members)
@@ -239,9 +241,9 @@ def test_it_is_rebuilt_after_all_have_started_anew():
     play(scene)
 
 
-def test_a_member_known_to_be_wrong_makes_no_tie():
-    """While a wrong member waits for its state it still votes: with the third one gone, the last
-    sound member goes on writing."""
+def test_a_member_known_to_be_diverged_causes_no_tie():
+    """A diverged member still votes while it waits for its rebuild, so the last healthy member
+    keeps writing when the third is down."""
 
     async def scene(members: Members) -> None:
         await write(members)

@@ -1,4 +1,4 @@
-"""A leader whose disk does not answer any more."""
+"""A leader whose disk has stalled."""
 
 from __future__ import annotations
 
@@ -29,8 +29,9 @@ class Watched:
             self.disk_stall.tick(self.now_ms, write)
 
 
-def test_a_write_that_takes_too_long():
-    """One write that stays the oldest for too long makes the leader hand over, now and again."""
+def test_a_stalled_write_triggers_a_leadership_transfer():
+    """A write that stays the oldest pending one for too long makes the leader transfer leadership,
+    repeatedly."""
     watched, write = Watched(), object()
     watched.pass_time(LIMIT_MS + TICK_MS, write)
     assert watched.handed_over == []
@@ -40,8 +41,8 @@ def test_a_write_that_takes_too_long():
     assert len(watched.handed_over) == 2
 
 
-def test_a_busy_disk_is_no_stall():
-    """Writes that each end in time are no reason, however many there are; nor are none."""
+def test_a_busy_or_idle_disk_is_not_a_stall():
+    """Neither any number of writes that each finish in time nor an idle disk counts as a stall."""
     watched = Watched()
     for _ in range(10):
         watched.pass_time(LIMIT_MS, object())
@@ -49,8 +50,8 @@ def test_a_busy_disk_is_no_stall():
     assert watched.handed_over == []
 
 
-def test_a_process_that_stood_still_blames_no_disk():
-    """After a standstill of the process a write has its full time again."""
+def test_a_process_pause_is_not_a_disk_stall():
+    """After a pause of the process, a pending write gets its full time limit again."""
     watched, write = Watched(), object()
     watched.pass_time(LIMIT_MS // 2, write)
     watched.now_ms += 10 * LIMIT_MS
@@ -60,16 +61,16 @@ def test_a_process_that_stood_still_blames_no_disk():
     assert len(watched.handed_over) == 1
 
 
-def test_a_follower_hands_nothing_over():
-    """Only a leader cares."""
+def test_a_follower_ignores_a_disk_stall():
+    """Only a leader reacts to a stalled disk."""
     watched = Watched(leads=False)
     watched.pass_time(10 * LIMIT_MS, object())
     assert watched.handed_over == []
 
 
 def test_leadership_moves_away_from_a_stalled_disk():
-    """Another member leads although the former leader's disk never answers, nothing is lost, and
-    the former leader says nothing in the new term."""
+    """Another member takes over although the former leader's disk never responds; nothing is lost,
+    and the former leader sends nothing in the new term."""
     group = Replicas(3)
     former, outcomes = group.by_id[1], list[Outcome]()
     held: list[Append] = []

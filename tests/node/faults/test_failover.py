@@ -1,4 +1,5 @@
-"""The quick way to a new leader: taken on evidence of death, and harmless if it was wrong."""
+"""Fast failover: triggered by evidence that the leader died, and harmless if that evidence is
+wrong."""
 
 from __future__ import annotations
 
@@ -56,7 +57,8 @@ def failing(voters: int = 3, seed: int = 0) -> tuple[Replicas, Timers, Failover]
 
 
 def test_a_dead_leader_is_replaced_without_waiting():
-    """With evidence on both sides a new leader is elected though no tick has passed."""
+    """When both followers have evidence of the leader's death, a new leader is elected before any
+    tick."""
     group, timers, failover = failing()
     group.down = {1}
     raw_of(group.by_id[3]).forget_leader()
@@ -70,7 +72,7 @@ def test_a_dead_leader_is_replaced_without_waiting():
 
 
 def test_the_death_of_a_follower_changes_nothing():
-    """Only the leader's death counts, and a leader does not care about others."""
+    """Only the leader's death triggers a failover, and a leader ignores the deaths of others."""
     group, timers, failover = failing()
     failover.process_died(3)
     assert (group.by_id[2].standing.lead, timers.due) == (1, [])
@@ -85,8 +87,9 @@ def test_the_death_of_a_follower_changes_nothing():
     assert (group.leader.standing.id, timers.due) == (1, [])
 
 
-def test_a_wrong_hint_costs_nothing():
-    """A leader that lives stays: the others protect it, and its next heartbeat ends the attempt."""
+def test_a_false_death_hint_does_not_depose_the_leader():
+    """A live leader stays: the other members protect it, and its next heartbeat ends the
+    attempt."""
     group, timers, failover = failing()
     term = group.leader.standing.term
     failover.process_died(1)
@@ -100,8 +103,8 @@ def test_a_wrong_hint_costs_nothing():
     assert group.leader.standing.term == term
 
 
-def test_it_tries_again_for_a_while():
-    """A candidate that nobody elects tries again, in its own rhythm, and stops in the end."""
+def test_a_failed_campaign_is_retried_a_limited_number_of_times():
+    """A candidate that is not elected retries after its own delays, and eventually stops."""
     group, timers, failover = failing()
     group.down = {1, 3}
     failover.process_died(1)
@@ -115,16 +118,16 @@ def test_it_tries_again_for_a_while():
     assert group.by_id[2].standing.term == 2, "pre-votes raise no term"
 
 
-def test_hints_do_not_add_up():
-    """Several hints of one death make one attempt at a time."""
+def test_repeated_death_hints_start_one_campaign():
+    """Several hints of the same death cause one attempt at a time."""
     _, timers, failover = failing()
     for _ in range(5):
         failover.process_died(1)
     assert len(timers.due) == 1
 
 
-def test_two_deaths_in_a_row():
-    """A leader that dies while the last attempt has not ended is replaced as well."""
+def test_a_second_dead_leader_is_replaced_too():
+    """A leader that dies before the previous attempt has ended is replaced as well."""
     group, timers, failover = failing(5)
     group.down = {1}
     failover.process_died(1)
@@ -146,7 +149,7 @@ def test_two_deaths_in_a_row():
 
 @pytest.mark.parametrize("seed", range(3))
 def test_followers_draw_different_delays(seed: int):
-    """Two followers draw their delays, so that they do not stand at the same time."""
+    """Two followers draw random delays, so that they do not campaign at the same time."""
     _, first, failover = failing(seed=seed)
     _, second, other = failing(seed=seed + 100)
     failover.process_died(1)
@@ -154,8 +157,8 @@ def test_followers_draw_different_delays(seed: int):
     assert first.due[0][0] != second.due[0][0]
 
 
-def test_a_stopped_member_does_not_stand():
-    """After the node has stopped, nothing is done any more."""
+def test_a_stopped_member_does_not_campaign():
+    """Once the node has stopped, a pending failover does nothing."""
     group, timers, failover = failing()
     failover.process_died(1)
     failover.is_stopped = True
@@ -165,9 +168,9 @@ def test_a_stopped_member_does_not_stand():
     assert not raw_of(group.by_id[2]).has_ready() or group.by_id[2].standing.term == 2
 
 
-def test_a_candidate_whom_nobody_elected_tries_again_soon():
-    """After a split vote a candidate does not wait for a whole timeout, but tries a few times, and
-    then rests until the next."""
+def test_a_candidate_retries_soon_after_a_split_vote():
+    """After a split vote a candidate retries a few times without waiting a full timeout, then rests
+    until the next timeout."""
     group, timers, failover = failing()
     group.down = {1, 3}
     raw = raw_of(group.by_id[2])
@@ -191,7 +194,8 @@ def test_a_candidate_whom_nobody_elected_tries_again_soon():
 
 
 def test_a_silent_leader_is_replaced_after_one_timeout():
-    """A follower that hears nothing for an election timeout stands at once, not after up to two."""
+    """A follower that hears nothing for one election timeout campaigns at once, not after up to
+    two."""
     group, timers, failover = failing()
     group.down = {1}
     raw = raw_of(group.by_id[2])
@@ -206,7 +210,7 @@ def test_a_silent_leader_is_replaced_after_one_timeout():
     assert group.by_id[2].is_leader
 
 
-def test_a_leader_is_not_silent_to_itself():
+def test_a_leaders_quorum_check_starts_no_election():
     """The timeout of a leader's own quorum check starts no election."""
     group, timers, _ = failing()
     leading = Failover(

@@ -1,4 +1,4 @@
-"""Clients are sent away from a member that is alone, in time and not too soon."""
+"""A member that is cut off from the cluster sends its clients away, neither late nor too soon."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ class Watched:
             self.leader_watch.tick(self.now_ms)
 
 
-def test_a_leader_without_a_majority_sends_its_clients_away_after_one_timeout():
-    """It does so while it still leads, tells them once, and goes on when somebody is back."""
+def test_a_leader_without_quorum_is_leaderless_after_one_timeout():
+    """It sends its clients away once, while it still leads, and recovers when a peer is back."""
     alone = Watched(1)
     alone.pass_ms(3000, 2)
     assert not alone.told
@@ -52,8 +52,9 @@ def test_a_leader_without_a_majority_sends_its_clients_away_after_one_timeout():
     assert not alone.leader_watch.is_leaderless
 
 
-def test_it_goes_on_counting_when_it_gives_up_its_office():
-    """A leader that steps down because nobody answers has no more patience than before."""
+def test_stepping_down_does_not_restart_the_leaderless_timer():
+    """A leader that steps down because no peer answers gets no extra time before it counts as
+    leaderless."""
     alone = Watched(1)
     alone.pass_ms(1000, 2, 3)
     alone.pass_ms(800)
@@ -63,8 +64,9 @@ def test_it_goes_on_counting_when_it_gives_up_its_office():
     assert alone.leader_watch.is_leaderless
 
 
-def test_a_leader_that_was_paused_listens_first():
-    """One tick after a pause proves nothing: what others have sent is read after it."""
+def test_a_paused_leader_reads_peer_messages_before_giving_up():
+    """The first tick after a pause proves nothing, because the peers' messages are read after
+    it."""
     paused = Watched(1)
     paused.pass_ms(1000, 2)
     paused.now_ms += 60_000
@@ -73,15 +75,16 @@ def test_a_leader_that_was_paused_listens_first():
     assert not paused.told
 
 
-def test_a_leader_of_itself_is_never_alone():
-    """A group of one has a majority always."""
+def test_a_single_member_is_never_leaderless():
+    """A cluster of one always has a quorum."""
     alone = Watched(1, voters=1)
     alone.pass_ms(10_000)
     assert not alone.told
 
 
-def test_a_follower_counts_from_the_last_sign_of_its_leader():
-    """Two timeouts after it clients are sent away, whenever it gave the leader up."""
+def test_a_follower_is_leaderless_two_timeouts_after_last_contact():
+    """Clients are sent away two timeouts after the leader's last message, regardless of when the
+    follower forgot the leader."""
     follower = Watched(2)
     follower.pass_ms(1000, 1)
     follower.pass_ms(1500)
@@ -95,8 +98,8 @@ def test_a_follower_counts_from_the_last_sign_of_its_leader():
 
 
 @pytest.mark.parametrize("gap_ms", [900, 1900])
-def test_an_election_in_time_is_waited_for(gap_ms: int):
-    """Nobody is sent away when a leader is found within two timeouts."""
+def test_a_timely_election_sends_no_client_away(gap_ms: int):
+    """No client is sent away if a leader is found within two timeouts."""
     follower = Watched(2)
     follower.pass_ms(1000, 1)
     follower.raw.forget_leader()
@@ -106,8 +109,9 @@ def test_an_election_in_time_is_waited_for(gap_ms: int):
     assert not follower.told
 
 
-def test_the_age_counts_the_time_in_which_the_machine_slept():
-    """A member without a leader tells how old its state is, sleep included, and when that ends."""
+def test_leaderless_time_includes_system_sleep():
+    """A leaderless member reports the age of its state, system sleep included, and notifies when it
+    finds a leader."""
     follower = Watched(2)
     ended: list[int] = []
     follower.leader_watch.on_found.append(lambda: ended.append(follower.now_ms))

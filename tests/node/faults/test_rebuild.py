@@ -1,4 +1,4 @@
-"""The state of another member takes the place of one that is wrong; the log beneath stays."""
+"""Rebuilding: another member's state replaces a diverged state, and the log is kept."""
 
 from __future__ import annotations
 
@@ -80,8 +80,9 @@ def alter_a_row(target: Target) -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_an_altered_row_is_found_and_replaced(tmp_path: Path, kind: str):
-    """A member of several starts on a database with an altered row, knows that its state is wrong,
-    tells no chain that others could take for theirs, and has the right state once it is sent."""
+    """A cluster member that starts on a database with an altered row knows that it has diverged,
+    reports no chain that others could mistake for theirs, and has the right state once it receives
+    it."""
     target, leader = await follower_of(tmp_path / "target", kind)
     await target.stop()
     alter_a_row(target)
@@ -98,9 +99,9 @@ async def test_an_altered_row_is_found_and_replaced(tmp_path: Path, kind: str):
 
 
 @pytest.mark.parametrize("fact", ["applied_index", "conf_state", "quota_bytes", "auth"])
-async def test_altered_facts_keep_a_member_out(tmp_path: Path, fact: str):
-    """A member of several whose metadata was altered does not even take part: with a wrong
-    applied index it would throw its log away, with other voters it could elect a second leader."""
+async def test_altered_metadata_keeps_a_member_out_of_the_cluster(tmp_path: Path, fact: str):
+    """A cluster member with altered metadata does not take part at all: with a wrong applied index
+    it would discard its log, and with other voters it could elect a second leader."""
     target, _ = await follower_of(tmp_path / "target", "disk")
     await target.stop()
     with sqlite3.connect(target.path / "state.db") as database:
@@ -113,11 +114,11 @@ async def test_altered_facts_keep_a_member_out(tmp_path: Path, fact: str):
 
 @pytest.mark.parametrize("step", ["release", "finish_install", "open_state", "resume"])
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_crash_while_it_is_replaced(
+async def test_a_rebuild_survives_a_crash_at_any_step(
     tmp_path: Path, kind: str, step: str, monkeypatch: pytest.MonkeyPatch
 ):
-    """After a crash at any step a start has the new state, or the old one and knows that it is
-    wrong."""
+    """After a crash at any step, the member starts with the new state, or with the old one and
+    knows that it has diverged."""
     target, leader = await follower_of(tmp_path / "first", kind)
     target.machine.mark_damaged()
     target.persistence.save_facts()
@@ -136,8 +137,9 @@ async def test_a_crash_while_it_is_replaced(
     await second.stop()
 
 
-async def test_who_waits_to_read_is_refused(tmp_path: Path):
-    """Reads that were asked for before the state was known to be wrong are not answered from it."""
+async def test_pending_reads_are_refused_once_the_state_diverges(tmp_path: Path):
+    """Reads requested before the divergence was detected are not answered from the diverged
+    state."""
     target, _ = await follower_of(tmp_path, "memory")
     answers: list[object] = []
     target.replica.read(answers.append)

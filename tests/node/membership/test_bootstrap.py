@@ -1,4 +1,4 @@
-"""Coming into a cluster: as one of its first members, or later, or not at all."""
+"""Bootstrapping a member: as an initial member, by joining later, or being refused."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -57,8 +57,9 @@ async def closed(member: Booted) -> Booted:
     return member
 
 
-async def test_first_members_begin_alike(tmp_path: Path):
-    """All first members have the same cluster, configuration and table, without asking."""
+async def test_initial_members_start_with_the_same_configuration(tmp_path: Path):
+    """All initial members have the same cluster, configuration and member table, without contacting
+    each other."""
     found = [await closed(await booted(config(tmp_path / name, name))) for name in URLS]
     assert {one.identity.cluster_id for one in found} == {PARSED.cluster_id}
     assert [one.identity.member_id for one in found] == list(PARSED.member_ids.values())
@@ -75,10 +76,10 @@ async def test_first_members_begin_alike(tmp_path: Path):
     assert names == {name: [url] for name, url in URLS.items()}
 
 
-async def test_a_restart_does_not_look_at_the_flags(
+async def test_a_restart_takes_the_members_from_the_data_directory(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ):
-    """The members are those that the data directory knows, whatever the flags say meanwhile."""
+    """The members are those in the data directory, whatever the flags say by then."""
     first = await closed(await booted(config(tmp_path)))
     again = await closed(await booted(lone_config(tmp_path)))
     assert again.identity == first.identity
@@ -89,17 +90,17 @@ async def test_a_restart_does_not_look_at_the_flags(
     assert "coordctl member update" in line
 
 
-async def test_a_restart_with_the_same_flags_says_nothing(
+async def test_a_restart_with_the_same_flags_logs_nothing(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ):
-    """Flags that did not change are no news."""
+    """Unchanged flags are not reported."""
     for _ in range(2):
         await closed(await booted(config(tmp_path)))
     assert caplog.messages == []
 
 
-async def test_an_interrupted_first_start_goes_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """A first start that ended between database and log has all members at the next one."""
+async def test_an_interrupted_first_start_resumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    """A first start interrupted between database and log has all members at the next start."""
     first, second = tmp_path / "first", tmp_path / "second"
 
     async def fails(*_: object) -> None:
@@ -114,8 +115,8 @@ async def test_an_interrupted_first_start_goes_on(tmp_path: Path, monkeypatch: p
     assert len(found.machine.members) == 3
 
 
-async def test_a_lost_database_of_a_member_is_refused(tmp_path: Path):
-    """Without its database a member does not make up who the others are."""
+async def test_a_member_without_its_database_is_refused(tmp_path: Path):
+    """A member that lost its database does not guess who the other members are."""
     await closed(await booted(config(tmp_path)))
     lose_state(tmp_path)
     with pytest.raises(StateDamaged, match="rebuild"):
@@ -125,7 +126,7 @@ async def test_a_lost_database_of_a_member_is_refused(tmp_path: Path):
 async def test_another_members_directory_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """An unfinished directory of a lone member becomes no member of a cluster."""
+    """The unfinished data directory of a single member does not become a cluster member's."""
 
     async def fails(*_: object) -> None:
         raise RuntimeError("the process ends here")
@@ -138,8 +139,8 @@ async def test_another_members_directory_is_refused(
         await booted(config(tmp_path))
 
 
-async def test_a_lone_member_has_ids_of_its_own(tmp_path: Path):
-    """Without --initial-cluster a member is alone, under ids that nobody else has."""
+async def test_a_single_member_has_unique_ids(tmp_path: Path):
+    """Without --initial-cluster a member runs alone, with ids that no other member has."""
     one = await closed(await booted(lone_config(tmp_path / "one")))
     two = await closed(await booted(lone_config(tmp_path / "two")))
     assert one.is_only_voter
@@ -172,7 +173,7 @@ WRONG = [
 
 
 @pytest.mark.parametrize(("changes", "text"), WRONG, ids=lambda one: str(one)[:40])
-def test_flags_that_do_not_fit_are_refused(tmp_path: Path, changes: dict[str, Any], text: str):
+def test_contradicting_flags_are_refused(tmp_path: Path, changes: dict[str, Any], text: str):
     """Flags that contradict each other are refused by name."""
     with pytest.raises(ConfigError) as refused:
         bootstrap.initial_cluster(config(tmp_path, **changes))
@@ -180,7 +181,7 @@ def test_flags_that_do_not_fit_are_refused(tmp_path: Path, changes: dict[str, An
 
 
 async def test_refused_flags_leave_nothing_behind(tmp_path: Path):
-    """After a start that was refused for its flags, the next one begins the cluster."""
+    """After a start was refused for its flags, the next start bootstraps the cluster."""
     with pytest.raises(ConfigError):
         await booted(config(tmp_path, initial_cluster="a"))
     assert (await closed(await booted(config(tmp_path)))).machine.index != 0
@@ -218,8 +219,8 @@ def joining(path: Path) -> Config:
     return config(path, "c", initial_cluster_state="existing")
 
 
-async def test_a_joining_member_is_told_who_it_is(tmp_path: Path):
-    """A joining member gets its ids from any other one, and begins with nothing."""
+async def test_a_joining_member_gets_its_ids_from_a_peer(tmp_path: Path):
+    """A joining member gets its ids from any other member, and starts empty."""
     inquire, asked = answering(MEMBERS)
     member = await closed(await booted(joining(tmp_path), inquire))
     assert (member.identity.cluster_id, member.identity.member_id) == (5, 3)
@@ -234,8 +235,9 @@ async def test_a_joining_member_is_told_who_it_is(tmp_path: Path):
     assert (raw.term, raw.lead, raw.last_index) == (boot.FIRST_TERM, 0, 0)
 
 
-async def test_a_joining_member_that_restarts_joins_on(tmp_path: Path):
-    """A member that got no snapshot before it stopped asks again, and never begins by itself."""
+async def test_a_joining_member_resumes_joining_after_a_restart(tmp_path: Path):
+    """A member that stopped before it received a snapshot asks again, and never bootstraps its own
+    cluster."""
     inquire, asked = answering(MEMBERS)
     first = await closed(await booted(joining(tmp_path), inquire))
     asked.clear()
@@ -252,7 +254,8 @@ async def test_a_joining_member_that_restarts_joins_on(tmp_path: Path):
 
 
 async def test_the_members_may_change_before_a_joining_member_restarts(tmp_path: Path):
-    """A member that got no snapshot before it stopped finds the others, whoever they are by now."""
+    """A member that stopped before it received a snapshot finds the current members, even if they
+    have changed."""
     inquire, _ = answering(MEMBERS)
     await closed(await booted(joining(tmp_path), inquire))
     inquire, _ = answering([(1, URLS["a"]), (3, URLS["c"]), (5, "http://10.0.0.5:2380")])
@@ -265,22 +268,22 @@ async def joined(members: Sequence[tuple[int, str]], tries_max: int = 2, name: s
     return await join(PARSED, name, inquire, pause_s=0, tries_max=tries_max)
 
 
-async def test_who_was_not_added_does_not_join():
-    """A member that the cluster does not know is told to be added first."""
+async def test_a_member_that_was_not_added_cannot_join():
+    """A member unknown to the cluster gets an error saying that it must be added first."""
     with pytest.raises(CannotJoin, match="coordctl member add"):
         await joined([(1, URLS["a"]), (2, URLS["b"])])
 
 
-async def test_members_must_be_those_of_the_cluster():
-    """Flags that name other members than the cluster has are refused in etcd's words."""
+async def test_flags_must_name_the_members_of_the_cluster():
+    """Flags that name other members than the cluster's are refused with etcd's message."""
     with pytest.raises(CannotJoin, match="member count is unequal"):
         await joined([*MEMBERS, (4, "http://127.0.0.1:14")])
     with pytest.raises(CannotJoin, match="unmatched member while checking PeerURLs"):
         await joined([MEMBERS[0], MEMBERS[2], (4, "http://127.0.0.1:14")])
 
 
-async def test_nobody_answers():
-    """A member whom nobody answers tries for a while, then says whom it asked, and why not."""
+async def test_joining_fails_when_no_peer_answers():
+    """A joining member retries for a while, then reports each peer it asked and why that failed."""
     asked: list[str] = []
 
     async def inquire(url: str) -> bytes:
@@ -294,8 +297,8 @@ async def test_nobody_answers():
     assert f"{URLS['a']}: nobody there" in str(refused.value)
 
 
-async def test_an_answer_may_come_late():
-    """A member that cannot be told yet who it is asks again."""
+async def test_joining_retries_until_a_peer_answers():
+    """A joining member that cannot get its ids yet asks again."""
     answers: list[Exception | bytes] = [
         ConnectionRefusedError("nobody there"),
         b"\xc1 not a description",
@@ -316,8 +319,8 @@ async def test_an_answer_may_come_late():
     assert (origin.member_id, answers) == (3, [])
 
 
-async def test_nobody_else_is_named():
-    """A cluster of oneself can't be joined."""
+async def test_joining_requires_another_member():
+    """A member cannot join a cluster that lists only itself."""
     alone = InitialCluster.parse(f"c={URLS['c']}", "t")
     inquire, _ = answering(MEMBERS)
     with pytest.raises(CannotJoin, match="nobody to join"):
@@ -325,15 +328,15 @@ async def test_nobody_else_is_named():
 
 
 async def test_a_member_describes_its_cluster(tmp_path: Path):
-    """What a member answers to an inquiry is what one that joins needs."""
+    """A member's answer to an inquiry holds what a joining member needs."""
     member = await closed(await booted(config(tmp_path)))
     told = decode_description(bootstrap.describe(member.identity, member.machine))
     assert (told.cluster, told.member) == (member.identity.cluster_id, member.identity.member_id)
     assert {tuple(one.peer_urls) for one in told.members} == {(url,) for url in URLS.values()}
 
 
-def test_a_lone_member_may_run_without_peers(tmp_path: Path):
-    """Only a member whose peer URLs nobody chose, and who has no peers, goes on without them."""
+def test_a_single_member_may_run_without_peers(tmp_path: Path):
+    """Only a member with default peer URLs and no peers may run without listening for peers."""
     assert bootstrap.may_run_without_peers(lone_config(tmp_path), {})
     assert not bootstrap.may_run_without_peers(lone_config(tmp_path), {2: (URLS["b"],)})
     chosen = replace(lone_config(tmp_path), origins={"listen_peer_urls": "flag"})

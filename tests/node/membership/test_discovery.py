@@ -1,4 +1,5 @@
-"""Starting members that meet at a token, on a real coordinator and on servers that misbehave."""
+"""Bootstrapping with a discovery token, against a real coordinator and against misbehaving
+servers."""
 
 from __future__ import annotations
 
@@ -56,9 +57,9 @@ async def until_come(client: Client, token: str, count: int) -> None:
         await asyncio.sleep(0.005)
 
 
-async def test_three_find_each_other(client: Client):
-    """Three members that know a token alone get the same cluster, in the order of registration,
-    once the last one has come; a fourth is told that it is complete."""
+async def test_three_members_find_each_other_by_token(client: Client):
+    """Three members that know only a token get the same cluster, in registration order, once the
+    last has registered; a fourth learns that the cluster is complete."""
     token = await client.discovery.new(3)
     discovery = parse_discovery_url(token)
     members = []
@@ -76,8 +77,8 @@ async def test_three_find_each_other(client: Client):
         await come(discovery, 4)
 
 
-async def test_a_restart_goes_on_waiting(client: Client):
-    """A member that is started again before the others have come is the member it was."""
+async def test_a_restarted_member_keeps_its_registration(client: Client):
+    """A member restarted before the others have registered is still the same member."""
     token = await client.discovery.new(2)
     discovery = parse_discovery_url(token)
     first = come(discovery, 1)
@@ -90,8 +91,8 @@ async def test_a_restart_goes_on_waiting(client: Client):
     assert await come(discovery, 1) == clusters[0], "even after completion"
 
 
-async def test_a_taken_name_is_told(client: Client):
-    """A second member of the same name is refused, and told what mends it."""
+async def test_a_duplicate_name_is_refused(client: Client):
+    """A second member with the same name is refused, with advice on how to fix it."""
     token = await client.discovery.new(2)
     discovery = parse_discovery_url(token)
     first = come(discovery, 1, "a")
@@ -103,8 +104,8 @@ async def test_a_taken_name_is_told(client: Client):
     await asyncio.gather(first, come(discovery, 2, "b"))
 
 
-async def test_a_wrong_token_is_told(keeper: CoordinatorProcess):
-    """A token that nobody made, or that is none, ends the start with the reason."""
+async def test_an_unknown_or_malformed_token_fails_the_start(keeper: CoordinatorProcess):
+    """A token that was never created, or is malformed, fails the start with the reason."""
     with pytest.raises(DiscoveryRefused, match="there is no discovery token"):
         await come(DiscoveryToken((keeper.url,), TOKEN), 1)
     with pytest.raises(DiscoveryRefused, match="token: 32 hexadecimal digits"):
@@ -113,7 +114,9 @@ async def test_a_wrong_token_is_told(keeper: CoordinatorProcess):
         await come(DiscoveryToken((keeper.url,), TOKEN, "else/where"), 1)
 
 
-async def test_the_settings_say_where(client: Client, keeper: CoordinatorProcess):
+async def test_both_forms_of_discovery_flags_give_the_same_cluster(
+    client: Client, keeper: CoordinatorProcess
+):
     """--discovery, and --discovery-token with --discovery-endpoints, lead to the same cluster."""
     token = await client.discovery.new(2)
     by_url = Config(name="a", discovery=token, initial_advertise_peer_urls=(url(1),))
@@ -159,9 +162,9 @@ COMPLETE = json.dumps(
 )
 
 
-async def test_it_tries_on_while_nobody_answers(caplog: pytest.LogCaptureFixture):
-    """Servers that are down, broken, busy or something else altogether are tried again; each
-    reason is told once."""
+async def test_discovery_retries_while_no_server_answers(caplog: pytest.LogCaptureFixture):
+    """Servers that are down, broken, busy or not coordinators are retried; each reason is reported
+    once."""
     caplog.set_level(logging.WARNING, "coordinator.discovery")
     chunked = f"{len(COMPLETE):x}\r\n{COMPLETE}\r\n0\r\n\r\n"
     busy = '{"error": {"code": "no_leader", "message": "the cluster has no leader"}}'
@@ -182,7 +185,7 @@ async def test_it_tries_on_while_nobody_answers(caplog: pytest.LogCaptureFixture
     assert f"{server}: the cluster has no leader; trying on" in told[1]
 
 
-async def test_an_expired_token_is_told():
+async def test_an_expired_token_ends_the_wait():
     """A token that has expired while a member waited ends the wait with the reason."""
     waiting = '{"size": 2, "complete": false, "members": [{"name": "m1", "peer_urls": []}]}'
     gone = '{"error": {"code": "gone", "message": "the discovery token has expired: ..."}}'
@@ -194,8 +197,8 @@ async def test_an_expired_token_is_told():
 @pytest.mark.parametrize(
     "text", ["", "http://h", "http://h/v2/x", "ftp://h/v1/discovery/t", "http:///v1/discovery/t"]
 )
-def test_a_wrong_url_is_told(text: str):
-    """What is no URL of a token is refused, with the form that it should have."""
+def test_a_malformed_discovery_url_is_refused(text: str):
+    """A URL that is not a token's is refused, and the error shows the expected form."""
     with pytest.raises(ConfigError, match="written as http://HOST:PORT/v1/discovery/TOKEN"):
         parse_discovery_url(text)
 
@@ -212,13 +215,13 @@ def test_a_wrong_url_is_told(text: str):
         ({"discovery": "u", "initial_cluster_state": "existing"}, "is for a new cluster"),
     ],
 )
-def test_contradicting_flags_are_told(flags: dict, text: str):
-    """Flags of discovery that contradict each other are refused by name."""
+def test_contradicting_discovery_flags_are_refused(flags: dict, text: str):
+    """Discovery flags that contradict each other are refused by name."""
     (problem,) = Config(**flags).validate()
     assert text in problem
 
 
-def test_the_token_is_no_public_setting():
-    """Whoever sees the settings of a member does not see its token."""
+def test_the_token_is_hidden_from_the_public_settings():
+    """A member's visible settings do not include its discovery token."""
     config = resolve({"discovery": f"http://127.0.0.1:2379/v1/discovery/{TOKEN}"}, {})
     assert TOKEN not in repr(config)

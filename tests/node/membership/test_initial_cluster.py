@@ -1,4 +1,4 @@
-"""The first members of a cluster, and the ids that follow from them."""
+"""The initial members of a cluster, and the ids derived from them."""
 
 import pytest
 
@@ -12,8 +12,8 @@ from coordinator.node.membership.initial_cluster import (
 TEXT = "a=http://127.0.0.1:2380,b=http://127.0.0.1:2390,a=http://10.0.0.1:2380"
 
 
-def test_the_text_is_read_and_written():
-    """What --initial-cluster says is read; a name that repeats has several URLs."""
+def test_initial_cluster_is_parsed_and_formatted():
+    """--initial-cluster is parsed; a repeated name gives a member several URLs."""
     cluster = InitialCluster.parse(TEXT, "t")
     assert cluster.names_to_urls == {
         "a": ("http://127.0.0.1:2380", "http://10.0.0.1:2380"),
@@ -23,7 +23,7 @@ def test_the_text_is_read_and_written():
 
 
 def test_ids_do_not_depend_on_the_order():
-    """Ids are the same however members and URLs are ordered, and others with another token."""
+    """Ids are the same in any order of members and URLs, and differ with another token."""
     cluster = InitialCluster.parse(TEXT, "t")
     turned = InitialCluster.parse(",".join(reversed(TEXT.split(","))), "t")
     assert cluster.member_ids == turned.member_ids
@@ -56,13 +56,13 @@ def test_member_ids_are_those_of_etcd_but_positive():
         "a=http://127.0.0.1:2380,b=http://127.0.0.1:2380",
     ],
 )
-def test_what_is_malformed_is_refused(text: str):
-    """A text that is no list of members is refused, as are two members of one URL."""
+def test_a_malformed_initial_cluster_is_refused(text: str):
+    """Text that is not a member list is refused, as are two members with the same URL."""
     with pytest.raises(ValueError, match=r"."):
         InitialCluster.parse(text, "t")
 
 
-def test_a_peer_url_has_one_form():
-    """A slash at the end and capitals in the host make no other URL."""
+def test_peer_urls_are_normalized():
+    """A trailing slash or capitals in the host do not make a different URL."""
     assert peer_url("http://Host:2380/") == "http://host:2380"
     assert peer_url("https://[::1]:2380") == "https://[::1]:2380"

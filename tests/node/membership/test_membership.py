@@ -1,4 +1,5 @@
-"""What only the leader knows of the members: who is there, who has caught up, who takes over."""
+"""Membership changes and leadership transfer, which the leader decides from who is reachable and
+caught up."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -57,14 +58,14 @@ def unstarted(group: Replicas, *members: int) -> None:
 # ---------------------------------------------------------------- before a change
 
 
-def test_a_healthy_group_may_change():
-    """With everybody there, learners and voters may be added and members removed."""
+def test_a_healthy_cluster_accepts_membership_changes():
+    """With all members reachable, learners and voters may be added and members removed."""
     group = Replicas(3)
     for body in (LEARNER, VOTER, MemberRemove(2), MemberRemove(1)):
         assert group.refusal(body) == ""
 
 
-def test_one_that_is_alone_may_grow_and_not_shrink():
+def test_a_single_voter_can_add_a_member_but_not_be_removed():
     """A lone voter may get a second one, and is never removed."""
     group = Replicas(1)
     assert group.refusal(VOTER) == ""
@@ -73,15 +74,16 @@ def test_one_that_is_alone_may_grow_and_not_shrink():
 
 
 def test_adding_a_member_needs_every_voter():
-    """While a voter can't be reached, nobody is added."""
+    """No member is added while a voter is unreachable."""
     group = Replicas(3)
     group.down = {3}
     assert group.refusal(VOTER) == UNHEALTHY
     assert group.refusal(LEARNER) == UNHEALTHY
 
 
-def test_a_voter_is_added_only_to_members_that_came():
-    """A voter more must not make a quorum impossible: too few of the members ever came."""
+def test_adding_a_voter_needs_enough_started_members():
+    """A new voter is refused if so few members have ever started that it would make a quorum
+    impossible."""
     group = Replicas(3)
     unstarted(group, 3)
     group.execute(Put(b"a", b"1"))
@@ -89,7 +91,7 @@ def test_a_voter_is_added_only_to_members_that_came():
     assert group.refusal(LEARNER) == ""
 
 
-def test_a_second_learner_is_one_too_many():
+def test_the_number_of_learners_is_limited():
     """There are never more learners than allowed."""
     group = Replicas(3)
     group.execute(LEARNER)
@@ -97,8 +99,8 @@ def test_a_second_learner_is_one_too_many():
     assert group.refusal(MemberAdd(["http://127.0.0.1:1"], is_learner=False, member=5)) == ""
 
 
-def test_a_working_voter_stays_while_another_is_down():
-    """What is left after a removal must have a quorum; one that is down may go."""
+def test_a_live_voter_is_not_removed_while_another_is_down():
+    """The members left after a removal must have a quorum; a member that is down may be removed."""
     group = Replicas(3)
     group.down = {3}
     assert group.refusal(MemberRemove(2)) == UNHEALTHY
@@ -107,16 +109,16 @@ def test_a_working_voter_stays_while_another_is_down():
     assert group.refusal(MemberRemove(2)) == NOT_ENOUGH_STARTED
 
 
-def test_a_learner_may_always_go():
-    """Removing a learner costs no quorum, whoever is down."""
+def test_a_learner_can_always_be_removed():
+    """Removing a learner never costs the quorum, whichever members are down."""
     group = Replicas(3)
     group.execute(LEARNER)
     group.down = {3}
     assert group.refusal(MemberRemove(4)) == ""
 
 
-def test_the_check_can_be_switched_off():
-    """Without the strict check only what all members agree on is refused."""
+def test_the_strict_check_can_be_switched_off():
+    """Without the strict check, only changes that every member would reject are refused."""
     group = Replicas(3)
     group.down = {3}
     leader = group.leader
@@ -135,7 +137,7 @@ def test_the_check_can_be_switched_off():
     assert error.message == MEMBER_NOT_FOUND
 
 
-def test_a_learner_must_have_caught_up():
+def test_a_learner_must_catch_up_before_promotion():
     """A learner is promoted when it has nine tenths of the leader's log, and not before."""
     group = Replicas(3, others=[4])
     group.down = {4}
@@ -152,8 +154,8 @@ def test_a_learner_must_have_caught_up():
     assert group.refusal(MemberPromote(4)) == NOT_READY
 
 
-def test_a_retry_is_let_through():
-    """A change that was applied is no longer judged: its retry gets the first outcome."""
+def test_the_retry_of_an_applied_change_is_not_checked():
+    """The retry of an applied change skips the check and gets the first outcome."""
     group = Replicas(3)
     group.execute(ClientRegister(11))
     who = {"client": 11, "sequence": 1}
@@ -163,8 +165,8 @@ def test_a_retry_is_let_through():
     assert group.execute(MemberRemove(3), **who) == first
 
 
-def test_other_commands_are_not_concerned():
-    """Only what changes the configuration is looked at."""
+def test_only_membership_changes_are_checked():
+    """Commands that do not change the configuration are not checked."""
     assert Membership.concerns(MemberRemove(1))
     assert not Membership.concerns(MemberUpdate(1, [URL]))
     assert not Membership.concerns(Put(b"a", b"1"))
@@ -173,8 +175,8 @@ def test_other_commands_are_not_concerned():
 # ---------------------------------------------------------------- promotion
 
 
-def test_a_learner_is_promoted_by_itself():
-    """A learner that asked for it becomes a voter once it has come and caught up."""
+def test_a_learner_is_promoted_automatically():
+    """A learner that asked for promotion becomes a voter once it has started and caught up."""
     group = Replicas(3, others=[4])
     group.down = {4}
     group.execute(MemberAdd([URL], promote_when_ready=True, member=4))
@@ -212,8 +214,8 @@ def transfer(group: Replicas, to: int = 0, member: int = 1) -> list[int | Coordi
     return answers
 
 
-def test_leadership_goes_to_the_chosen_one():
-    """Leadership moves to the voter that was named, asked at the leader or elsewhere."""
+def test_leadership_moves_to_the_named_voter():
+    """Leadership moves to the named voter, whether the leader or another member was asked."""
     group = Replicas(3)
     assert transfer(group, 3) == [3]
     assert group.leader.standing.id == 3
@@ -222,8 +224,8 @@ def test_leadership_goes_to_the_chosen_one():
     assert transfer(group, 0, member=3) == [3]
 
 
-def test_leadership_goes_to_the_best_one():
-    """Without a name it goes to the reachable voter with the longest log."""
+def test_leadership_moves_to_the_longest_log_by_default():
+    """Without a named target, leadership moves to the reachable voter with the longest log."""
     group = Replicas(3)
     group.down = {2}
     group.execute(Put(b"a", b"1"))
@@ -235,8 +237,8 @@ def test_leadership_goes_to_the_best_one():
     assert transfer(group, member=3) == [2]
 
 
-def test_nobody_to_take_over():
-    """A leader whom nobody can follow says so, and goes on."""
+def test_a_transfer_without_a_successor_fails():
+    """A leader without a possible successor reports that, and keeps leading."""
     group = Replicas(1)
     [error] = transfer(group)
     assert isinstance(error, Unavailable)
@@ -248,8 +250,8 @@ def test_nobody_to_take_over():
     group.execute(Put(b"a", b"1"))
 
 
-def test_a_learner_does_not_lead():
-    """Leadership goes to a voter or nobody."""
+def test_leadership_is_not_transferred_to_a_learner():
+    """Only a voter can receive leadership."""
     group = Replicas(3, others=[4])
     group.execute(LEARNER)
     for to in (4, 9):
@@ -259,7 +261,7 @@ def test_a_learner_does_not_lead():
 
 
 def test_a_transfer_to_a_silent_member_times_out():
-    """A successor that does not answer costs an election timeout, and the leader goes on."""
+    """A successor that does not answer costs one election timeout, and the leader keeps leading."""
     group = Replicas(3)
     group.down = {3}
     answers = transfer(group, 3)
@@ -273,15 +275,15 @@ def test_a_transfer_to_a_silent_member_times_out():
 
 
 async def test_a_transfer_can_be_awaited():
-    """Awaited, a transfer gives the new leader or raises."""
+    """An awaited transfer returns the new leader or raises."""
     group = Replicas(3)
     with pytest.raises(Conflict, match="bad leader transferee"):
         await group.memberships[1].transfer_leadership(9)
     assert await group.memberships[1].transfer_leadership(1) == 1
 
 
-def test_without_a_leader_there_is_nothing_to_hand_over():
-    """A member that knows no leader says so."""
+def test_a_transfer_without_a_leader_fails():
+    """A member that knows no leader reports that."""
     group = Replicas(3)
     raw_of(group.by_id[2]).forget_leader()
     [error] = transfer(group, 3, member=2)
@@ -301,8 +303,8 @@ def admitted(group: Replicas, body: object, **who: Any) -> tuple[list[Proposal],
     return passed, told
 
 
-def test_a_change_is_let_through_or_refused():
-    """The proposer of a change that does not fit is told so; others go on to the log."""
+def test_a_membership_change_is_proposed_or_refused():
+    """An inadmissible change is refused to its proposer; other changes proceed to the log."""
     group = Replicas(3)
     passed, told = admitted(group, MemberRemove(2))
     assert [one.body for one in passed] == [MemberRemove(2)]
@@ -315,8 +317,9 @@ def test_a_change_is_let_through_or_refused():
 
 
 @pytest.mark.parametrize("body", [VOTER, LEARNER, MemberRemove(2)])
-def test_a_retry_is_looked_at_like_a_first_try(body: Any):
-    """A retry whose first try was not made costs no quorum either; it is not called refused."""
+def test_the_retry_of_an_unapplied_change_is_checked(body: Any):
+    """A retry whose first attempt was not applied cannot cost the quorum either; it fails as
+    outcome unknown, not as refused."""
     group = Replicas(3)
     group.execute(ClientRegister(11))
     who: dict[str, Any] = {"client": 11, "sequence": 1, "in_doubt": True}
@@ -333,8 +336,8 @@ def test_a_retry_is_looked_at_like_a_first_try(body: Any):
 
 
 def test_a_retry_waits_for_its_first_try():
-    """While its first try may be about to be applied a retry is kept back; then it is let through,
-    and the log gives it the outcome of the first."""
+    """A retry is held back while its first attempt may be about to be applied; then it proceeds and
+    gets the first attempt's outcome."""
     group = Replicas(3)
     group.execute(ClientRegister(11))
     who: dict[str, Any] = {"client": 11, "sequence": 1}
@@ -352,7 +355,7 @@ def test_a_retry_waits_for_its_first_try():
 
 
 def test_a_leader_is_removed_by_its_successor():
-    """A leader that is to be removed hands leadership over, and then lets the change go on."""
+    """A leader that is to be removed transfers leadership first, then lets the change proceed."""
     group = Replicas(3)
     passed, told = admitted(group, MemberRemove(1))
     assert told == []
@@ -364,7 +367,7 @@ def test_a_leader_is_removed_by_its_successor():
 
 
 def test_a_leader_without_successor_is_not_removed():
-    """When the transfer fails, so does the removal, and the leader goes on."""
+    """When the transfer fails, so does the removal, and the leader keeps leading."""
     group = Replicas(3)
     membership = group.memberships[1]
     membership._strict = False
@@ -377,8 +380,9 @@ def test_a_leader_without_successor_is_not_removed():
 # ---------------------------------------------------------------- publication
 
 
-async def test_a_member_makes_itself_known_once(tmp_path: Path):
-    """A member tells its name, addresses and directory, and again only when they change."""
+async def test_a_member_announces_itself_once(tmp_path: Path):
+    """A member announces its name, addresses and directory, and repeats that only when they
+    change."""
     settings = config(tmp_path, name="first", advertise_client_urls=("http://127.0.0.1:2379",))
     machine = Replicas(1).leader.machine
     identity = MemberIdentity(member_id=1, directory_id=1, cluster_id=5)
@@ -395,8 +399,8 @@ async def test_a_member_makes_itself_known_once(tmp_path: Path):
     assert publication(settings, other, machine) is not None
 
 
-async def test_a_running_member_is_known(tmp_path: Path):
-    """A member that runs alone stands in its own table with its addresses."""
+async def test_a_single_member_is_in_its_own_member_table(tmp_path: Path):
+    """A member that runs alone is listed in its own table with its addresses."""
     async with running(tmp_path) as node:
         [known] = node.machine.members.values()
         assert known.is_started
@@ -412,10 +416,10 @@ async def test_a_running_member_is_known(tmp_path: Path):
     ],
     ids=["removed", "another directory"],
 )
-async def test_who_is_no_member_any_more_is_told_so(
+async def test_a_removed_member_reports_why_it_stops(
     tmp_path: Path, change: Callable[[Machine, int], object], ending: type[Exception] | None
 ):
-    """A member that is refused when it makes itself known says why it ended."""
+    """A member whose announcement is refused stops and reports why."""
     async with running(tmp_path) as node:
         node.machine.members[node.member_id].name = "former"
         change(node.machine, node.member_id)

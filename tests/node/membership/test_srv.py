@@ -1,4 +1,4 @@
-"""The first members out of DNS, asked of a name server on the loopback."""
+"""Discovering the initial members from DNS SRV records, with a name server on the loopback."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ def settings(port: int = 2380, **more: Any) -> Config:
 
 
 async def test_records_become_members():
-    """Every SRV record is a member; this one is found by its address and has its own name."""
+    """Every SRV record is a member; the local one is found by its address and keeps its own
+    name."""
     async with name_server({PLAIN: LOOPBACK}) as server:
         found = await discover_srv(settings(2390), Resolver([server.address]))
     assert found.names_to_urls == {
@@ -47,7 +48,7 @@ async def test_records_become_members():
     assert found.token == "coordinator"
 
 
-async def test_all_members_get_the_same():
+async def test_all_members_derive_the_same_urls_and_ids():
     """URLs and ids are the same on all members, whatever the order of the records."""
     async with name_server({PLAIN: LOOPBACK}) as server:
         resolver = Resolver([server.address])
@@ -63,7 +64,8 @@ async def test_all_members_get_the_same():
 
 
 async def test_services_are_asked_in_order():
-    """Our own service is asked for first, then etcd's; a name ends the service's."""
+    """Our own service is queried first, then etcd's; the configured name is a suffix of the
+    service's."""
     etcd = "_etcd-server-blue._tcp.db.test"
     async with name_server({etcd: LOOPBACK}) as server:
         config = settings(discovery_srv_name="blue")
@@ -78,15 +80,15 @@ async def test_services_are_asked_in_order():
 
 @pytest.mark.parametrize("name", [PLAIN, "_etcd-server._tcp.db.test"])
 async def test_a_name_that_fails_does_not_hide_the_others(name: str) -> None:
-    """A name server that fails for one of the names keeps nobody from the records of the others."""
+    """A name server failure for one name does not hide the records of the other names."""
     async with name_server({name: LOOPBACK}) as server:
         server.broken = {SECURE}
         found = await discover_srv(settings(2390), Resolver([server.address]), retry_s=0)
     assert len(found.names_to_urls) == 3
 
 
-async def test_a_short_fault_shows_no_smaller_cluster() -> None:
-    """What a name server fails to tell for a moment is waited for, not left out."""
+async def test_a_brief_dns_failure_does_not_shrink_the_cluster() -> None:
+    """Records that a name server briefly fails to return are waited for, not left out."""
     secure = Srv("127.0.0.1", 2480)
     async with name_server({PLAIN: LOOPBACK, SECURE: [secure]}) as server:
         server.broken = {SECURE}
@@ -124,8 +126,8 @@ async def test_a_member_must_be_in_the_list_once():
             await discover_srv(settings(2380), resolver)
 
 
-async def test_names_without_records_are_told():
-    """Where there are no records at all, the error names every name that was asked for."""
+async def test_missing_records_are_reported_with_the_queried_names():
+    """When there are no records at all, the error lists every name that was queried."""
     async with name_server({}) as server:
         with pytest.raises(ConfigError, match=f"no SRV records of {SECURE}, {PLAIN}, _etcd-"):
             await discover_srv(settings(), Resolver([server.address]))
@@ -133,8 +135,8 @@ async def test_names_without_records_are_told():
             await discover_srv(Config(discovery_srv="a..b"), Resolver([server.address]))
 
 
-async def test_long_answers_come_over_tcp():
-    """An answer that UDP cuts is fetched over TCP."""
+async def test_truncated_answers_are_fetched_over_tcp():
+    """An answer truncated over UDP is fetched over TCP."""
     many = [Srv("127.0.0.1", port) for port in range(2380, 2500)]
     async with name_server({PLAIN: many}) as server:
         server.is_truncating = True
@@ -143,14 +145,14 @@ async def test_long_answers_come_over_tcp():
 
 
 async def test_forged_datagrams_are_ignored():
-    """What is no answer to the question is ignored until the answer comes."""
+    """Datagrams that do not answer the query are ignored until the answer arrives."""
     async with name_server({PLAIN: LOOPBACK}) as server:
         server.noise = [b"", b"\0" * 12, server.answer(encode_question(1 << 15, "x.test"), "udp")]
         assert await Resolver([server.address]).srv(PLAIN) == tuple(LOOPBACK)
 
 
 async def test_one_answering_server_is_enough():
-    """A server that is silent, or answers with a failure, is passed over for the next one."""
+    """A name server that is silent or returns a failure is skipped for the next one."""
     async with name_server({}) as broken, name_server({PLAIN: LOOPBACK}) as good:
         for broken.code, broken.is_silent in ((2, False), (0, True)):
             resolver = Resolver([broken.address, good.address], attempt_s=0.05)
@@ -163,8 +165,8 @@ async def test_one_answering_server_is_enough():
             await Resolver([broken.address], attempt_s=0.01).srv(PLAIN)
 
 
-async def test_it_tries_on_until_dns_answers(caplog: pytest.LogCaptureFixture):
-    """While no name server can answer it says so once and tries on; then it succeeds."""
+async def test_discovery_retries_until_dns_answers(caplog: pytest.LogCaptureFixture):
+    """While no name server answers, discovery reports that once and retries until it succeeds."""
     caplog.set_level(logging.WARNING, "coordinator.discovery")
     async with name_server({PLAIN: LOOPBACK}) as server:
         server.code = 2
@@ -181,8 +183,8 @@ async def test_it_tries_on_until_dns_answers(caplog: pytest.LogCaptureFixture):
 
 
 @given(st.binary(max_size=80))
-def test_no_message_breaks_the_reader(data: bytes):
-    """Any bytes are either an answer or malformed, and reading them comes to an end."""
+def test_arbitrary_bytes_do_not_break_the_dns_parser(data: bytes):
+    """Any bytes are either an answer or malformed, and parsing them terminates."""
     question = encode_question(7, "a.test")
     for message in (data, question[:2] + b"\x81\x80\0\1\0\2\0\0\0\0" + question[12:] + data):
         try:
@@ -194,22 +196,22 @@ def test_no_message_breaks_the_reader(data: bytes):
 @pytest.mark.parametrize(
     "message", [b"\xc0\x00", b"\xc0\x05\0", b"\x01a\xc0\x00", b"\x7fa", b"\x01"]
 )
-def test_names_that_go_in_circles_are_refused(message: bytes):
+def test_looping_or_truncated_dns_names_are_refused(message: bytes):
     """A name that points at itself or ahead, or ends early, is refused."""
     with pytest.raises(MalformedAnswer):
         decode_name(message, 0)
 
 
-def test_names_are_read_as_they_were_written():
-    """A name is encoded and decoded; what is no name is refused."""
+def test_dns_names_round_trip():
+    """A name is encoded and decoded; an invalid name is refused."""
     assert decode_name(encode_name("Infra0.example.com."), 0) == ("infra0.example.com", 20)
     for wrong in ("", "a..b", "a" * 64, "é.com", ".".join(["a" * 60] * 5)):
         with pytest.raises(MalformedAnswer):
             encode_name(wrong)
 
 
-def test_the_systems_servers_are_found(tmp_path):
-    """The name servers are those of resolv.conf; without any, the one of this machine."""
+def test_name_servers_are_read_from_resolv_conf(tmp_path):
+    """The name servers are those in resolv.conf, or the local machine's if it lists none."""
     file = tmp_path / "resolv.conf"
     assert system_servers(file) == [("127.0.0.1", 53)]
     file.write_text("# nameserver 1.1.1.1\nsearch a b\nnameserver 10.0.0.2\nnameserver ::1\n")

@@ -1,4 +1,4 @@
-"""A cluster out of DNS: real members, a real name server."""
+"""A cluster bootstrapped from DNS, with real members and a real name server."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ runpy.run_module(module, run_name="__main__")
 
 
 @pytest.mark.slow
-async def test_three_members_find_each_other(tmp_path: Path) -> None:
-    """Members that know a domain and nothing of each other become one cluster, which coordctl
-    finds by the domain as well; one is started late, and one again."""
+async def test_three_members_find_each_other_through_dns(tmp_path: Path) -> None:
+    """Members that know only a domain form one cluster, which coordctl finds by the domain too; one
+    member starts late, and one restarts."""
     peers, clients = ([free_port() for _ in range(3)] for _ in "pc")
     records = {
         "_coordinator-server._tcp.db.test": [Srv("127.0.0.1", port) for port in peers],

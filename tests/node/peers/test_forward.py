@@ -1,4 +1,5 @@
-"""Commands of members that do not lead: applied once, answered once, and never denied in doubt."""
+"""Commands forwarded to the leader: applied once, answered once, and never reported as refused when
+in doubt."""
 
 from __future__ import annotations
 
@@ -49,8 +50,9 @@ def revisions(group: Exchange) -> set[int]:
     return {one.machine.keyspace.revision for one in found}
 
 
-def test_a_follower_passes_a_command_on():
-    """A command given to a follower is proposed by the leader, applied, and answered there."""
+def test_a_follower_forwards_a_command():
+    """A command submitted to a follower is proposed by the leader, applied, and answered by the
+    follower."""
     group = Exchange()
     outcomes = group.submit(2, PUT)
     assert code(outcomes) == ""
@@ -92,8 +94,8 @@ def test_a_command_waits_for_the_link():
     assert code(outcomes) == ""
 
 
-def test_a_lost_answer_is_asked_for_with_a_request_id():
-    """A command with a request id is sent again if no answer comes, and applied once."""
+def test_a_command_with_a_request_id_is_resent():
+    """A command with a request id is resent if no answer arrives, and applied once."""
     group = registered()
     group.loses = loses_answers
     outcomes = group.submit(2, PUT, client=5, sequence=1)
@@ -104,8 +106,9 @@ def test_a_lost_answer_is_asked_for_with_a_request_id():
     assert (outcomes[0].revision, revisions(group)) == (2, {2})
 
 
-def test_a_lost_answer_without_a_request_id_is_told():
-    """A command without a request id is never sent twice: its outcome is told to be unknown."""
+def test_a_command_without_a_request_id_is_never_resent():
+    """When its answer is lost, a command without a request id is not resent: its outcome is
+    reported as unknown."""
     group = Exchange()
     group.loses = loses_answers
     outcomes = group.submit(2, PUT)
@@ -114,8 +117,8 @@ def test_a_lost_answer_without_a_request_id_is_told():
     assert group.count(Forward) == 1
 
 
-def test_a_broken_link_leaves_doubt():
-    """When the link ends, what has no answer is sent again only if it has a request id."""
+def test_a_broken_link_resends_only_commands_with_a_request_id():
+    """When the link breaks, an unanswered command is resent only if it has a request id."""
     group = registered()
     group.loses = lambda *_: True
     with_id = group.submit(2, PUT, client=5, sequence=1)
@@ -127,8 +130,8 @@ def test_a_broken_link_leaves_doubt():
     assert group.count(Forward) == 3
 
 
-def test_a_link_to_somebody_else_is_none_of_its_business():
-    """When another link ends, nothing is in doubt."""
+def test_a_broken_link_to_another_member_affects_no_command():
+    """When a link other than the leader's breaks, no command is in doubt."""
     group = Exchange()
     group.loses = lambda *_: True
     outcomes = group.submit(2, PUT)
@@ -136,8 +139,8 @@ def test_a_link_to_somebody_else_is_none_of_its_business():
     assert outcomes == []
 
 
-def test_a_new_leader_is_asked_for_what_may_be_asked_twice():
-    """When leadership moves, what has a request id goes to the new leader at once."""
+def test_commands_with_a_request_id_are_resent_to_a_new_leader():
+    """When leadership moves, commands with a request id are sent to the new leader at once."""
     group = registered()
     group.loses = lambda sender, to, thing: 1 in (sender, to)
     outcomes = group.submit(2, PUT, client=5, sequence=1)
@@ -146,8 +149,8 @@ def test_a_new_leader_is_asked_for_what_may_be_asked_twice():
     assert revisions(group) == {2}
 
 
-def test_a_new_leader_here_takes_what_waits():
-    """A member that is elected proposes by itself what it had for the former leader."""
+def test_a_newly_elected_member_proposes_its_pending_commands():
+    """A member that is elected proposes the commands that it held for the former leader."""
     group = registered()
     group.loses = lambda *_: True
     outcomes = group.submit(2, PUT, client=5, sequence=1)
@@ -155,8 +158,8 @@ def test_a_new_leader_here_takes_what_waits():
     assert code(outcomes) == ""
 
 
-def test_what_is_in_doubt_is_not_denied():
-    """A command that may have been applied is not refused for want of a leader; it gets its true
+def test_a_command_in_doubt_is_not_refused():
+    """A command that may have been applied is not refused for lack of a leader; it gets its true
     outcome."""
     group = registered()
     group.loses = loses_answers
@@ -188,8 +191,9 @@ def test_a_command_in_doubt_is_given_up_in_time():
     assert (group.count(Forward), revisions(group)) == (sent, {1})
 
 
-def test_a_member_that_stood_still_sends_nothing_late():
-    """What waited while the member stood still is refused before anything else is done with it."""
+def test_a_paused_member_sends_no_expired_command():
+    """Commands that waited through a pause of the member are refused before anything else is done
+    with them."""
     group = registered()
     group.unlinked = {(2, 1)}
     outcomes = group.submit(2, PUT, client=5, sequence=1)
@@ -202,9 +206,9 @@ def test_a_member_that_stood_still_sends_nothing_late():
     assert (group.count(Forward), revisions(group)) == (0, {1})
 
 
-def test_a_command_that_arrives_late():
-    """A leader does not propose what lay in a link, or waited for it, for too long; the clocks of
-    members need not agree."""
+def test_a_leader_does_not_propose_an_expired_command():
+    """A leader does not propose a command that spent too long in a link or waiting for one; the
+    members' clocks need not agree."""
     group = registered()
     group.forwardings[2].note_clock(1, group.now_ms + 5_000_000)
     group.loses = lambda *_: True
@@ -220,8 +224,9 @@ def test_a_command_that_arrives_late():
         assert revisions(group) == {revision}
 
 
-def test_a_leader_that_takes_nothing_is_not_asked_without_pause():
-    """While the leader proposes nothing, as during a transfer, it is asked once in a tick."""
+def test_a_leader_that_drops_proposals_is_retried_once_per_tick():
+    """While the leader proposes nothing, as during a transfer, the command is retried once per
+    tick."""
     group = Exchange()
     raw_of(group.leader).raft.lead_transferee = 3
     outcomes = group.submit(2, PUT)
@@ -234,16 +239,16 @@ def test_a_leader_that_takes_nothing_is_not_asked_without_pause():
 
 
 def test_a_follower_refuses_forwarded_commands():
-    """A member that does not lead says so, and the command is tried again."""
+    """A member that does not lead reports that, and the command is retried."""
     group = Exchange()
     group.forwardings[3].take(2, Forward(9, b""))
     group.settle()
     assert group.carried == [Placed(9, 0, 0)]
 
 
-def test_a_change_of_members_is_looked_at_by_the_leader():
-    """A change of the members that comes from a follower passes the leader's check, whose refusal
-    is told to whoever asked."""
+def test_a_forwarded_membership_change_is_checked_by_the_leader():
+    """A membership change from a follower goes through the leader's check, and a refusal is
+    returned to the caller."""
     group = Exchange(3, others=(4,))
     group.down = {4}
     group.execute(MemberAdd(["http://127.0.0.1:1"], member=4))
@@ -253,15 +258,15 @@ def test_a_change_of_members_is_looked_at_by_the_leader():
     assert outcomes[0].error[1] == NOT_READY
 
 
-def test_a_change_of_members_that_may_be_made():
-    """A change of the members that passes is made, whoever was asked."""
+def test_an_admissible_forwarded_membership_change_is_applied():
+    """A membership change that passes the check is applied, whichever member was asked."""
     group = Exchange()
     assert code(group.submit(2, MemberAdd(["http://127.0.0.1:1"], member=4))) == ""
     assert group.leader.machine.conf_state.learners == (4,)
 
 
-def test_a_command_that_the_leader_does_not_know():
-    """A command of a newer program is refused, and breaks nothing on the leader."""
+def test_a_command_unknown_to_the_leader_is_refused():
+    """A command from a newer release is refused, and does not harm the leader."""
     group = Exchange()
     outcomes = group.submit(2, PUT)
     call = group.carried[0]
@@ -276,7 +281,7 @@ def test_a_command_that_the_leader_does_not_know():
     assert code(outcomes) == ""
 
 
-def test_a_command_that_arrives_twice():
+def test_a_duplicated_command_is_proposed_once():
     """Should a command without a request id arrive twice, it is proposed once."""
     group = Exchange()
     group.submit(2, PUT)
@@ -289,7 +294,7 @@ def test_a_command_that_arrives_twice():
     assert revisions(group) == {3}
 
 
-def test_an_answer_to_an_earlier_run():
+def test_an_answer_to_an_earlier_run_is_ignored():
     """An answer to a call that this run did not make is ignored."""
     group = Exchange()
     group.loses = loses_answers
@@ -299,8 +304,9 @@ def test_an_answer_to_an_earlier_run():
     assert outcomes == []
 
 
-def test_an_answer_after_its_entry():
-    """An answer that comes after the entry was applied tells nothing: its outcome is gone."""
+def test_an_answer_after_its_entry_was_applied_has_no_outcome():
+    """An answer that arrives after its entry was applied yields no outcome, as that has been
+    discarded."""
     group = registered()
     late: list[Placed] = []
 
@@ -320,8 +326,8 @@ def test_an_answer_after_its_entry():
     assert code(without) == OutcomeUnknown.code
 
 
-def test_what_never_left_is_tried_again():
-    """What a full link dropped was not sent: it is tried again with the next tick."""
+def test_a_command_dropped_by_a_full_link_is_retried():
+    """A command that a full link dropped was not sent, so it is retried at the next tick."""
     group = Exchange()
     group.loses = lambda *_: True
     outcomes = group.submit(2, PUT)
@@ -345,7 +351,7 @@ def test_waiting_commands_are_bounded(monkeypatch):
     assert waiting == [[], [], []]
 
 
-def test_what_is_remembered_of_others_is_bounded(monkeypatch):
+def test_a_leader_remembers_a_bounded_number_of_calls(monkeypatch):
     """A leader remembers a bounded number of calls without a request id."""
     monkeypatch.setattr(forward, "SEEN_CALLS_MAX", 3)
     group = Exchange()

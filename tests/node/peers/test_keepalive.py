@@ -1,4 +1,5 @@
-"""Renewals: answered by a leader that has proved that it leads, whoever was asked."""
+"""Lease renewals: answered by a leader that has confirmed its leadership, whichever member was
+asked."""
 
 from __future__ import annotations
 
@@ -32,8 +33,8 @@ def refused(answers: list[list[int] | CoordinatorError]) -> bool:
     return isinstance(answer, NoLeader)
 
 
-def test_any_member_renews():
-    """A renewal goes to the leader, whoever was asked, and gives the full TTL again."""
+def test_any_member_accepts_a_renewal():
+    """A renewal sent to any member is forwarded to the leader and restores the full TTL."""
     group = granted()
     for member in (1, 2, 3):
         group.tick(20)
@@ -43,15 +44,16 @@ def test_any_member_renews():
 
 
 def test_a_missing_lease_is_not_renewed():
-    """A lease that does not exist is not renewed, nor looked at; others beside it are."""
+    """A lease that does not exist is not renewed and has no TTL; others in the same request are
+    served."""
     group = granted()
     assert group.ask(2, LEASE, 77) == [[TTL_MS, 0]]
     assert group.ask(2, LEASE, 77, ttl_only=True) == [[TTL_MS, -1]]
     assert group.ask(2) == [[]]
 
 
-def test_an_end_on_its_way():
-    """A lease whose end has been proposed is not renewed any more."""
+def test_a_lease_whose_expiry_is_proposed_is_not_renewed():
+    """A lease can no longer be renewed once its end has been proposed."""
     group = granted()
     group.down = {2, 3}
     group.tick(4)
@@ -61,8 +63,8 @@ def test_an_end_on_its_way():
 
 
 def test_a_deposed_leader_renews_nothing():
-    """A leader that has been replaced, and does not know it, answers nothing; when it knows, it
-    says that it does not lead."""
+    """A deposed leader answers nothing while it is unaware of that; once it knows, it reports that
+    it does not lead."""
     group = granted()
     former = group.leader
     group.depose(2)
@@ -75,8 +77,8 @@ def test_a_deposed_leader_renews_nothing():
     assert group.ask(1, LEASE) == [[TTL_MS]]
 
 
-def test_a_quorum_that_answered_before_does_not_count():
-    """A renewal is confirmed by a round that began after it came."""
+def test_an_earlier_quorum_round_confirms_no_renewal():
+    """A renewal is confirmed by a round that began after it arrived."""
     group = granted()
     group.down = {2, 3}
     answers = group.ask(1, LEASE)
@@ -88,8 +90,8 @@ def test_a_quorum_that_answered_before_does_not_count():
 
 
 def test_a_new_leader_applies_earlier_expiries_first():
-    """A new leader renews no lease before it has applied all that is from before it, such as the
-    end of that very lease."""
+    """A new leader renews no lease before it has applied all entries of earlier terms, which may
+    include that lease's expiry."""
     group = granted()
     leader, successor = group.leader, group.by_id[2]
     term = leader.standing.term
@@ -110,8 +112,9 @@ def test_a_new_leader_applies_earlier_expiries_first():
     assert answers == [[0]]
 
 
-def test_a_new_leader_gives_the_full_ttl():
-    """Whoever is elected counts every lease anew: none ends early because leadership moved."""
+def test_a_new_leader_restarts_every_ttl():
+    """A new leader restarts the TTL of every lease, so none expires early because leadership
+    moved."""
     group = granted()
     group.tick(40)
     assert group.ask(2, LEASE, ttl_only=True) == [[TTL_MS - 4000]]
@@ -123,8 +126,8 @@ def test_a_new_leader_gives_the_full_ttl():
     assert LEASE not in group.leader.machine.keyspace.leases.by_id
 
 
-def test_lost_answers_are_asked_for_again():
-    """A question or answer that got lost is asked again."""
+def test_a_lost_renewal_is_retried():
+    """A renewal is retried if the request or its answer is lost."""
     group = granted()
     for kind in (Renew, Renewed):
         group.loses = lambda sender, to, thing, kind=kind: type(thing) is kind  # type: ignore[misc]
@@ -137,7 +140,7 @@ def test_lost_answers_are_asked_for_again():
 
 
 def test_a_late_answer_is_ignored():
-    """Each question is answered once, and an answer to an earlier run not at all."""
+    """Each renewal is answered once, and an answer to an earlier run is ignored."""
     group = granted()
     answers = group.ask(2, LEASE)
     for thing in [thing for thing in group.carried if isinstance(thing, Renewed)]:
@@ -146,8 +149,8 @@ def test_a_late_answer_is_ignored():
     assert answers == [[TTL_MS]]
 
 
-def test_a_broken_link_is_waited_for():
-    """When the link ends, questions wait for it, and are asked again."""
+def test_renewals_wait_for_a_broken_link():
+    """When the link breaks, renewals wait for it and are retried."""
     group = granted()
     group.loses = lambda *_: True
     answers = group.ask(2, LEASE)
@@ -162,8 +165,8 @@ def test_a_broken_link_is_waited_for():
     assert answers == [[TTL_MS]]
 
 
-def test_what_never_left_is_asked_again():
-    """What a full link dropped is asked again with the next tick."""
+def test_a_renewal_dropped_by_a_full_link_is_retried():
+    """A renewal that a full link dropped is retried at the next tick."""
     group = granted()
     group.loses = lambda *_: True
     answers = group.ask(2, LEASE)
@@ -177,8 +180,8 @@ def test_what_never_left_is_asked_again():
     assert answers == [[TTL_MS]]
 
 
-def test_a_new_leader_is_asked():
-    """When leadership moves, the question moves."""
+def test_a_pending_renewal_follows_the_leadership():
+    """When leadership moves, a pending renewal is sent to the new leader."""
     group = granted()
     group.loses = lambda sender, to, thing: 1 in (sender, to)
     answers = group.ask(2, LEASE)
@@ -186,8 +189,8 @@ def test_a_new_leader_is_asked():
     assert answers == [[TTL_MS]]
 
 
-def test_one_that_does_not_lead_is_not_asked_without_pause():
-    """A member that is taken for the leader and is none is asked once in a tick."""
+def test_a_non_leader_is_retried_once_per_tick():
+    """A member that is mistaken for the leader is asked once per tick."""
     group = granted()
     asked: list[Thing] = []
 
@@ -204,8 +207,9 @@ def test_one_that_does_not_lead_is_not_asked_without_pause():
     assert len(asked) == 2
 
 
-def test_without_a_leader_it_is_refused():
-    """Whoever waits long enough is told that there is no leader, asked or not."""
+def test_a_renewal_without_a_leader_is_refused_in_time():
+    """A renewal that has waited long enough is refused for lack of a leader, whether or not it was
+    sent."""
     group = granted()
     group.loses = lambda *_: True
     asked = group.ask(2, LEASE)
@@ -219,7 +223,7 @@ def test_without_a_leader_it_is_refused():
 
 
 def test_waiting_renewals_are_bounded(monkeypatch):
-    """Beyond a limit questions are refused at once."""
+    """Beyond a limit, renewals are refused at once."""
     monkeypatch.setattr(keepalive, "WAITING_MAX", 2)
     group = granted()
     group.unlinked = {(2, 1)}
@@ -228,8 +232,8 @@ def test_waiting_renewals_are_bounded(monkeypatch):
     assert waiting == [[], []]
 
 
-def test_a_deposed_leader_tells_who_asked():
-    """A renewal that another member passed on to a leader just deposed goes to the next one."""
+def test_a_renewal_sent_to_a_deposed_leader_reaches_the_next():
+    """A renewal forwarded to a leader that has just been deposed is sent to the next leader."""
     group = granted()
     beats = MessageType.MSG_HEARTBEAT_RESP
     deliver = group._deliver

@@ -1,4 +1,4 @@
-"""What a write costs in frames and turns, and when followers hear of a commit."""
+"""The frames and turns that a write costs, and when followers are notified of a commit."""
 
 from __future__ import annotations
 
@@ -84,8 +84,8 @@ def _told(outbox: Outbox, network: Any, clock_ms: int) -> list[tuple[int, int]]:
     return [(to, each.commit) for to, frame in network.sent for each in frame.messages]
 
 
-def test_a_write_in_a_row_costs_a_frame_to_each_follower_and_one_back():
-    """A follower hears of a commit with the entries that follow, in the same turn."""
+def test_consecutive_writes_cost_one_round_trip_per_follower():
+    """A follower learns of a commit along with the next entries, in the same turn."""
     group = Framed()
     group.put(0)
     group.put(1)
@@ -98,8 +98,8 @@ def test_a_write_in_a_row_costs_a_frame_to_each_follower_and_one_back():
     assert [each.machine.index for each in group.by_id.values()] == [last, last - 1, last - 1]
 
 
-def test_a_write_of_its_own_is_told_at_once():
-    """Without others close before it, no follower waits for a commit."""
+def test_an_isolated_commit_is_sent_at_once():
+    """The commit of a write with no others shortly before it is sent without delay."""
     one = One()
     one.outbox.add(_commit(2, 5, Entry(1, 6)))
     one.outbox.flush(BUSY_MS * 10)
@@ -116,8 +116,8 @@ def _busy() -> One:
     return one
 
 
-def test_a_commit_travels_with_whatever_leaves_first():
-    """It is neither sent twice nor left behind."""
+def test_a_commit_is_piggybacked_on_the_next_frame():
+    """The commit is neither sent twice nor left behind."""
     one = _busy()
     one.outbox.add(_commit(2, 7))
     one.outbox.add(_commit(3, 7))
@@ -129,8 +129,9 @@ def test_a_commit_travels_with_whatever_leaves_first():
     assert one.outbox.commits == {}
 
 
-def test_a_follower_whose_callers_wait_is_told_at_once():
-    """Its own commands are answered when it has applied them."""
+def test_a_follower_with_waiting_callers_gets_commits_at_once():
+    """A follower answers its own commands only after it has applied them, so its commits are not
+    delayed."""
     one = _busy()
     one.outbox.place(2, Placed(1, 7, 1))
     one.outbox.flush(1007)
@@ -141,8 +142,8 @@ def test_a_follower_whose_callers_wait_is_told_at_once():
     assert _told(one.outbox, one.network, 1008) == []
 
 
-async def test_after_the_last_write_followers_are_told_without_another_one():
-    """What no entries have told of leaves by itself."""
+async def test_the_last_commit_is_sent_without_another_write():
+    """A commit that no later entries have carried is sent on its own."""
     one = _busy()
     one.peers.send([_commit(2, 7), _commit(3, 7)])
     one.network.sent.clear()

@@ -1,4 +1,4 @@
-"""What leaves for other members, what comes in from them, and who is let in."""
+"""Messages to and from other members, and which peers are admitted."""
 
 from __future__ import annotations
 
@@ -115,9 +115,9 @@ class One:
 # ---------------------------------------------------------------- who is who
 
 
-async def test_who_was_added_in_what_this_member_lacks_gets_answers():
-    """A member that this one has never heard of, and that may lead, is linked to where it says it
-    is reached, until it is known, or known to be removed."""
+async def test_an_unknown_member_is_dialled_at_its_advertised_address():
+    """A member that this one does not know yet, and that may be the leader, is dialled at the
+    address it advertises, until it is known or known to be removed."""
     one = One()
     stranger = one.hello(member=9, directory=9, urls=("http://10.0.0.9:2380",))
     assert one.peers.admit(stranger) == ""
@@ -138,9 +138,9 @@ async def test_who_was_added_in_what_this_member_lacks_gets_answers():
     assert set(one.network.peers[-1]) == {2, 3}
 
 
-def test_members_of_two_lives_of_one_backup_do_not_mix():
-    """A member that was left over when a backup was restored again, under the same names and token,
-    is refused as one of another cluster, and its refusal stops nobody."""
+def test_members_of_two_restores_of_one_backup_do_not_mix():
+    """A member left over from an earlier restore of the same backup, with the same names and token,
+    is refused as belonging to another cluster, and the refusal stops no member."""
     one = One()
     one.replica.machine.life = 1_800_000_000_000_000
     assert one.peers.hello().life == one.replica.machine.life
@@ -152,8 +152,8 @@ def test_members_of_two_lives_of_one_backup_do_not_mix():
     assert one.peers.admit(one.hello()) == "", "it has not heard yet when its cluster began"
 
 
-def test_a_hello_tells_where_this_member_is_reached():
-    """A member says at which addresses the others reach it, as the cluster knows them."""
+def test_the_hello_carries_the_members_peer_addresses():
+    """A member advertises its peer addresses as the cluster knows them."""
     one = One()
     assert one.peers.hello().urls == ("http://h1:1",)
     del one.replica.machine.members[1]
@@ -164,7 +164,7 @@ def test_a_hello_tells_where_this_member_is_reached():
 
 
 def test_one_frame_for_each_member():
-    """Everything for one member leaves in one frame, at the end of the turn."""
+    """All messages for one member are sent in one frame, at the end of the turn."""
     one = One()
     assert one.outbox.forward(2, Forward(1, b"x"))
     one.outbox.place(2, Placed(2, 3, 4))
@@ -182,8 +182,8 @@ def test_one_frame_for_each_member():
     assert not one.outbox.frames
 
 
-def test_nothing_is_asked_over_a_link_that_is_down():
-    """Commands and renewals stay where they are while there is no link."""
+def test_nothing_is_forwarded_over_a_link_that_is_down():
+    """Commands and renewals stay queued while there is no link."""
     one = One()
     one.network.linked = set()
     assert not one.outbox.forward(2, Forward(1, b"x"))
@@ -191,8 +191,8 @@ def test_nothing_is_asked_over_a_link_that_is_down():
     assert not one.outbox.frames
 
 
-def test_a_large_turn_goes_in_parts(monkeypatch: pytest.MonkeyPatch):
-    """A turn that is too large for a frame goes in several, in order, nothing left out."""
+def test_a_large_turn_is_split_into_frames(monkeypatch: pytest.MonkeyPatch):
+    """A turn too large for one frame is sent in several, complete and in order."""
     monkeypatch.setattr(outbox_module, "FRAME_BYTES", 2000)
     one = One()
     forwards = [Forward(number, bytes(300)) for number in range(20)]
@@ -222,8 +222,8 @@ def test_a_large_turn_goes_in_parts(monkeypatch: pytest.MonkeyPatch):
 
 
 def test_a_follower_far_behind_gets_frames_that_fit():
-    """However far behind a follower is, what leaves for it in one turn fits into frames, and into
-    a link."""
+    """However far behind a follower is, one turn's messages for it fit into frames and into a
+    link."""
     one = One()
     group, leader = one.group, one.replica
     group.down = {3}
@@ -251,8 +251,8 @@ def test_a_follower_far_behind_gets_frames_that_fit():
     assert sum(sizes) < 32 << 20
 
 
-def test_what_a_full_link_drops_is_told():
-    """Whoever gave something that was dropped hears that it never left; Raft hears it too."""
+def test_drops_by_a_full_link_are_reported():
+    """The sender of a dropped item is notified that it was never sent, and so is Raft."""
     one = One()
     one.network.room = 0
     one.outbox.forward(2, Forward(4, b"x"))
@@ -267,7 +267,7 @@ def test_what_a_full_link_drops_is_told():
     assert state() == ProgressState.PROBE
 
 
-def test_parts_after_a_lost_one_are_lost(monkeypatch: pytest.MonkeyPatch):
+def test_a_full_link_drops_the_rest_of_the_turn(monkeypatch: pytest.MonkeyPatch):
     """When a link is full in the middle of a turn, the rest of the turn is not sent either."""
     monkeypatch.setattr(outbox_module, "FRAME_BYTES", 1000)
     one = One()
@@ -282,8 +282,8 @@ def test_parts_after_a_lost_one_are_lost(monkeypatch: pytest.MonkeyPatch):
     assert lost
 
 
-def test_a_snapshot_goes_by_another_way():
-    """A snapshot never stands in a frame: heartbeats do not wait behind it."""
+def test_a_snapshot_is_sent_outside_of_frames():
+    """A snapshot is never part of a frame, so heartbeats do not wait behind it."""
     one = One()
     one.peers.send([Message(MessageType.MSG_SNAP, 2, 1, 2)])
     assert one.network.sent == []
@@ -296,8 +296,8 @@ def test_a_snapshot_goes_by_another_way():
 # ---------------------------------------------------------------- what comes in
 
 
-def test_placed_entries_come_before_what_might_apply_them():
-    """The parts of a frame are taken in an order in which no answer comes too late."""
+def test_placements_are_handled_before_the_entries_are_applied():
+    """The parts of a frame are handled in an order in which no answer arrives too late."""
     one = One()
     one.peers.raw = one.book  # type: ignore[assignment]
     message = Message(MessageType.MSG_HEARTBEAT_RESP, 1, 2, 2)
@@ -316,8 +316,8 @@ def test_placed_entries_come_before_what_might_apply_them():
     assert one.turns == [None]
 
 
-def test_garbage_is_left_alone():
-    """A frame that can't be read changes nothing and stops nobody."""
+def test_an_unreadable_frame_is_ignored():
+    """An unreadable frame changes nothing and does not stop the member."""
     one = One()
     one.peers.received(2, b"\xc1garbage")
     assert (one.book.calls, one.failures, one.turns) == ([], [], [])
@@ -335,8 +335,8 @@ def test_garbage_is_left_alone():
         Message(MessageType.MSG_APP_RESP, 1, 9, 2),
     ],
 )
-def test_messages_that_nobody_may_send(message: Message):
-    """Messages for or from somebody else, local ones, snapshots and commands are passed over."""
+def test_forbidden_raft_messages_are_ignored(message: Message):
+    """Messages for or from another member, local messages, snapshots and commands are skipped."""
     one = One()
     term, last = one.replica.standing.term, one.replica.standing.last_index
     sender = 9 if message.from_ == 9 else 2
@@ -346,8 +346,8 @@ def test_messages_that_nobody_may_send(message: Message):
     assert one.failures == []
 
 
-def test_a_wish_for_another_leader_may_be_passed_on():
-    """A follower asks in the name of the one that is to lead."""
+def test_a_transfer_request_may_be_forwarded():
+    """A follower sends a transfer request in the name of the intended leader."""
     one = One()
     wish = Message(MessageType.MSG_TRANSFER_LEADER, 1, 3)
     one.peers.received(2, encode_frame(PeerFrame(messages=[wish])))
@@ -355,7 +355,7 @@ def test_a_wish_for_another_leader_may_be_passed_on():
 
 
 def test_a_broken_invariant_stops_the_member():
-    """A message that can't be true, such as a commit beyond the log of this member, stops it."""
+    """An impossible message, such as a commit beyond this member's log, stops the member."""
     one = One()
     replica = one.group.by_id[2]
     one.peers.raw = raw_of(replica)
@@ -367,7 +367,7 @@ def test_a_broken_invariant_stops_the_member():
 
 
 def test_a_broken_link_leaves_its_messages_in_doubt():
-    """The end of a link leaves what it carried in doubt; a full one does not."""
+    """A broken link leaves the messages it carried in doubt; a full link does not."""
     one = One()
     one.peers.unreachable(2)
     assert one.book.calls == []
@@ -384,15 +384,15 @@ def test_a_broken_link_leaves_its_messages_in_doubt():
 
 
 def test_known_and_new_members_are_accepted():
-    """Members in their own directories are let in, and so are those that are not known yet."""
+    """Members with their own data directories are admitted, and so are members not known yet."""
     one = One()
     assert one.peers.admit(one.hello()) == ""
     assert one.peers.admit(one.hello(member=9, directory=99)) == ""
 
 
-def test_a_member_is_one_process():
-    """A process is refused once a later one has come as the same member, and comes back after it:
-    both are there, and have its data."""
+def test_two_processes_of_one_member_are_detected():
+    """A process that keeps reconnecting after a later one has connected as the same member is
+    refused: both are running with that member's data."""
     one = One()
     for run in (1, 2, 2, 3, 2, 3):
         assert one.peers.admit(one.hello(incarnation=run)) == ""
@@ -401,15 +401,16 @@ def test_a_member_is_one_process():
         assert one.peers.admit(one.hello(incarnation=3)) == ""
 
 
-def test_a_greeting_that_comes_late_replaces_nobody():
-    """The greeting of a process that has ended may arrive after that of its successor."""
+def test_a_late_hello_does_not_replace_the_newer_process():
+    """The hello of a process that has ended may arrive after its successor's."""
     one = One()
     for run in (2, 1, 2, 2, 3, 3):
         assert one.peers.admit(one.hello(incarnation=run)) == ""
 
 
 def test_foreign_and_removed_members_are_refused():
-    """Other clusters, other directories, removed members and a second self are refused."""
+    """Other clusters, other directories, removed members and a peer with this member's own id are
+    refused."""
     one = One()
     one.replica.machine.removed[9] = None
     assert one.peers.admit(one.hello(cluster=6)).startswith("other cluster")
@@ -419,23 +420,25 @@ def test_foreign_and_removed_members_are_refused():
 
 
 @pytest.mark.parametrize("reason", ["this is member 2, not 3", ""])
-def test_a_member_that_should_have_joined(caplog: pytest.LogCaptureFixture, reason: str) -> None:
-    """Where two have begun clusters of their own, the log says how one comes to the other."""
+def test_a_cluster_mismatch_logs_how_to_join(caplog: pytest.LogCaptureFixture, reason: str) -> None:
+    """When two members have bootstrapped separate clusters, the log explains how one joins the
+    other."""
     one = One()
     one.peers.refused(2, reason or one.peers.admit(one.hello(cluster=6)))
     assert "empty its data directory, and start it with --initial-cluster-state exi" in caplog.text
 
 
 @pytest.mark.parametrize("kind", [REMOVED, OTHER_DIRECTORY, TWO_PROCESSES])
-def test_a_refusal_that_is_meant_for_us(kind: str):
-    """Whoever hears that it was removed, or has lost its promises, can't go on."""
+def test_a_refusal_of_this_member_is_fatal(kind: str):
+    """A member that is refused as removed, as having another data directory, or as running twice
+    cannot continue."""
     one = One()
     one.peers.refused(2, f"{kind}: member {1:016x} …")
     assert len(one.refusals) == 1
 
 
-def test_a_refusal_that_is_not():
-    """A refusal about somebody else, or for another reason, is only told in the log."""
+def test_other_refusals_are_only_logged():
+    """A refusal about another member, or for another reason, is only logged."""
     one = One()
     one.peers.refused(2, f"{REMOVED}: member {2:016x} was removed")
     one.peers.refused(2, "other cluster")
@@ -443,14 +446,14 @@ def test_a_refusal_that_is_not():
 
 
 def test_the_hello_names_member_and_run():
-    """The hello says who this member is, and which run of it."""
+    """The hello identifies this member and its current run."""
     one = One()
     hello = one.peers.hello()
     assert (hello.cluster, hello.member, hello.directory, hello.incarnation) == (CLUSTER, 1, 11, 77)
 
 
-def test_members_are_followed():
-    """Whom the replicated state names is dialled; the network is told of changes only."""
+def test_links_follow_the_replicated_membership():
+    """The members in the replicated state are dialled; the network is notified only of changes."""
     one = One()
     one.peers.follow_members()
     one.peers.follow_members()
@@ -460,8 +463,8 @@ def test_members_are_followed():
     assert one.network.peers[1:] == [{2: ("http://h2:1",)}]
 
 
-def test_snapshots_that_come_in():
-    """A snapshot goes to whoever receives them."""
+def test_an_incoming_snapshot_goes_to_the_receiver():
+    """An incoming snapshot is passed to the snapshot receiver."""
     one = One()
     one.peers.receiver = SimpleNamespace(open=lambda member, head: (member, head))  # type: ignore[assignment]
     opened: object = one.peers.open_snapshot(2, b"head")

@@ -1,4 +1,4 @@
-"""What domains of different members have for each other, past the log."""
+"""Data that domains relay between members, bypassing the log."""
 
 from __future__ import annotations
 
@@ -39,16 +39,16 @@ class Numbers:
         self.taken.append((member, int(data)))
 
 
-def test_the_log_goes_first() -> None:
-    """Where much waits for the network nothing is added; who gets nothing is counted."""
+def test_nothing_is_relayed_over_a_congested_link() -> None:
+    """Nothing is added to a link with a large backlog; the members that were missed are counted."""
     links = Links(m2=0, m3=relay.WAITING_BYTES_MAX, m4=relay.WAITING_BYTES_MAX - 1)
     missed = Relay(links).send((2, 3, 4, 5), "topics", b"x")
     assert links.sent == [(2, [Relayed("topics", b"x")]), (4, [Relayed("topics", b"x")])]
     assert missed == 2
 
 
-def test_what_a_member_sends_breaks_nothing(caplog: pytest.LogCaptureFixture) -> None:
-    """Data that can't be read is logged; that of a domain which nobody has here is ignored."""
+def test_malformed_or_unknown_relayed_data_is_harmless(caplog: pytest.LogCaptureFixture) -> None:
+    """Unreadable data is logged; data for a domain without a receiver here is ignored."""
     made, numbers = Relay(Links()), Numbers()
     made.receivers["numbers"] = numbers
     for relayed in (Relayed("other", b"1"), Relayed("numbers", b"x"), Relayed("numbers", b"7")):

@@ -1,4 +1,4 @@
-"""Replicas that take note of each other at once."""
+"""Replicas that notice each other at once."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What a replica begins with: what it has kept, or what lies in the shared log."""
+"""Starting a replica: from its own saved state, or from the shared log."""
 
 from pathlib import Path
 
@@ -26,7 +26,7 @@ async def fill(path: Path, system: MemorySystem, *, saves: bool) -> None:
 
 @pytest.mark.parametrize("saves", [False, True], ids=["log", "snapshot"])
 async def test_a_replica_without_a_state_takes_it_from_the_log(tmp_path: Path, saves: bool):
-    """A new replica has everything, though no other one is there."""
+    """A new replica gets the whole state although no other replica is running."""
     system = MemorySystem()
     await fill(tmp_path / "gone", system, saves=saves)
     log = CuttableLog(system)
@@ -37,7 +37,7 @@ async def test_a_replica_without_a_state_takes_it_from_the_log(tmp_path: Path, s
 
 
 async def test_a_state_that_is_newer_than_the_snapshot_is_used(tmp_path: Path):
-    """A replica that comes back goes on where it was, and keeps its name among the others."""
+    """A restarted replica resumes from its own state, and keeps its member id."""
     system = MemorySystem()
     await fill(tmp_path / "a", system, saves=True)
     log = CuttableLog(system)
@@ -51,7 +51,7 @@ async def test_a_state_that_is_newer_than_the_snapshot_is_used(tmp_path: Path):
 
 @pytest.mark.parametrize("damage", ["lost", "damaged"])
 async def test_a_lost_or_damaged_state_is_taken_from_the_log(tmp_path: Path, damage: str):
-    """The data directory is a cache: what is wrong with it costs nothing but time."""
+    """The data directory is a cache: losing or damaging it costs only time."""
     system = MemorySystem()
     await fill(tmp_path / "a", system, saves=True)
     if damage == "lost":
@@ -65,8 +65,8 @@ async def test_a_lost_or_damaged_state_is_taken_from_the_log(tmp_path: Path, dam
         assert await get(node, b"19") == b"value"
 
 
-async def test_a_wrong_state_is_not_used_again(tmp_path: Path):
-    """A replica that finds its state to be wrong stops, and begins anew with that of the log."""
+async def test_a_diverged_state_is_not_used_again(tmp_path: Path):
+    """A replica that finds its state diverged stops, and restarts with the state from the log."""
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
         await put(node, b"key", b"right")
@@ -82,7 +82,8 @@ async def test_a_wrong_state_is_not_used_again(tmp_path: Path):
 
 
 async def test_without_the_log_a_replica_serves_what_it_has(tmp_path: Path, monkeypatch):
-    """One that comes back while the log is silent shows its state, and goes on with the log."""
+    """A replica restarted while the log is unreachable serves its saved state, and resumes once the
+    log is back."""
     monkeypatch.setattr(boot, "TIMEOUT_SECONDS", 0.0)
     monkeypatch.setattr(log_watch, "SILENT_MS", 50)
     system = MemorySystem()
@@ -100,7 +101,8 @@ async def test_without_the_log_a_replica_serves_what_it_has(tmp_path: Path, monk
 
 
 async def test_the_log_of_another_cluster_is_refused(tmp_path: Path):
-    """A state never goes on with another cluster's log, whether that answers at once or later."""
+    """A state never continues on another cluster's log, whether that log answers at once or
+    later."""
     await fill(tmp_path / "a", MemorySystem(7), saves=False)
     with pytest.raises(LogUnusable, match="another|cluster 0000000000000008"):
         async with replica(tmp_path / "a", MemoryLog(MemorySystem(8))):
@@ -116,8 +118,10 @@ async def test_the_log_of_another_cluster_is_refused(tmp_path: Path):
     ],
     ids=lambda value: type(value).__name__,
 )
-async def test_what_a_log_refuses_is_told(tmp_path: Path, error: LogError, text: str):
-    """A log that can't be used ends the start with what to do, and not with a traceback."""
+async def test_an_unusable_log_fails_the_start_with_advice(
+    tmp_path: Path, error: LogError, text: str
+):
+    """An unusable log fails the start with advice, not with a traceback."""
 
     class Refusing(MemoryLog):
         async def open(self) -> int:
@@ -128,8 +132,8 @@ async def test_what_a_log_refuses_is_told(tmp_path: Path, error: LogError, text:
             pass
 
 
-async def test_a_directory_is_either_a_members_or_a_replicas(tmp_path: Path):
-    """Each engine refuses the directory of the other one, and says how a cluster moves."""
+async def test_each_engine_refuses_the_others_data_directory(tmp_path: Path):
+    """Each engine refuses the other's data directory, and explains how to move a cluster."""
     async with running(tmp_path / "member") as member:
         await member.execute(Put(b"key", b"value"))
     await fill(tmp_path / "replica", MemorySystem(), saves=False)

@@ -1,4 +1,4 @@
-"""What replicas say to each other by the log."""
+"""Messages that replicas send to each other through the shared log."""
 
 import msgspec
 import pytest
@@ -27,8 +27,8 @@ class Replica:
         self.links.tick(0, members)
 
 
-def test_a_message_is_read_by_those_whom_it_is_for():
-    """The same for several replicas lies in the log once; others do not see it."""
+def test_a_message_is_read_only_by_its_recipients():
+    """A message for several replicas is stored in the log once; other replicas do not see it."""
     sender = Replica(1, [1, 2, 3, 4])
     for member in (2, 3):
         assert sender.links.send(member, b"same")
@@ -43,7 +43,7 @@ def test_a_message_is_read_by_those_whom_it_is_for():
 
 
 def test_the_same_frame_twice_arrives_twice():
-    """Two equal signals are two signals."""
+    """Equal frames are not deduplicated: two equal signals are two signals."""
     sender = Replica(1, [2])
     assert sender.links.send(2, b"tick")
     assert sender.links.send(2, b"tick")
@@ -51,8 +51,9 @@ def test_the_same_frame_twice_arrives_twice():
     assert len(sender.said) == 2
 
 
-def test_a_large_frame_travels_in_parts() -> None:
-    """Each message fits into a batch; a frame that lost one is dropped, and the next arrives."""
+def test_a_large_frame_is_split_into_messages() -> None:
+    """Each message fits into a batch; a frame that lost a message is dropped, and the next frame
+    arrives."""
     sender = Replica(1, [2, 3])
     large = bytes(range(256)) * (PART_BYTES // 100)
     assert all(sender.links.send(member, frame) for frame in (large, b"next") for member in (2, 3))
@@ -65,8 +66,8 @@ def test_a_large_frame_travels_in_parts() -> None:
     assert [torn.read(1, message) for message in sender.said[1:]][-2:] == [None, b"next"]
 
 
-def test_too_much_is_refused():
-    """What is too large for a batch, or has to wait for too long, is not taken."""
+def test_oversized_frames_and_a_full_queue_are_refused():
+    """A frame is refused if it is too large, or if too many bytes are waiting already."""
     links = Replica(1, [2]).links
     assert not links.send(2, bytes(FRAME_BYTES_MAX + 1))
     sent = 0
@@ -79,8 +80,8 @@ def test_too_much_is_refused():
     assert links.send(2, bytes(FRAME_BYTES_MAX))
 
 
-def test_a_silent_replica_is_lost_until_it_speaks():
-    """Whoever is new is taken to be there; whoever says nothing for long is gone."""
+def test_a_silent_replica_is_lost_until_it_sends_again():
+    """A new replica counts as linked; one that is silent for too long counts as lost."""
     replica = Replica(1, [1, 2, 3])
     assert replica.news == [("linked", 2), ("linked", 3)]
     replica.links.tick(SILENT_MS, [1, 2, 3])
@@ -95,7 +96,7 @@ def test_a_silent_replica_is_lost_until_it_speaks():
     assert replica.news[3:] == [("linked", 2), ("lost", 3)]
 
 
-def test_what_is_no_message_is_named():
-    """Bytes that make no sense are an error of their sender."""
+def test_a_malformed_message_is_blamed_on_its_sender():
+    """Undecodable bytes are reported as an error of their sender."""
     with pytest.raises(ValueError, match="unreadable message"):
         Replica(1, []).links.read(2, b"\xff")

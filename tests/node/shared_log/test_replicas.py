@@ -1,4 +1,5 @@
-"""Replicas without a log of their own: what they share, say to each other, and refuse."""
+"""Replicas on a shared log: the state they share, the messages they exchange, and the requests they
+refuse."""
 
 import asyncio
 import shutil
@@ -16,8 +17,8 @@ from tests.node.shared_log.replicas import CuttableLog, get, group_of, put, repl
 from tests.sharedlog.memory import MemoryLog, MemorySystem
 
 
-async def test_all_replicas_take_changes_and_agree(tmp_path: Path):
-    """What is written at one replica is read at every other one, and all have the same state."""
+async def test_all_replicas_accept_writes_and_agree(tmp_path: Path):
+    """A write at one replica is readable at every other, and all have the same state."""
     system = MemorySystem()
     async with AsyncExitStack() as stack:
         nodes = [
@@ -70,7 +71,8 @@ class Heard:
 
 
 async def test_signals_reach_the_other_replica(tmp_path: Path):
-    """What skips the state is brought by the log: small or large, in order, and not to oneself."""
+    """Signals bypass the state and travel through the log: small or large, in order, and not back
+    to the sender."""
     system, signals = MemorySystem(), [b"small", bytes(300_000), b"last"]
     async with (
         replica(tmp_path / "a", MemoryLog(system), name="a") as a,
@@ -87,8 +89,8 @@ async def test_signals_reach_the_other_replica(tmp_path: Path):
         assert heard[a].data == []
 
 
-async def test_what_one_alone_does_goes_to_another(tmp_path: Path):
-    """A replica that stops is gone from the members at once, and another goes on duty."""
+async def test_another_replica_goes_on_duty_when_one_stops(tmp_path: Path):
+    """A replica that stops leaves the member list at once, and another goes on duty."""
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system), name="a") as staying:
         async with replica(tmp_path / "b", MemoryLog(system), name="b") as leaving:
@@ -108,14 +110,14 @@ async def test_what_one_alone_does_goes_to_another(tmp_path: Path):
     ],
     ids=lambda change: type(change).__name__,
 )
-async def test_nobody_adds_or_removes_replicas(tmp_path: Path, change: object):
-    """Changes of the members are refused, with what to do instead."""
+async def test_membership_changes_are_refused(tmp_path: Path, change: object):
+    """Membership changes are refused, with advice on what to do instead."""
     async with replica(tmp_path / "a", MemoryLog(MemorySystem())) as node:
         with pytest.raises(InvalidRequest, match="start or stop"):
             await node.execute(change)
 
 
-async def test_there_is_no_leader_to_move(tmp_path: Path):
+async def test_moving_the_leader_is_refused(tmp_path: Path):
     """Moving the leader is refused, and the message says why."""
     async with replica(tmp_path / "a", MemoryLog(MemorySystem())) as node:
         answers: list[object] = []
@@ -124,8 +126,11 @@ async def test_there_is_no_leader_to_move(tmp_path: Path):
         assert "every replica" in answers[0].message
 
 
-async def test_a_silent_log_refuses_changes_and_shows_the_past(tmp_path: Path, monkeypatch):
-    """While the log does not answer, changes are refused by name, and old reads go on."""
+async def test_an_unreachable_log_refuses_writes_and_allows_stale_reads(
+    tmp_path: Path, monkeypatch
+):
+    """While the log is unreachable, writes are refused with an error that names it, and stale reads
+    still work."""
     system = MemorySystem()
     log = CuttableLog(system)
     async with replica(tmp_path / "a", log) as node:
@@ -145,8 +150,8 @@ async def test_a_silent_log_refuses_changes_and_shows_the_past(tmp_path: Path, m
         await put(node, b"key", b"3")
 
 
-async def test_a_log_that_was_put_back_in_time_stops_the_replica(tmp_path: Path):
-    """A replica never goes on behind entries that the log has forgotten; it says what to do."""
+async def test_a_rolled_back_log_stops_the_replica(tmp_path: Path):
+    """A replica never continues after entries that the log has lost; it reports what to do."""
     system = MemorySystem()
     async with replica(tmp_path / "a", CuttableLog(system)) as node:
         for number in range(5):
@@ -161,9 +166,9 @@ async def test_a_log_that_was_put_back_in_time_stops_the_replica(tmp_path: Path)
         assert "empty --data-dir" in str(node.failure)
 
 
-async def test_a_copied_data_directory_makes_a_replica_of_its_own(tmp_path: Path):
-    """Who begins with a copy of a replica's directory stops, and comes back under another id; the
-    one that was there goes on, and all know both."""
+async def test_a_copied_data_directory_becomes_a_separate_replica(tmp_path: Path):
+    """A replica started on a copy of another's directory stops and restarts with a new id; the
+    original continues, and all replicas know both."""
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system), name="a") as a:
         await put(a, b"key", b"1")

@@ -1,4 +1,4 @@
-"""What operators are told of a shared log that does not answer."""
+"""The warnings that operators get about an unreachable shared log."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from coordinator.node.shared_log.retry import ThrottledWarnings
 from coordinator.sharedlog.ports import LogFull, LogUnreachable
 
 
-async def test_what_is_tried_again_says_so(caplog: pytest.LogCaptureFixture) -> None:
-    """It is told once in a while, and only of a silent log that the replica goes on trying."""
+async def test_warnings_are_throttled_and_mention_retries(caplog: pytest.LogCaptureFixture) -> None:
+    """Warnings are throttled, and mention a retry only when the log is unreachable."""
     complaints = ThrottledWarnings()
     complaints.warn(LogUnreachable("nobody answers"))
     complaints.warn(LogUnreachable("nobody answers"))

@@ -1,4 +1,4 @@
-"""Snapshots in the shared log: written, read, trimmed behind, and moved between engines."""
+"""Snapshots in the shared log: writing, reading, trimming the log, and moving between engines."""
 
 import asyncio
 from collections.abc import Callable
@@ -35,8 +35,10 @@ def small_window(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(path, 8, raising=False)
 
 
-async def test_a_snapshot_is_due_after_so_much(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """The replica on duty writes one by itself, and the next one only after a while."""
+async def test_the_replica_on_duty_writes_a_snapshot_when_due(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """The replica on duty writes a snapshot automatically, and the next only after a while."""
     monkeypatch.setattr(snapshots, "ENTRIES", 10)
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
@@ -55,7 +57,7 @@ async def test_a_snapshot_is_due_after_so_much(tmp_path: Path, monkeypatch: pyte
 async def test_a_log_in_which_nothing_changes_stays_short(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """Words that change nothing make a snapshot due, too, however often the replica restarts."""
+    """Batches that change nothing also make a snapshot due, however often the replica restarts."""
     monkeypatch.setattr(snapshots, "BATCHES", 20)
     system = MemorySystem()
 
@@ -76,7 +78,7 @@ async def test_a_log_in_which_nothing_changes_stays_short(
 
 
 async def test_the_log_is_trimmed_behind_the_former_snapshot(tmp_path: Path, small_window: None):
-    """What a newcomer may still need stays; the rest, and former snapshots, are removed."""
+    """What a new replica may still need is kept; the rest, and former snapshots, are removed."""
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
         await write(node)
@@ -98,10 +100,11 @@ async def test_the_log_is_trimmed_behind_the_former_snapshot(tmp_path: Path, sma
         assert chain is not None
 
 
-async def test_a_replica_that_slept_too_long_catches_up(
+async def test_a_replica_behind_the_trim_catches_up_from_the_snapshot(
     tmp_path: Path, small_window: None, monkeypatch: pytest.MonkeyPatch
 ):
-    """Trimmed above what it has read, it goes on with the snapshot, and so do its watches."""
+    """When the log is trimmed past its position, a replica resumes from the snapshot, and so do its
+    watches."""
     monkeypatch.setattr(snapshots, "CONFIRM_SECONDS", 0.0)  # Nobody else is awake.
     system, log = MemorySystem(), CuttableLog(MemorySystem())
     log.system = system
@@ -129,7 +132,7 @@ async def test_a_replica_that_slept_too_long_catches_up(
 
 
 async def test_a_damaged_snapshot_is_refused(tmp_path: Path):
-    """What lies in the log is checked before it becomes the state of a replica."""
+    """A snapshot in the log is verified before it becomes a replica's state."""
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
         await write(node)
@@ -142,7 +145,7 @@ async def test_a_damaged_snapshot_is_refused(tmp_path: Path):
 
 
 async def test_a_backup_moves_a_cluster_to_a_shared_log(tmp_path: Path):
-    """What a member of Raft has saved begins a cluster of replicas, above all earlier revisions."""
+    """A Raft member's backup starts a cluster of replicas, above all earlier revisions."""
     async with running(tmp_path / "member") as member:
         outcome = await member.execute(Put(b"key", b"value"))
         await member.save_backup(tmp_path / "backup.db")
@@ -159,8 +162,8 @@ async def test_a_backup_moves_a_cluster_to_a_shared_log(tmp_path: Path):
         await restore_log(str(tmp_path / "backup.db"), MemoryLog(system), DOMAINS)
 
 
-async def test_a_backup_moves_a_cluster_to_a_log_of_its_own(tmp_path: Path):
-    """What a replica has saved begins a cluster of Raft."""
+async def test_a_backup_moves_a_cluster_to_raft(tmp_path: Path):
+    """A replica's backup starts a Raft cluster."""
     async with replica(tmp_path / "replica", MemoryLog(MemorySystem())) as node:
         await put(node, b"key", b"value")
         await node.save_backup(tmp_path / "backup.db")

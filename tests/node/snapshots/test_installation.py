@@ -1,4 +1,4 @@
-"""A snapshot takes the place of a member's state: nothing is lost, half done or told twice."""
+"""Installing a snapshot over a member's state: nothing is lost, half done or delivered twice."""
 
 import asyncio
 from pathlib import Path
@@ -71,9 +71,9 @@ async def install(target: Target, leader: Member) -> None:
 
 
 async def test_installed_state_equals_the_senders(target: Target):
-    """After an installation the member has the sender's state to the last bit, and so its next run.
+    """After an installation the member has exactly the sender's state, also after a restart.
 
-    Also what the database holds afterwards leads to the same machine.
+    The database then loads into the same state machine.
     """
     leader = leader_of(target)
     await install(target, leader)
@@ -88,8 +88,8 @@ async def test_installed_state_equals_the_senders(target: Target):
     assert state_of(target.machine) == state_of(leader.machine)
 
 
-async def test_log_goes_on_after_the_snapshot(target: Target):
-    """Entries after the snapshot are applied on top of it, stored, and there after a start."""
+async def test_log_continues_after_the_snapshot(target: Target):
+    """Entries after the snapshot are applied on top of it, stored, and present after a restart."""
     leader = leader_of(target)
     await install(target, leader)
     for number in range(3):
@@ -132,12 +132,12 @@ STEPS: list[tuple[str, bool]] = [
 
 @pytest.mark.parametrize(("step", "is_new"), STEPS)
 @pytest.mark.parametrize("kind", KINDS)
-async def test_crash_at_every_step(
+async def test_installation_survives_a_crash_at_every_step(
     tmp_path: Path, kind: str, step: str, is_new: bool, monkeypatch: pytest.MonkeyPatch
 ):
-    """Stopped after any step, the next start has the old state or the new one, and always whole.
+    """After a crash at any step, the next start has the complete old or new state.
 
-    It is the new one as soon as the snapshot is noted in the log.
+    It is the new one as soon as the snapshot is recorded in the log.
     """
     machine = SystemEnvironment() if kind == "disk" else MemoryEnvironment()
     target = Target(tmp_path / "first", machine)
@@ -175,7 +175,8 @@ async def test_crash_at_every_step(
 
 
 async def test_watches_miss_nothing(target: Target):
-    """Watches go on from their own positions: every later event once, in order, across the swap."""
+    """Watches resume from their own positions: every later event once, in order, across the
+    swap."""
     await target.lead()
     seen: dict[str, list[Event]] = {"all": [], "one": [], "before": []}
     target.hub.watch_local(Watch(b"\0", b"\0"), lambda _, events: seen["all"].extend(events))
@@ -197,8 +198,8 @@ async def test_watches_miss_nothing(target: Target):
     assert not target.hub.is_lagging
 
 
-async def test_watch_is_told_of_lost_history(target: Target):
-    """A watch whose next revisions the snapshot no longer has is told so, and ends."""
+async def test_watch_is_notified_of_lost_history(target: Target):
+    """A watch whose next revisions are not in the snapshot is notified, and ends."""
     lost: list[int] = []
     seen: list[Event] = []
     target.hub.watch_local(Watch(b"\0", b"\0"), lambda _, events: seen.extend(events), lost.append)
@@ -214,7 +215,7 @@ async def test_watch_is_told_of_lost_history(target: Target):
 async def test_waiting_callers_are_answered(target: Target):
     """Proposals and reads that waited for entries in the snapshot are answered, each once.
 
-    With a request id the answer is what the group decided; without one it is unknown.
+    With a request id the answer is the cluster's outcome; without one it is unknown.
     """
     await target.lead()
     outcomes: dict[str, list[Outcome]] = {"asked": [], "lost": [], "plain": []}
@@ -246,8 +247,8 @@ async def test_waiting_callers_are_answered(target: Target):
     assert [len(told) for told in outcomes.values()] == [1, 1, 1]
 
 
-async def test_what_was_committed_before_is_not_applied_twice(target: Target):
-    """Entries that wait to be applied when the core takes a snapshot are left to the snapshot."""
+async def test_entries_covered_by_the_snapshot_are_not_applied_twice(target: Target):
+    """Entries waiting to be applied when the core accepts a snapshot are left to the snapshot."""
     await target.lead()
     replica = target.replica
     replica.propose(Proposal(Put(b"old", b"1"), None))
@@ -286,7 +287,7 @@ async def test_reads_of_the_past_wait_for_the_new_database(
     assert await answers[0] == [event.kv.value]
 
 
-async def test_snapshot_the_core_does_not_want_is_removed(target: Target):
+async def test_snapshot_of_a_deposed_leader_is_removed(target: Target):
     """A snapshot of a deposed leader changes nothing, and leaves nothing behind."""
     await target.lead()
     before = state_of(target.machine)
@@ -303,7 +304,7 @@ async def test_snapshot_the_core_does_not_want_is_removed(target: Target):
 
 
 async def test_old_snapshot_is_refused_at_its_header(target: Target):
-    """A snapshot of what is here already is refused before its rows are received."""
+    """A snapshot of state that the member already has is refused before its rows are received."""
     leader = leader_of(target)
     chunks = await snapshot_of(leader)
     await install(target, leader)
@@ -314,7 +315,7 @@ async def test_old_snapshot_is_refused_at_its_header(target: Target):
 
 
 async def test_damaged_snapshot_is_refused(target: Target):
-    """A flipped bit anywhere in the stream is noticed, and the next snapshot is welcome."""
+    """A flipped bit anywhere in the stream is detected, and the next snapshot is accepted."""
     leader = leader_of(target)
     chunks = await snapshot_of(leader)
     before = state_of(target.machine)
@@ -332,8 +333,9 @@ async def test_damaged_snapshot_is_refused(target: Target):
     assert state_of(target.machine) == state_of(leader.machine)
 
 
-async def test_later_snapshot_takes_the_place_of_one_coming_in(target: Target):
-    """A second stream ends one that is still coming in; one that is complete keeps its place."""
+async def test_later_snapshot_replaces_an_incomplete_one(target: Target):
+    """A second stream ends one that is still being received, but does not replace a complete
+    one."""
     leader = leader_of(target)
     chunks = await snapshot_of(leader)
     first = target.receiver.open(LEADER, target.head())
@@ -359,7 +361,7 @@ async def test_later_snapshot_takes_the_place_of_one_coming_in(target: Target):
 
 
 async def test_interrupted_transfer_leaves_room_for_the_next(target: Target):
-    """A stream that ends half way is removed; giving up the wait does not end an installation."""
+    """A stream that ends halfway is removed; abandoning the wait does not end an installation."""
     leader = leader_of(target)
     chunks = await snapshot_of(leader)
     sink = target.receiver.open(LEADER, target.head())
@@ -376,7 +378,7 @@ async def test_interrupted_transfer_leaves_room_for_the_next(target: Target):
 
 
 async def test_lost_snapshot_stops_the_member(target: Target):
-    """If what was received is gone when it is to be installed, the member stops."""
+    """The member stops if the received snapshot is gone at installation time."""
     leader = leader_of(target)
     finishing = await target.receive(await snapshot_of(leader))
     await target.booted.directory.finish_install(None)

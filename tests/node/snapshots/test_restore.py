@@ -1,4 +1,4 @@
-"""What becomes of a group's state when another group begins with it."""
+"""Starting a new cluster from another cluster's state."""
 
 from __future__ import annotations
 
@@ -100,8 +100,8 @@ def system_keys(node: Node, domain: str) -> list[bytes]:
     return [kv.key for chunk in node.keyspace.record_chunks(SYSTEM, start, end) for kv in chunk]
 
 
-async def test_keys_come_back_and_holders_do_not(tmp_path: Path):
-    """Keys, topics and leases are restored; sessions and all that hung on them are gone."""
+async def test_keys_are_restored_and_sessions_are_not(tmp_path: Path):
+    """Keys, topics and leases are restored; sessions and everything attached to them are gone."""
     backup, revision, _ = await backed_up(tmp_path)
     found = await restored(backup, tmp_path / "new")
     assert (found.identity.member_id, found.identity.cluster_id) == (1001, 2002)
@@ -123,7 +123,7 @@ async def test_keys_come_back_and_holders_do_not(tmp_path: Path):
         await node.execute(Put(b"key/07", b"on"))
 
 
-async def test_everything_from_before_is_refused(tmp_path: Path):
+async def test_tokens_and_sessions_from_before_a_restore_are_refused(tmp_path: Path):
     """Every token, session, guard and request id from before a restore is refused after it."""
     backup, revision, token = await backed_up(tmp_path)
     await restored(backup, tmp_path / "new")
@@ -152,8 +152,8 @@ async def test_everything_from_before_is_refused(tmp_path: Path):
             await node.execute(LeaseRevoke(12))
 
 
-async def test_backup_under_load_holds_what_was_acknowledged(tmp_path: Path):
-    """A backup taken while clients write holds every write answered before it was asked for."""
+async def test_backup_under_load_holds_every_acknowledged_write(tmp_path: Path):
+    """A backup taken while clients write holds every write acknowledged before it was requested."""
     answered: dict[bytes, int] = {}
 
     async def write(client: int) -> None:
@@ -179,7 +179,7 @@ async def test_backup_under_load_holds_what_was_acknowledged(tmp_path: Path):
 
 
 async def test_flipped_bit_is_refused(tmp_path: Path):
-    """A backup with a single wrong bit, wherever it is, makes nothing."""
+    """A backup with a single wrong bit anywhere is refused, and nothing is created."""
     backup, _, _ = await backed_up(tmp_path)
     content = backup.read_bytes()
     rng = random.Random(7)
@@ -194,7 +194,7 @@ async def test_flipped_bit_is_refused(tmp_path: Path):
     assert names(tmp_path) == ["backup.db", "old"]
 
 
-async def test_restore_wants_an_empty_directory(tmp_path: Path):
+async def test_restore_requires_an_empty_directory(tmp_path: Path):
     """A restore touches nothing in a directory that is not empty."""
     backup, _, _ = await backed_up(tmp_path)
     for target in (tmp_path / "old", tmp_path, backup):
@@ -245,7 +245,7 @@ def origin_of(name: str, token: str = "again") -> Origin:
 
 
 async def test_members_restored_from_one_file_are_one_cluster(tmp_path: Path):
-    """Three members restored from the same file are equal in all but who they are."""
+    """Three members restored from the same file are equal except for their identities."""
     backup, _, _ = await backed_up(tmp_path)
     found = [await restored(backup, tmp_path / name, origin_of(name)) for name in "abc"]
     states = []
@@ -303,9 +303,9 @@ class Life:
         assert max(map(max, self.numbers.values())) < 1 << 53  # What JavaScript can tell apart.
 
 
-async def test_no_two_lives_meet(tmp_path: Path):
-    """Whatever is given out rises from life to life, in whatever order backups are restored: the
-    same one twice, one of a restored cluster, an older one later."""
+async def test_numbers_rise_from_restore_to_restore(tmp_path: Path):
+    """Every number that a cluster issues rises from life to life, in any order of restores: the
+    same backup twice, a backup of a restored cluster, an older backup later."""
     first, _, _ = await backed_up(tmp_path)
     lives = []
 
@@ -327,9 +327,9 @@ async def test_no_two_lives_meet(tmp_path: Path):
         assert given == sorted(set(given)), kind
 
 
-async def test_lives_differ_although_the_clock_is_wrong(tmp_path: Path):
-    """With a clock that stands in 1970, or beyond all reason, each restore of a backup goes on
-    above it, and none where another one did."""
+async def test_restores_do_not_overlap_with_a_wrong_clock(tmp_path: Path):
+    """With a clock stuck in 1970 or absurdly far ahead, each restore continues above its backup,
+    and never where another restore did."""
     backup, revision, _ = await backed_up(tmp_path)
     begun = []
     for number, wall_ms in enumerate((0, 0, 1 << 50, 1 << 50)):
@@ -366,8 +366,8 @@ async def bereaved(path: Path) -> dict[bytes, bytes]:
     return {b"early": b"1", b"late": b"1", b"key/07": b"47"}
 
 
-async def test_member_becomes_the_only_one(tmp_path: Path):
-    """Forced, a member whose peers are lost goes on alone with all that its log has."""
+async def test_forced_member_continues_alone(tmp_path: Path):
+    """When forced, a member whose peers are lost continues alone with everything in its log."""
     expected = await bereaved(tmp_path / "old")
     copied(tmp_path / "old", tmp_path / "new")
     directory = DataDirectory.open(tmp_path / "old")
@@ -389,10 +389,11 @@ async def test_member_becomes_the_only_one(tmp_path: Path):
 
 
 @pytest.mark.parametrize("step", ["change_cluster", "write", "_begin_log"])
-async def test_forced_again_after_a_crash(
+async def test_interrupted_forcing_is_completed_by_the_same_flag(
     tmp_path: Path, step: str, monkeypatch: pytest.MonkeyPatch
 ):
-    """Stopped half way, the same flag completes it: nothing is lost, and the old id is gone."""
+    """After a crash halfway, the same flag completes the change: nothing is lost, and the old id is
+    gone."""
     expected = await bereaved(tmp_path / "old")
     directory = DataDirectory.open(tmp_path / "old")
     before = directory.require()

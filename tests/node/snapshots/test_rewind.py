@@ -1,4 +1,4 @@
-"""A backup can become the state of an earlier revision, as if it had been made then."""
+"""Restoring a backup to an earlier revision, as if it had been made then."""
 
 from __future__ import annotations
 
@@ -83,9 +83,9 @@ async def perform(node: Node, commands: list[object]) -> int:
     return node.revision
 
 
-async def test_a_later_backup_becomes_an_earlier_one(tmp_path: Path):
-    """Restored to a revision, a backup gives what one of that revision gives: keys, topics with
-    their messages, and the timers of all that has come back."""
+async def test_a_backup_can_be_restored_to_an_earlier_revision(tmp_path: Path):
+    """A backup restored to a revision equals a backup made at that revision: keys, topics with
+    their messages, and the timers of everything restored."""
     async with running(tmp_path / "old") as node:
         revision = await perform(node, BEFORE)
         await node.save_backup(tmp_path / "then.db")
@@ -102,8 +102,9 @@ async def test_a_later_backup_becomes_an_earlier_one(tmp_path: Path):
         await perform(node, [TopicPublish("default", "news", b"on"), Put(b"key/1", b"new")])
 
 
-def test_what_comes_back_is_timed():
-    """Whatever a domain times without a session is timed again when a restore brings it back."""
+def test_restored_records_get_their_timers_back():
+    """Every timer that a domain keeps without a session is set again when a restore brings its
+    record back."""
     member = Member()
     for command in [*BEFORE, LimitTake("default", "calls", 11, "me", 1, 3_600_000, 9, 5), *ENDS]:
         member.execute(command)
@@ -118,8 +119,8 @@ def test_what_comes_back_is_timed():
     assert timers <= set(member.machine.timers.records)
 
 
-async def test_history_that_is_gone_is_refused(tmp_path: Path):
-    """A revision that was compacted or is still to come is refused, and leaves nothing behind."""
+async def test_a_compacted_or_future_revision_is_refused(tmp_path: Path):
+    """A compacted or future revision is refused, and nothing is left behind."""
     async with running(tmp_path / "old") as node:
         revision = await perform(node, [Put(b"a", b"%d" % number) for number in range(9)])
         await node.execute(Compact(revision - 2))

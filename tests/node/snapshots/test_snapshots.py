@@ -1,4 +1,5 @@
-"""Sending snapshots: of a state that is new enough, few at a time, with the log kept for after."""
+"""Sending snapshots: of a recent enough state, a few at a time, keeping the log that follows
+them."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -113,8 +114,9 @@ async def until_idle(sender: SnapshotSender) -> None:
     await asyncio.gather(*sender._tasks.values(), return_exceptions=True)
 
 
-async def test_what_is_sent_is_new_enough(source: Target):
-    """The stream holds everything up to the index asked for, though nothing was written before."""
+async def test_a_snapshot_covers_the_requested_index(source: Target):
+    """The stream holds everything up to the requested index, although nothing had been written
+    before."""
     network, done = Network(), asyncio.get_running_loop().create_future()
     sender = sender_of(source, network)
     index = source.machine.index
@@ -141,7 +143,7 @@ async def test_failure_is_reported(source: Target, error: Exception):
 
 
 async def test_a_second_snapshot_replaces_the_first(source: Target):
-    """A second snapshot to a member takes the place of the first, of which nobody hears again."""
+    """A second snapshot to a member replaces the first, which is never reported on."""
     network, done = Network(), asyncio.get_running_loop().create_future()
     network.hold(5)
     sender = sender_of(source, network)
@@ -160,7 +162,7 @@ async def test_a_second_snapshot_replaces_the_first(source: Target):
     await until_idle(sender)
 
 
-async def test_snapshots_under_way_are_limited(source: Target):
+async def test_snapshots_in_flight_are_limited(source: Target):
     """No more than the limit are streamed at once; the others follow."""
     network = Network()
     sender = sender_of(source, network, sending_max=2)
@@ -181,7 +183,7 @@ async def test_snapshots_under_way_are_limited(source: Target):
 async def test_log_is_kept_for_a_snapshot_in_flight(
     source: Target, monkeypatch: pytest.MonkeyPatch
 ):
-    """While a snapshot is under way the log is not cut past it, and for a while after."""
+    """The log is not cut past a snapshot while it is in flight, and for a while after."""
     monkeypatch.setattr(persistence_module, "CUT_CHECK_ENTRIES", 1)
     monkeypatch.setattr(transfer, "POLL_SECONDS", 0.0)
     network, done = Network(), asyncio.get_running_loop().create_future()
@@ -213,8 +215,9 @@ async def test_log_is_kept_for_a_snapshot_in_flight(
     assert order_of(source.replica).log.first_index() > index + 1000
 
 
-async def test_kept_log_is_let_go_of(source: Target, monkeypatch: pytest.MonkeyPatch):
-    """Nothing is kept for a member that does not move for long, nor once this one is deposed."""
+async def test_kept_log_is_released(source: Target, monkeypatch: pytest.MonkeyPatch):
+    """No log is kept for a member that makes no progress for long, nor once this member is
+    deposed."""
     monkeypatch.setattr(transfer, "POLL_SECONDS", 0.0)
     monkeypatch.setattr(transfer, "STALL_SECONDS", 0.0)
     await put(source, 2000)
@@ -232,8 +235,8 @@ async def test_kept_log_is_let_go_of(source: Target, monkeypatch: pytest.MonkeyP
         assert source.persistence._pins == {}
 
 
-async def test_giving_up_lets_go_of_the_database(source: Target):
-    """Stopping ends what is under way, so that the database can be closed."""
+async def test_stopping_releases_the_database(source: Target):
+    """Stopping ends the snapshots in flight, so that the database can be closed."""
     network = Network()
     network.hold(5)
     sender = sender_of(source, network)
@@ -264,8 +267,8 @@ class Pipe:
             raise
 
 
-async def test_from_one_member_into_another(source: Target, tmp_path: Path):
-    """What one member sends is what another one has afterwards, whichever disks they have."""
+async def test_receiver_ends_up_with_the_senders_state(source: Target, tmp_path: Path):
+    """The receiving member has the state that was sent, whichever disks the two have."""
     target = Target(tmp_path / "target", MemoryEnvironment())
     await target.start()
     source.machine.conf_state = ConfState(
