@@ -47,8 +47,8 @@ async def backup(store: StateStore, tmp_path: Path) -> Path:
     return tmp_path / "backup.db"
 
 
-async def test_status_says_what_it_holds(store: StateStore, backup: Path):
-    """A backup says which state it is of, and how much is in it."""
+async def test_status_describes_the_backup(store: StateStore, backup: Path):
+    """A backup's status reports which state it holds and how large that is."""
     status = verify_backup(backup)
     assert status == await save_backup(store, backup)
     assert (status.revision, status.compact_revision) == (6, 1)
@@ -89,10 +89,11 @@ async def fill(store: StateStore, megabytes: int) -> None:
         await store.write(batch(number, row(number, key=b"%d" % number, size=1 << 20)))
 
 
-async def test_a_large_backup_goes_to_the_disk_in_portions(
+async def test_a_large_backup_is_synced_in_portions(
     store: StateStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """Whoever syncs the log meanwhile waits for a portion of the copy at most, never for all."""
+    """A concurrent sync of the log waits for at most one portion of the copy, never for all of
+    it."""
     files = NotedFiles()
     monkeypatch.setattr(paced_copy, "DiskFiles", lambda: files)
     monkeypatch.setattr(paced_copy, "UNSYNCED_BYTES_MAX", 1 << 20)
@@ -102,10 +103,11 @@ async def test_a_large_backup_goes_to_the_disk_in_portions(
     assert max(portions) < 4 << 20
 
 
-async def test_a_backup_whose_portion_is_lost_is_none(
+async def test_a_disk_failure_fails_the_backup(
     store: StateStore, backup: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """When a disk fails under a copy, the backup fails with its reason; the former one stays."""
+    """When the disk fails during a copy, the backup fails with the reason, and the previous backup
+    stays."""
     monkeypatch.setattr(paced_copy, "DiskFiles", lambda: NotedFiles(good=2))
     monkeypatch.setattr(paced_copy, "UNSYNCED_BYTES_MAX", 1 << 20)
     await fill(store, 12)
@@ -133,8 +135,9 @@ async def test_sqlite_reads_a_backup(backup: Path, tmp_path: Path):
     assert sorted(os.listdir(tmp_path)) == ["backup.db", "state.db", "state.db-shm", "state.db-wal"]
 
 
-async def test_what_is_on_its_way_is_saved(store: StateStore, tmp_path: Path):
-    """A backup holds everything applied before it, also what was not written yet."""
+async def test_backup_includes_unwritten_changes(store: StateStore, tmp_path: Path):
+    """A backup holds everything applied before it, including changes not yet written to the
+    database."""
     errors: list[StorageError] = []
     queue = WriteBehind(store, on_error=errors.append, flush_interval_seconds=3600.0)
     queue.start()
@@ -160,8 +163,8 @@ def write(path: Path, content: bytes) -> None:
     path.write_bytes(content)
 
 
-async def test_cut_or_grown_backup_is_refused(backup: Path, tmp_path: Path):
-    """A backup that lost or gained bytes, or something else altogether, is refused."""
+async def test_truncated_or_extended_backup_is_refused(backup: Path, tmp_path: Path):
+    """A backup that lost or gained bytes, or a file that is no backup at all, is refused."""
     content = read(backup)
     for other in (b"", content[:20], content[:-1], content[: len(content) // 2], content + b"\0"):
         write(backup, other)
@@ -176,8 +179,8 @@ async def test_cut_or_grown_backup_is_refused(backup: Path, tmp_path: Path):
         verify_backup(tmp_path / "nowhere")
 
 
-async def test_facts_are_added_to_the_copy(store: StateStore, tmp_path: Path):
-    """A backup may say more than its database, such as which cluster it is of."""
+async def test_metadata_is_added_to_the_backup(store: StateStore, tmp_path: Path):
+    """A backup may hold more metadata than its database, such as the cluster it belongs to."""
     status = await save_backup(store, tmp_path / "b.db", facts={"cluster_id": 99})
     assert status.cluster_id == 99
     assert (await store.load_meta())["cluster_id"] == 77
@@ -188,7 +191,7 @@ async def test_facts_are_added_to_the_copy(store: StateStore, tmp_path: Path):
 
 
 async def test_snapshot_of_etcd_is_refused(tmp_path: Path):
-    """A snapshot of etcd is named as what it is."""
+    """An etcd snapshot is refused, and identified as one."""
     path = tmp_path / "etcd.db"
     write(path, bytes(16) + (0xED0CDAED).to_bytes(4, "little") + bytes(32768))
     with pytest.raises(ArchiveDamaged, match="snapshot of etcd"):
@@ -212,7 +215,7 @@ async def test_newer_backup_is_refused(backup: Path):
 async def test_restored_database_equals_the_original(
     store: StateStore, backup: Path, tmp_path: Path
 ):
-    """A restored database holds every row, and can still tell that one was altered."""
+    """A restored database holds every row, and can still detect an altered one."""
     path = tmp_path / "restored.db"
     status = restore_backup(backup, path)
     assert status.cluster_id == 77

@@ -1,4 +1,5 @@
-"""A folder of scheduled backups: whose they are, in which order, and which may go."""
+"""A folder of scheduled backups: which belong to this cluster, their order, and which may be
+removed."""
 
 import os
 from pathlib import Path
@@ -23,7 +24,7 @@ def folder_of(path: Path, *moments: tuple[int, int], cluster: int = 7) -> Path:
     return path
 
 
-def test_only_the_own_backups_are_listed(tmp_path: Path) -> None:
+def test_only_this_clusters_backups_are_listed(tmp_path: Path) -> None:
     """Backups of other clusters and other files are not listed, and so never removed."""
     folder_of(tmp_path, (NOON_MS, 5), cluster=8)
     (tmp_path / "by-hand.db").touch()
@@ -36,15 +37,15 @@ def test_only_the_own_backups_are_listed(tmp_path: Path) -> None:
 
 
 def test_the_newest_are_kept_by_number(tmp_path: Path) -> None:
-    """Of four backups, three are kept: the oldest goes."""
+    """With a retention of three, the oldest of four backups is removed."""
     folder_of(tmp_path, *((NOON_MS + at * HOUR_MS, at) for at in range(1, 5)))
     backups = list_backups(tmp_path, 7)
     assert expired_backups(backups, BackupRetention(count=3), NOON_MS) == backups[:1]
     assert expired_backups(backups, BackupRetention(count=4), NOON_MS) == []
 
 
-def test_the_last_one_is_never_removed(tmp_path: Path) -> None:
-    """However old all backups are, the last one stays, and one new one replaces two at most."""
+def test_the_newest_backup_is_never_removed(tmp_path: Path) -> None:
+    """However old the backups are, the newest stays, and a new backup replaces at most two."""
     folder_of(tmp_path, *((NOON_MS + at * HOUR_MS, at) for at in range(1, 5)))
     backups = list_backups(tmp_path, 7)
     late_ms = NOON_MS + 1000 * HOUR_MS
@@ -53,8 +54,9 @@ def test_the_last_one_is_never_removed(tmp_path: Path) -> None:
     assert expired_backups(backups[3:], BackupRetention(age_ms=HOUR_MS), late_ms) == []
 
 
-def test_what_a_crash_left_is_removed(tmp_path: Path) -> None:
-    """Parts that nobody writes to any more are removed; those of other clusters are not."""
+def test_abandoned_partial_backups_are_removed(tmp_path: Path) -> None:
+    """Partial backups that are no longer being written are removed, except those of other
+    clusters."""
     names = [f"{backup_name(cluster, NOON_MS, 1)}.part" for cluster in (7, 8)]
     for name in (*names, f"{names[0]}-journal", f"{backup_name(7, NOON_MS, 2)}.part"):
         (tmp_path / name).touch()

@@ -1,4 +1,4 @@
-"""Which revision a time leads to: the last one by then, or one of the second before."""
+"""Mapping a time to a revision: the last one by then, or one from the second before."""
 
 from pathlib import Path
 
@@ -24,20 +24,21 @@ HISTORY = BackupHistory(Path("b.db"), 7, 20_000, 90, 10, [(5_000, 12), (6_500, 4
         (20_001, 0),  # The backup was made before.
     ],
 )
-def test_a_time_leads_to_a_revision(moment_ms: int, revision: int) -> None:
-    """Nothing that came after the moment is in it, and all that came a second before is."""
+def test_a_time_maps_to_a_revision(moment_ms: int, revision: int) -> None:
+    """The revision includes nothing after that time, and everything from at least a second
+    before."""
     assert HISTORY.revision_at(moment_ms) == revision
 
 
-def test_what_came_while_the_backup_was_made_is_no_part_of_a_time() -> None:
-    """A restore to the moment at which it was asked for has nothing that was done later."""
+def test_restore_to_a_time_excludes_writes_during_the_backup() -> None:
+    """A restore to the time at which the backup was requested includes no later change."""
     history = BackupHistory(Path("b.db"), 7, 20_000, 95, 10, HISTORY.times, 90)
     assert history.revision_at(20_000) == 90
     assert history.has(95)
 
 
-def test_a_backup_of_an_earlier_release_tells_no_times() -> None:
-    """Its times may lack the last minute, so that only revisions lead anywhere."""
+def test_a_backup_of_an_earlier_release_maps_no_times() -> None:
+    """Its times may lack the last minute, so it can be restored only by revision."""
     old = BackupHistory(Path("b.db"), 7, 0, 90, 10, HISTORY.times)
     assert old.revision_at(7_500) == 0
     assert old.has(10)

@@ -1,4 +1,4 @@
-"""Who may start on a data directory."""
+"""Data directory identity: which process may start on a directory."""
 
 import errno
 import json
@@ -32,7 +32,7 @@ def made(path: Path, **options: int) -> MemberIdentity:
     return identity
 
 
-def test_new_directory_belongs_to_nobody(tmp_path: Path):
+def test_new_directory_has_no_identity(tmp_path: Path):
     """A new directory has no identity until it gets one, and then keeps it."""
     path = tmp_path / "data"
     directory = DataDirectory.open(path)
@@ -50,13 +50,13 @@ def test_new_directory_belongs_to_nobody(tmp_path: Path):
     directory.close()
 
 
-def test_directories_are_told_apart(tmp_path: Path):
+def test_directories_have_distinct_ids(tmp_path: Path):
     """Two directories of the same member have different ids: a wiped one is noticed."""
     assert made(tmp_path / "a").directory_id != made(tmp_path / "b").directory_id
 
 
 def test_second_process_is_refused(tmp_path: Path):
-    """A second process on the directory is refused and told who holds it."""
+    """A second process on the directory is refused, and the error names the holder."""
     directory = DataDirectory.open(tmp_path / "data")
     code = (
         "import sys\n"
@@ -145,7 +145,7 @@ def test_lost_log_or_identity_is_damage(tmp_path: Path):
         DataDirectory.open(tmp_path / "data")
 
 
-def test_identity_is_written_in_one_step(tmp_path: Path):
+def test_identity_is_written_atomically(tmp_path: Path):
     """Whichever operation fails while an identity is written, the old or the new one is there."""
 
     class Failing(DiskFiles):

@@ -1,4 +1,4 @@
-"""Large files go in portions, and nobody waits for them."""
+"""Large files are deleted in portions, without blocking the event loop."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def steps(monkeypatch: pytest.MonkeyPatch) -> list[object]:
     return steps
 
 
-def test_a_large_file_goes_in_portions(tmp_path: Path, steps: list[object]):
-    """The disk has freed one portion before the next one goes."""
+def test_a_large_file_is_deleted_in_portions(tmp_path: Path, steps: list[object]):
+    """The disk frees each portion before the next is deleted."""
     path = tmp_path / "large"
     path.write_bytes(b"x" * 25)
     remove_large(path)
@@ -43,7 +43,7 @@ def test_a_large_file_goes_in_portions(tmp_path: Path, steps: list[object]):
     remove_large(path)
 
 
-async def test_a_nameless_file_is_closed_by_a_thread(tmp_path: Path, steps: list[object]):
+async def test_an_unlinked_file_is_closed_in_a_thread(tmp_path: Path, steps: list[object]):
     """The event loop does not wait until the space of a file is free."""
     path = tmp_path / "large"
     path.write_bytes(b"x" * 15)
@@ -66,7 +66,7 @@ async def test_a_nameless_file_is_closed_by_a_thread(tmp_path: Path, steps: list
     assert steps == [5, "sync", 0, "sync"]
 
 
-def test_without_a_loop_a_nameless_file_is_closed_at_once(tmp_path: Path):
+def test_without_a_loop_an_unlinked_file_is_closed_at_once(tmp_path: Path):
     """When the program ends, nothing is left to a thread."""
     path = tmp_path / "large"
     path.write_bytes(b"x")

@@ -1,4 +1,4 @@
-"""The log on a disk and its twin in memory keep the same promises."""
+"""The on-disk log and its in-memory twin keep the same contract."""
 
 from pathlib import Path
 from typing import Any
@@ -29,14 +29,14 @@ def bench(request: pytest.FixtureRequest, tmp_path: Path):
 
 
 def test_new_log_is_empty(bench: LogBench):
-    """A new log holds nothing, and says so again when it is opened again."""
+    """A new log is empty, also after reopening."""
     for contents in (bench.contents, bench.reopen()):
         assert contents == LogContents()
         assert contents.last_index == 0
 
 
-def test_batches_come_back(bench: LogBench):
-    """What a callback reported durable is there, in order, when the log is opened again."""
+def test_durable_batches_survive_reopening(bench: LogBench):
+    """Batches that a callback reported durable are present, in order, after reopening."""
     bench.write(batch(1, 3), LogBatch(hard_state=HardState(1, 2, 0)), batch(4, 4))
     bench.write(LogBatch(entries=entries(5, 6, term=2), hard_state=HardState(2, 2, 4)))
     contents = bench.reopen()
@@ -86,7 +86,7 @@ def test_cut_drops_whole_segments(bench: LogBench):
     assert contents.hard_state == HardState(3, 2, 0)
 
 
-def test_cut_beyond_what_is_durable_is_limited(bench: LogBench):
+def test_cut_is_limited_to_durable_entries(bench: LogBench):
     """A cut never drops more than the log holds, and one that frees nothing changes nothing."""
     bench.write(batch(1, 3))
     bench.log.cut(2)
@@ -139,7 +139,7 @@ def test_install_may_go_backwards_within_the_log(bench: LogBench):
 
 
 def test_gap_stops_the_log(bench: LogBench):
-    """A batch that does not continue the log is never written, and the log stops for good."""
+    """A batch that does not continue the log is never written, and the log stops permanently."""
     bench.write(batch(1, 3))
     outcomes: list[Any] = []
     bench.log.submit(batch(5, 6), outcomes.append)
@@ -157,7 +157,7 @@ def test_batch_with_a_hole_is_refused_at_once(bench: LogBench):
         bench.log.submit(LogBatch(entries=[Entry(1, 1), Entry(1, 3)]), lambda error: None)
 
 
-def test_closed_log_takes_nothing(bench: LogBench):
+def test_closed_log_accepts_nothing(bench: LogBench):
     """What was submitted before closing is durable; nothing is accepted afterwards."""
     bench.write(batch(1, 2))
     bench.log.close()
@@ -176,8 +176,8 @@ def test_missing_log_is_refused_where_one_must_exist(bench: LogBench, tmp_path: 
         other.open(create=False)
 
 
-def test_only_what_comes_next_is_written_at_once(bench: LogBench):
-    """Whatever does not just go on behind the last entry, in its term, is left to `submit`."""
+def test_write_now_takes_only_plain_appends(bench: LogBench):
+    """A batch that does not simply follow the last entry, in the same term, is left to `submit`."""
     bench.write(batch(1, 3))
     gap = LogBatch(entries=[*entries(4, 4), *entries(6, 6)])
     install = LogBatch(SnapshotMetadata(index=3, term=1), entries(4, 4))
@@ -187,7 +187,7 @@ def test_only_what_comes_next_is_written_at_once(bench: LogBench):
     assert bench.reopen().entries == entries(1, 3)
 
 
-def test_written_now_or_later(bench: LogBench):
+def test_batch_is_durable_on_return_or_on_callback(bench: LogBench):
     """A batch is durable when `write_now` says so, and otherwise when its callback does."""
     outcomes: list[Any] = []
     count = 0

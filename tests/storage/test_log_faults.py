@@ -219,7 +219,7 @@ def test_full_disk_while_syncing_poisons_the_log():
 
 
 def test_lying_disk_loses_whole_batches_only():
-    """A disk that lies about syncs costs the newest batches, and leaves a log that starts."""
+    """A disk that lies about syncs loses the newest batches, and leaves a log that still opens."""
     files = MemoryFiles()
     story = Story()
     log, _ = open_small(files)
@@ -278,8 +278,9 @@ def test_full_disk_holds_batches_back():
     assert open_small(waiter.files)[1].last_index == 11
 
 
-def test_reserve_is_open_to_exempt_batches():
-    """An exempt batch on a full disk uses the prepared segment, and takes those before it along."""
+def test_exempt_batches_may_use_the_reserve():
+    """An exempt batch on a full disk uses the prepared segment, and the batches before it are
+    written too."""
     waiter = Waiter()
     waiter.submit(1)
     waiter.files.fill()
@@ -315,8 +316,8 @@ def test_exhausted_reserve_holds_everything_back():
     assert waiter.outcomes == list(range(1, 30))
 
 
-def test_cut_makes_space():
-    """Segments dropped on a full disk make the space that the log waits for."""
+def test_cut_frees_space_on_a_full_disk():
+    """Segments dropped on a full disk free the space that the log is waiting for."""
     waiter = Waiter()
     for index in range(1, 20):
         waiter.submit(index)
@@ -346,7 +347,7 @@ def test_batch_larger_than_the_disk_waits():
     assert open_small_after_crash(waiter.files).last_index == 3
 
 
-def test_full_disk_when_overwriting_is_waited_for():
+def test_write_refused_while_overwriting_leaves_the_log_intact():
     """Even where overwriting takes space, a refused write leaves the log as it was."""
     waiter = Waiter()
     waiter.submit(1)
@@ -357,8 +358,8 @@ def test_full_disk_when_overwriting_is_waited_for():
     assert open_small_after_crash(waiter.files).last_index == 2
 
 
-def test_no_room_for_a_new_log_is_said_so():
-    """A first start on a full disk says so, and leaves nothing half made."""
+def test_full_disk_at_first_start_is_reported():
+    """A first start on a full disk reports that, and leaves nothing half created."""
     files = MemoryFiles()
     files.fill()
     with pytest.raises(DiskFull):

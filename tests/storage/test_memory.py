@@ -1,4 +1,4 @@
-"""The disk in memory forgets, fills up and fails the way real ones do."""
+"""The in-memory disk loses data, fills up and fails like a real one."""
 
 import errno
 
@@ -56,7 +56,7 @@ def test_unsynced_names_are_lost():
     assert files.names("d") == []
 
 
-def test_failed_sync_loses_what_it_should_have_written():
+def test_failed_sync_loses_the_unsynced_data():
     """After a failed sync a later one reports success without having written the data."""
     files = MemoryFiles()
     fd = written(files, b"abc")
@@ -82,7 +82,7 @@ def test_lying_disk_loses_what_it_acknowledged():
     assert (files.names("d"), files.content("d/f")) == (["f"], b"abc")
 
 
-def test_full_disk_takes_what_fits():
+def test_full_disk_accepts_a_partial_write():
     """A full disk takes a part of a write, then nothing; overwriting stays possible."""
     files = MemoryFiles()
     files.capacity_bytes = 5
@@ -95,8 +95,8 @@ def test_full_disk_takes_what_fits():
     assert files.write(fd, b"x", 5) == 1
 
 
-def test_faults_are_taken_in_turn():
-    """Planted faults hit the next calls of their operation, or of any."""
+def test_injected_faults_hit_the_next_calls():
+    """Injected faults hit the next calls of their operation, or of any operation."""
     files = MemoryFiles()
     files.fail("create", errno.ENOSPC, times=2)
     for _ in range(2):

@@ -1,4 +1,4 @@
-"""The schema of the state database and the way to it."""
+"""The schema of the state database, and its migrations."""
 
 import asyncio
 import os
@@ -52,15 +52,15 @@ def test_revisions_are_those_of_the_scripts(tmp_path: Path):
     assert scripts.get_heads() == [SCHEMA_HEAD]
 
 
-def test_short_cut_and_scripts_lead_to_the_same_schema(tmp_path: Path):
-    """A new database made at once equals one made by all the migrations in turn."""
+def test_direct_creation_and_migrations_give_the_same_schema(tmp_path: Path):
+    """A database created directly equals one created by running all migrations."""
     migrate.upgrade(tmp_path / "new.db")
     migrated(tmp_path / "old.db")
     assert tables(tmp_path / "new.db") == tables(tmp_path / "old.db")
     assert migrate.schema_revision(tmp_path / "new.db") == SCHEMA_HEAD
 
 
-def test_scripts_lead_to_the_declared_tables(tmp_path: Path):
+def test_migrations_produce_the_declared_tables(tmp_path: Path):
     """Nothing differs between the tables that the program declares and a migrated database."""
     path = migrated(tmp_path / "state.db")
     engine = create_engine(f"sqlite:///{path}")
@@ -88,7 +88,7 @@ def test_every_migration_can_be_undone_and_repeated(tmp_path: Path):
 
 
 def test_current_database_is_left_alone(tmp_path: Path):
-    """Bringing an up-to-date database up to date changes nothing and does not import Alembic."""
+    """Migrating an up-to-date database changes nothing and does not import Alembic."""
     path = tmp_path / "state.db"
     migrate.upgrade(path)
     content = path.read_bytes()
@@ -110,7 +110,7 @@ def test_current_database_is_left_alone(tmp_path: Path):
 
 
 def test_database_is_private(tmp_path: Path):
-    """A new database, and the files SQLite puts beside it, can be read by nobody else."""
+    """Only the owner can read a new database and the files that SQLite puts beside it."""
     path = tmp_path / "state.db"
     before = os.umask(0)
     try:
@@ -137,7 +137,7 @@ def test_newer_schema_is_refused(tmp_path: Path):
 
 
 def test_other_databases_are_refused(tmp_path: Path):
-    """A file that is no database, or a database of something else, is refused."""
+    """A file that is not a database, or is another program's database, is refused."""
     (tmp_path / "text").write_bytes(b"no database at all" * 100)
     execute(tmp_path / "other.db", "CREATE TABLE things (id INTEGER)")
     for name in ("text", "other.db"):
@@ -215,7 +215,7 @@ async def test_migration_runs_beside_a_running_loop(tmp_path: Path, scripts: Pat
     assert "more" in tables(path)
 
 
-def test_scripts_of_the_wheel_come_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_packaged_migration_scripts_are_preferred(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """The scripts inside an installed package are preferred; without any, the error says so."""
     package = tmp_path / "site" / "coordinator"
     package.mkdir(parents=True)
@@ -228,7 +228,7 @@ def test_scripts_of_the_wheel_come_first(tmp_path: Path, monkeypatch: pytest.Mon
         assert migrate.migrations_directory() == folder
 
 
-def test_errors_of_sqlite_are_told_apart():
+def test_sqlite_errors_are_distinguished():
     """A full disk, a damaged file and anything else become different errors."""
 
     def error(code: int) -> Any:

@@ -1,4 +1,4 @@
-"""The bytes of records and segments."""
+"""The byte format of records and segments."""
 
 import pytest
 from hypothesis import given
@@ -26,7 +26,7 @@ stored = st.builds(
 
 @given(st.lists(stored, max_size=4), numbers, numbers, st.integers(0, (1 << 32) - 1))
 def test_record_round_trip(batches: list[StoredBatch], epoch: int, previous: int, salt: int):
-    """Every batch comes back from its record, wherever in a file that stands."""
+    """Every batch is decoded from its record, at any offset in a file."""
     pieces = [record.encode_batch(each) for each in batches]
     data = record.build_record(pieces, salt, epoch, previous)
     assert len(data) == record.record_bytes(sum(map(len, pieces)))
@@ -66,7 +66,7 @@ def test_no_sector_of_a_record_is_nearly_zero(parts: list[bytes]):
 
 
 def test_segment_header_round_trip():
-    """A segment header comes back, and none with a wrong bit in it does."""
+    """A segment header round-trips, and one with a wrong bit is rejected."""
     header = SegmentHeader(b"i" * 16, 3, 4096, 8192, 4000, 2)
     image = header.encode() + bytes(100)
     assert segment.decode_header(image) == header
@@ -79,8 +79,8 @@ def test_segment_header_round_trip():
 
 
 @pytest.mark.parametrize("sequence", [1, 15, 16, 1 << 40])
-def test_segment_names(sequence: int):
-    """File names say the number of a segment, and sort like it."""
+def test_segment_names_sort_by_number(sequence: int):
+    """A file name contains its segment's number, and names sort like the numbers."""
     name = segment.segment_name(sequence)
     assert segment.segment_sequence(name) == sequence
     assert name < segment.segment_name(sequence + 1)
@@ -89,7 +89,7 @@ def test_segment_names(sequence: int):
 @pytest.mark.parametrize(
     "name", ["spare", "identity", "1.log", "000000000000000g.log", "0000000000000001.tmp"]
 )
-def test_other_names_are_no_segments(name: str):
+def test_other_files_are_not_segments(name: str):
     """Nothing else in the folder is taken for a segment."""
     assert segment.segment_sequence(name) is None
 

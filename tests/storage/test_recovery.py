@@ -1,4 +1,4 @@
-"""What a stop, or a failing disk, may leave in the log, and how it is told apart."""
+"""Log recovery: distinguishing what a crash may leave from what a failing disk has damaged."""
 
 import itertools
 
@@ -108,7 +108,7 @@ def test_flipped_bit_before_the_last_batch_is_damage():
     assert read(files).last_index == 5
 
 
-def test_grown_or_shrunk_file_is_brought_back_to_its_size():
+def test_grown_or_shrunk_segment_is_restored_to_its_size():
     """Garbage behind the end of a segment, or zeros missing from it, change nothing."""
     files = log_of(batch(1, 2))
     image, end = files.content(FIRST), used(files)
@@ -237,7 +237,7 @@ def test_segments_lost_from_the_start_are_damage_after_a_cut():
         read(bench.files)
 
 
-def test_crash_between_cut_and_removal_of_the_files():
+def test_interrupted_cut_is_completed_at_the_next_start():
     """A cut whose files were not removed in time is completed at the next start."""
     bench = MemoryLogBench()
     bench.open()

@@ -1,4 +1,4 @@
-"""Snapshots on their way, and their installation."""
+"""Streaming snapshots, and installing them."""
 
 import os
 import stat
@@ -72,7 +72,7 @@ async def index_of(path: Path) -> int:
     return index
 
 
-async def test_header_says_which_state_it_is():
+async def test_header_identifies_the_state():
     """The first chunk names the applied index and everything else a receiver must know first."""
     header = read_header((await chunks_of(9))[0])
     assert (header.fact("applied_index"), header.fact("revision")) == (9, 101)
@@ -193,8 +193,8 @@ async def test_large_values_travel_in_bounded_chunks(tmp_path: Path):
     await store.close()
 
 
-async def test_noted_installation_replaces_the_database(state_path: Path):
-    """Once it is noted in the log, the received database takes the place of the old one."""
+async def test_recorded_installation_replaces_the_database(state_path: Path):
+    """Once the log records the installation, the received database replaces the old one."""
     assert not finish_install(state_path, None)
     received = await receive(state_path, await chunks_of(9))
     assert received.fact("applied_index") == 9
@@ -208,7 +208,7 @@ async def test_noted_installation_replaces_the_database(state_path: Path):
 
 
 @pytest.mark.parametrize("noted", [None, 5])
-async def test_unnoted_installation_is_removed(state_path: Path, noted: int | None):
+async def test_unrecorded_installation_is_removed(state_path: Path, noted: int | None):
     """A received database that the log does not know is removed; the old one stays."""
     await receive(state_path, await chunks_of(9))
     assert not finish_install(state_path, noted)
@@ -226,10 +226,10 @@ async def test_half_received_database_is_removed(state_path: Path, length: int):
     assert names(state_path.parent) == ["state.db"]
 
 
-async def test_crash_at_every_step_of_the_replacement(
+async def test_replacement_survives_a_crash_at_every_step(
     state_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """Stopped at any step, a noted installation is completed by the next start."""
+    """After a crash at any step, the next start completes a recorded installation."""
     store = await StateStore.open(state_path)
     await store.write(batch(2, row(3)))
     leftovers = {name: copy_of(state_path, name) for name in ("-wal", "-shm")}
@@ -274,8 +274,8 @@ def put(path: Path, suffix: str, content: bytes) -> None:
     Path(f"{path}{suffix}").write_bytes(content)
 
 
-async def test_abandoned_stream_lets_go(tmp_path: Path):
-    """A stream that is not read to its end lets go of the database when it is closed."""
+async def test_abandoned_stream_releases_the_database(tmp_path: Path):
+    """Closing a stream that was not read to its end releases the database."""
     store = await StateStore.open(tmp_path / "state.db")
     await store.write(batch(1, *(row(n, size=80) for n in range(2, 200))))
     stream = read_snapshot(store, chunk_bytes=500)

@@ -50,7 +50,7 @@ async def assert_consistent(store: StateStore) -> int:
 
 
 async def test_power_cut_leaves_whole_batches(tmp_path: Path):
-    """Cut off anywhere, the files hold exactly the batches up to some index."""
+    """After a power cut at any point, the files hold exactly the batches up to some index."""
     store = await StateStore.open(tmp_path / "state.db")
     for index in range(1, 6):
         await store.write(full_batch(index))
@@ -200,7 +200,7 @@ async def test_full_disk_is_recognised(tmp_path: Path):
 
 
 async def test_cancelled_write_leaves_no_transaction_open(tmp_path: Path):
-    """A write that is cancelled on its way is undone, and the next one works."""
+    """A write cancelled in flight is rolled back, and the next one works."""
     for turns in range(12):
         store = await StateStore.open(tmp_path / f"{turns}.db")
         await store.write(full_batch(1))
@@ -261,7 +261,7 @@ def names(folder: Path) -> list[Path]:
 
 
 async def test_files_are_private(tmp_path: Path):
-    """The database and the files beside it can be read by nobody else."""
+    """Only the owner can read the database and the files beside it."""
     store = await StateStore.open(tmp_path / "state.db")
     await store.write(full_batch(1))
     modes = {stat.S_IMODE(os.stat(path).st_mode) for path in names(tmp_path)}
@@ -278,7 +278,7 @@ async def test_closing_leaves_one_file(tmp_path: Path):
 
 
 async def test_cancelled_reads_do_no_harm(tmp_path: Path):
-    """A read that is cancelled on its way neither blocks later ones nor the closing."""
+    """A read cancelled in flight blocks neither later reads nor closing."""
     store = await StateStore.open(tmp_path / "state.db")
     await store.write(full_batch(1))
     for turns in range(12):

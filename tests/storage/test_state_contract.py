@@ -1,4 +1,4 @@
-"""The state database and its twin in memory keep the same promises."""
+"""The state database and its in-memory twin keep the same contract."""
 
 from pathlib import Path
 from typing import Any
@@ -91,7 +91,7 @@ async def all_versions(store: Any) -> list[VersionRow]:
 
 
 async def test_new_database_is_empty(bench: Bench):
-    """A new database is empty and stands at index 0."""
+    """A new database is empty and at index 0."""
     assert bench.store.durable_index == 0
     assert await bench.store.load_meta() == {}
     assert await all_versions(bench.store) == []
@@ -99,8 +99,8 @@ async def test_new_database_is_empty(bench: Bench):
         assert await bench.store.load_table(name) == {}
 
 
-async def test_batch_comes_back(bench: Bench):
-    """Everything in a batch is there after opening again, and so is the index it led to."""
+async def test_batch_survives_reopening(bench: Bench):
+    """Everything in a batch, and its applied index, is present after reopening."""
     change = batch(7, row(2), row(3), revision=3, chain=b"\x01\xff", digest=(1 << 64) - 1)
     change.put("leases", 5, b"five")
     change.put("timers", b"\x00t", b"timer")
@@ -119,7 +119,7 @@ async def test_batch_comes_back(bench: Bench):
     assert await bench.store.load_table("users") == {"root": b"user"}
 
 
-async def test_versions_come_in_order(bench: Bench):
+async def test_versions_are_read_in_order(bench: Bench):
     """Versions are read in the order of revision and part, whatever the order of their writing."""
     await bench.store.write(batch(1, row(4, 1), row(2), row(4, 0)))
     await bench.store.write(batch(2, row(3)))
@@ -172,8 +172,8 @@ async def test_unknown_table_writes_nothing(bench: Bench):
     await bench.store.write(batch(1, row(2)))
 
 
-async def test_fetch_values_keeps_the_order_asked_for(bench: Bench):
-    """Values come back in the order asked for, with None for versions that are gone."""
+async def test_fetch_values_keeps_the_requested_order(bench: Bench):
+    """Values are returned in the requested order, with None for versions that are gone."""
     await bench.store.write(batch(1, *(row(n) for n in range(2, 1002))))
     ids = [(n, 0) for n in range(1001, 1, -1)] + [(5000, 0), (2, 1)]
     values = await bench.store.fetch_values(ids)
@@ -181,8 +181,8 @@ async def test_fetch_values_keeps_the_order_asked_for(bench: Bench):
     assert await bench.store.fetch_values([]) == []
 
 
-async def test_fetch_records_gives_those_that_there_are(bench: Bench):
-    """Records are fetched by key, any number of them; what is not there is left out."""
+async def test_fetch_records_omits_missing_keys(bench: Bench):
+    """Any number of records can be fetched by key; missing ones are omitted."""
     changes = StateBatch()
     for number in range(1, 1001):
         changes.put("audit", number, b"%d" % number)
@@ -209,7 +209,7 @@ async def test_fetch_revisions_returns_whole_revisions(bench: Bench):
     assert await bench.store.fetch_revisions(7, 100, 10) == []
 
 
-async def test_closed_database_refuses(bench: Bench):
+async def test_closed_database_refuses_reads_and_writes(bench: Bench):
     """A closed database neither reads nor writes, and says why."""
     await bench.store.close()
     await bench.store.close()
@@ -264,7 +264,7 @@ async def test_snapshot_makes_an_equal_database(bench: Bench):
     assert bench.store.durable_index == 9
 
 
-async def test_received_snapshot_is_read_where_it_lies(bench: Bench):
+async def test_received_snapshot_is_readable_before_installation(bench: Bench):
     """A received snapshot can be read before it is installed, and changes nothing by then."""
     await bench.store.write(batch(3, row(2), revision=2))
     installer = bench.installer()
@@ -281,7 +281,7 @@ async def test_received_snapshot_is_read_where_it_lies(bench: Bench):
 
 
 @pytest.mark.parametrize("noted", [None, 5, 10])
-async def test_snapshot_that_was_not_noted_is_removed(bench: Bench, noted: int | None):
+async def test_unrecorded_snapshot_is_removed(bench: Bench, noted: int | None):
     """A received snapshot that the log does not know is removed; the database stays."""
     await bench.store.write(batch(3, row(2)))
     await receive(bench.installer(), await snapshot_of(9, 40))
@@ -290,7 +290,7 @@ async def test_snapshot_that_was_not_noted_is_removed(bench: Bench, noted: int |
     assert not await bench.install(9)
 
 
-async def test_abandoned_installation_leaves_the_database(bench: Bench):
+async def test_abandoned_installation_leaves_the_database_unchanged(bench: Bench):
     """An installation that is given up, at any time, leaves the database as it was."""
     await bench.store.write(batch(3, row(2)))
     chunks = await snapshot_of(9, 400)
@@ -322,7 +322,7 @@ async def test_altered_stream_is_refused(bench: Bench):
 
 
 async def test_snapshot_does_not_see_later_writes(bench: Bench):
-    """A snapshot stays at the state of its first chunk while writing goes on."""
+    """A snapshot stays at the state of its first chunk while writes continue."""
     await bench.store.write(batch(1, *(row(n) for n in range(2, 50)), revision=49))
     stream = read_snapshot(bench.store, chunk_bytes=256)
     chunks = [await anext(stream)]
@@ -334,7 +334,7 @@ async def test_snapshot_does_not_see_later_writes(bench: Bench):
     assert (await bench.store.load_meta())["revision"] == 49
 
 
-async def test_records_come_in_portions(bench: Bench):
+async def test_records_are_read_in_portions(bench: Bench):
     """A table of records is read in order, in lists no longer than asked for."""
     change = batch(1)
     for number in (4, 2, 9, 1, 7):
@@ -345,7 +345,7 @@ async def test_records_come_in_portions(bench: Bench):
     assert [key for rows in portions for key, _ in rows] == [b"1", b"2", b"4", b"7", b"9"]
 
 
-async def test_memory_switches():
+async def test_in_memory_twin_simulates_full_and_lying_disks():
     """The twin in memory refuses when full, and loses what a lying disk did not write."""
     database = MemoryDatabase()
     store = MemoryStateStore(database)

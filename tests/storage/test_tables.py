@@ -1,4 +1,5 @@
-"""The digests of records and metadata: no altered bit is missed, no whole database refused."""
+"""Digests of records and metadata: every altered bit is detected, and no intact database is
+refused."""
 
 from __future__ import annotations
 
@@ -46,8 +47,8 @@ def alter(path: Path, statement: str) -> None:
         assert connection.execute(statement).rowcount == 1
 
 
-async def test_every_altered_byte_is_told(tmp_path: Path):
-    """Whichever byte of a table's rows a disk alters, keys and lengths too: it is told."""
+async def test_every_altered_byte_of_a_table_is_detected(tmp_path: Path):
+    """Any altered byte of a table's rows is detected, keys and lengths included."""
     path = tmp_path / "state.db"
     store = await StateStore.open(path)
     await store.write(full(1))
@@ -69,8 +70,9 @@ async def test_every_altered_byte_is_told(tmp_path: Path):
                 await verify(path)
 
 
-async def test_no_altered_fact_is_believed(tmp_path: Path):
-    """Whichever byte of the metadata a disk alters: it is told, unless they read as before."""
+async def test_altered_metadata_is_detected(tmp_path: Path):
+    """Any altered byte of the metadata is detected, unless the metadata reads the same as
+    before."""
     path = tmp_path / "state.db"
     store = await StateStore.open(path)
     await store.write(full(5))
@@ -100,9 +102,9 @@ async def test_no_altered_fact_is_believed(tmp_path: Path):
     assert refused > len(b"applied_index chain 1234 quota_bytes auth on")
 
 
-async def test_what_was_written_is_whole(tmp_path: Path):
-    """Records may be added, replaced and deleted in any order, by a process that starts again or
-    finds the disk full in between: nothing of that looks like damage."""
+async def test_regular_writes_never_look_like_damage(tmp_path: Path):
+    """Adding, replacing and deleting records in any order, with restarts or a full disk in between,
+    never looks like damage."""
     rng = random.Random(5)
     store = await StateStore.open(tmp_path / "state.db")
     for index in range(1, 60):
@@ -125,8 +127,8 @@ async def test_what_was_written_is_whole(tmp_path: Path):
 
 
 async def test_a_release_without_digests_may_write_in_between(tmp_path: Path):
-    """Digests that the last release to write did not know say nothing, and begin anew with the next
-    batch; so do those of a database that has none."""
+    """Digests that the last writing release did not maintain are ignored and restart with the next
+    batch, as do those of a database that has none."""
     path = tmp_path / "state.db"
     store = await StateStore.open(path)
     await store.write(full(1))
@@ -153,8 +155,8 @@ async def test_a_release_without_digests_may_write_in_between(tmp_path: Path):
     await store.close()
 
 
-async def test_a_snapshot_of_altered_records_is_told(tmp_path: Path):
-    """Who takes over a snapshot finds what the sender's disk had altered."""
+async def test_altered_records_in_a_snapshot_are_detected(tmp_path: Path):
+    """The receiver of a snapshot detects records that the sender's disk had altered."""
     store = await StateStore.open(tmp_path / "state.db")
     await store.write(full(1))
     for is_altered in (False, True):

@@ -1,4 +1,4 @@
-"""A torn write and an altered disk, told apart."""
+"""Distinguishing a torn write from an altered disk."""
 
 import errno
 
@@ -54,8 +54,8 @@ def assert_told(files: MemoryFiles, path: str, offset: int, mask: int, count: in
     files.flip(path, offset, mask)
 
 
-def test_the_zeros_at_the_end_are_left_out():
-    """Wherever the last byte in use lies, all zeros behind it are passed over, and none before."""
+def test_trailing_zeros_are_skipped():
+    """Wherever the last used byte is, all zeros after it are skipped, and none before it."""
     block = 65_536
     for size in (0, 1, block - 1, block, block + 1, 2 * block, 2 * block + 5):
         assert used_length(bytes(size)) == 0
@@ -65,8 +65,8 @@ def test_the_zeros_at_the_end_are_left_out():
 
 
 @pytest.mark.parametrize("last", VALUES, ids=["short", "zeros", "nearly", "full"])
-def test_every_altered_byte_is_told(last: bytes):
-    """Whichever byte of a log is altered, used or not, in whichever segment: it is told."""
+def test_every_altered_byte_of_the_log_is_detected(last: bytes):
+    """Any altered byte of a log is detected, used or not, in any segment."""
     files = log_of([b"first", b"y" * 3000, b"z" * 700, last])
     names = [name for name in files.names("log") if name.endswith(segment.SUFFIX)]
     assert len(names) > 1
@@ -78,7 +78,7 @@ def test_every_altered_byte_is_told(last: bytes):
     assert read(files).strays == []
 
 
-def test_every_altered_bit_of_the_last_header_is_told_wherever_it_stands():
+def test_every_altered_bit_of_the_last_header_is_detected():
     """A wrong bit in the header of the last record is damage, also where two sectors share it."""
     for size in range(400, 440):
         files = log_of([b"x" * size])
@@ -94,8 +94,9 @@ def test_every_altered_bit_of_the_last_header_is_told_wherever_it_stands():
 
 
 @pytest.mark.parametrize("value", VALUES, ids=["short", "zeros", "nearly", "full"])
-def test_every_set_of_written_sectors_is_torn(value: bytes):
-    """Of a record whose write was cut off any sectors may be there: the log opens without it."""
+def test_any_subset_of_a_records_sectors_is_a_torn_write(value: bytes):
+    """An interrupted write may leave any of a record's sectors; the log opens without that
+    record."""
     for size in range(440, 474, 3):
         files = log_of([b"x" * size])
         path = last_segment(files)
@@ -117,7 +118,8 @@ def test_every_set_of_written_sectors_is_torn(value: bytes):
 
 
 def test_other_content_behind_the_last_record_is_damage():
-    """Bytes that no write leaves behind the last record may have been one: the log is refused."""
+    """Bytes after the last record that no write could have left may have been a record, so the log
+    is refused."""
     files = log_of([b"first"])
     path = last_segment(files)
     image = files.content(path)
@@ -129,7 +131,8 @@ def test_other_content_behind_the_last_record_is_damage():
 
 
 def test_half_a_record_on_a_full_disk_leaves_no_trace():
-    """What a full disk took of a long record is gone once a shorter one stands in its place."""
+    """The part of a long record that a full disk accepted is gone once a shorter record replaces
+    it."""
 
     class FullDisk(MemoryFiles):
         def write(self, fd: int, data: bytes, offset: int) -> int:

@@ -1,4 +1,4 @@
-"""Disk space comes back while a state database is in use."""
+"""Reclaiming disk space while a state database is in use."""
 
 from __future__ import annotations
 
@@ -30,8 +30,10 @@ def size(path: Path) -> int:
     return path.stat().st_size if path.exists() else 0
 
 
-async def test_what_compaction_took_comes_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """A database of which little is left shrinks by itself, with readers and writers beside."""
+async def test_the_database_shrinks_after_compaction(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """A mostly empty database shrinks automatically, with concurrent readers and writers."""
     monkeypatch.setattr(upkeep, "UNUSED_BYTES", 100_000)
     monkeypatch.setattr(upkeep, "STEP_BYTES", 200_000)
     path = tmp_path / "state.db"
@@ -52,8 +54,8 @@ async def test_what_compaction_took_comes_back(tmp_path: Path, monkeypatch: pyte
     await store.close()
 
 
-async def test_all_unused_space_is_given_back_on_demand(tmp_path: Path):
-    """Asked for it, a database keeps no unused page, and tells how much that was."""
+async def test_all_unused_space_is_released_on_demand(tmp_path: Path):
+    """On request, a database releases every unused page and reports how much that was."""
     path = tmp_path / "state.db"
     store = await StateStore.open(path)
     await fill(store)
@@ -68,7 +70,7 @@ async def test_all_unused_space_is_given_back_on_demand(tmp_path: Path):
 async def test_the_write_ahead_file_shrinks_after_a_pinned_reader(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    """What was written beside a long read leaves the write-ahead file once that has ended."""
+    """Data written during a long read leaves the write-ahead file once the read has ended."""
     monkeypatch.setattr(upkeep, "WAL_BYTES", 1_000_000)
     store = await StateStore.open(tmp_path / "state.db")
     await fill(store)
@@ -81,8 +83,9 @@ async def test_the_write_ahead_file_shrinks_after_a_pinned_reader(
     await store.close()
 
 
-async def test_a_database_of_before_is_made_able(tmp_path: Path):
-    """A database that could not shrink holds the same after it was made able to, and shrinks."""
+async def test_a_database_without_auto_vacuum_is_made_shrinkable(tmp_path: Path):
+    """A database that could not shrink keeps its contents when it is converted, and then
+    shrinks."""
     path = tmp_path / "state.db"
     await (await StateStore.open(path)).close()
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
@@ -114,7 +117,7 @@ async def test_syncs_reach_the_disk_on_every_system(tmp_path: Path):
 
 
 async def test_reads_share_few_connections(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """However many read the past at once, they take turns on a few connections, in order."""
+    """Any number of concurrent history reads take turns on a few connections, in order."""
     store = await StateStore.open(tmp_path / "state.db")
     await fill(store)
     lent: list[int] = []

@@ -50,7 +50,7 @@ def test_files_are_private(bench: DiskLogBench):
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_open_folder_is_closed_to_others(tmp_path: Path):
+def test_readable_folder_is_made_private(tmp_path: Path):
     """A folder that others may read is made private before anything is put into it."""
     folder = tmp_path / "log"
     folder.mkdir(mode=0o755)
@@ -60,7 +60,7 @@ def test_open_folder_is_closed_to_others(tmp_path: Path):
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
 
 
-def test_callbacks_run_where_the_caller_wants(bench: DiskLogBench):
+def test_callbacks_never_run_in_the_log_thread(bench: DiskLogBench):
     """No callback runs in the thread of the log: each sync hands over one function."""
     threads: list[int] = []
     bench.log.submit(batch(1, 1), lambda _: threads.append(threading.get_ident()))
@@ -69,7 +69,7 @@ def test_callbacks_run_where_the_caller_wants(bench: DiskLogBench):
 
 
 def test_one_notification_per_sync(tmp_path: Path):
-    """What gathers during a sync becomes durable together and is announced once."""
+    """Batches that accumulate during a sync become durable together, with one notification."""
     gate = threading.Event()
     syncing = threading.Event()
 
@@ -100,8 +100,8 @@ def test_one_notification_per_sync(tmp_path: Path):
     assert order == list(range(1, 101))
 
 
-def test_the_time_of_each_sync_is_told(tmp_path):
-    """Whoever syncs, the writer or the caller, tells once for each group how long that took."""
+def test_the_duration_of_each_sync_is_reported(tmp_path):
+    """The thread that syncs, writer or caller, reports the duration once per group."""
     calls: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
     times: list[float] = []
     log, _ = open_log(tmp_path / "log", notify=calls.put, on_sync=times.append)
@@ -120,7 +120,7 @@ def test_the_time_of_each_sync_is_told(tmp_path):
 
 
 def test_failed_sync_fails_everything_after_it(bench: DiskLogBench, disk: FaultyDisk):
-    """After a failed fdatasync every batch fails, for good, and the state says so."""
+    """After a failed fdatasync every batch fails, permanently, and the log's state reports it."""
     # With its spare segment in place nobody but the writer syncs anything.
     index = write_until_spare(bench)
     outcomes: list[Any] = []
@@ -188,7 +188,7 @@ def test_exempt_batch_is_written_on_a_full_disk(bench: DiskLogBench, disk: Fault
     assert bench.log.state is LogState.NO_SPACE
 
 
-def test_space_is_looked_for_by_itself(tmp_path: Path, disk: FaultyDisk):
+def test_free_space_is_noticed_automatically(tmp_path: Path, disk: FaultyDisk):
     """Without being asked, the log notices that a disk has room again."""
     bench = DiskLogBench(tmp_path / "log", disk)
     bench.open(space_retry_seconds=0.001)
@@ -200,7 +200,7 @@ def test_space_is_looked_for_by_itself(tmp_path: Path, disk: FaultyDisk):
     bench.log.close()
 
 
-def test_closing_on_a_full_disk_gives_up_what_waits(bench: DiskLogBench, disk: FaultyDisk):
+def test_closing_on_a_full_disk_fails_the_waiting_batches(bench: DiskLogBench, disk: FaultyDisk):
     """Closing does not wait for a full disk: what is held back is reported as not written."""
     outcomes: list[Any] = []
     index = fill(bench, disk, outcomes)
@@ -212,8 +212,8 @@ def test_closing_on_a_full_disk_gives_up_what_waits(bench: DiskLogBench, disk: F
     assert bench.open().last_index == outcomes.count(None)
 
 
-def test_no_room_for_a_new_log(tmp_path: Path, disk: FaultyDisk):
-    """A first start without room says so."""
+def test_full_disk_at_first_start_is_reported(tmp_path: Path, disk: FaultyDisk):
+    """A first start on a full disk reports that."""
     disk.faults["create"] = errno.ENOSPC
     with pytest.raises(DiskFull):
         DiskLogBench(tmp_path / "log", disk).open()
@@ -293,8 +293,8 @@ def read(path: Path) -> LogContents:
 @pytest.mark.skipif(
     sys.platform != "linux" or os.geteuid() != 0, reason="needs the right to mount a small disk"
 )
-def test_real_full_disk(tmp_path: Path):
-    """On a real file system that is full the log waits, uses its reserve, and goes on later."""
+def test_log_recovers_from_a_real_full_disk(tmp_path: Path):
+    """On a real file system that is full, the log waits, uses its reserve, and later resumes."""
     small = tmp_path / "small"
     small.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=512k", "tmpfs", str(small)]
@@ -367,9 +367,9 @@ def test_quick_disk_is_written_in_the_callers_thread(bench: DiskLogBench, clock:
     assert bench.reopen().last_index == index
 
 
-def test_slow_disk_is_left_to_the_thread(bench: DiskLogBench, clock: Clock):
-    """A caller is held up while most syncs are quick, however slow a single one was; a slow disk
-    is left to the thread until it has been quick for a while."""
+def test_slow_disk_is_written_in_the_log_thread(bench: DiskLogBench, clock: Clock):
+    """The caller's thread writes while most syncs are quick, however slow a single one was; a slow
+    disk is left to the log's thread until it has been quick for a while."""
     outcomes: list[Any] = []
     index = ready(bench)
 
@@ -392,8 +392,8 @@ def test_slow_disk_is_left_to_the_thread(bench: DiskLogBench, clock: Clock):
     assert bench.reopen().last_index == index
 
 
-def test_nothing_overtakes_what_was_submitted(bench: DiskLogBench, clock: Clock):
-    """While a callback is due, a lone batch waits its turn."""
+def test_inline_write_does_not_overtake_submitted_batches(bench: DiskLogBench, clock: Clock):
+    """While a callback is pending, a lone batch waits its turn."""
     order: list[int] = []
     index = ready(bench)
     bench.log.submit(batch(index, index), lambda _: order.append(1))
@@ -402,7 +402,7 @@ def test_nothing_overtakes_what_was_submitted(bench: DiskLogBench, clock: Clock)
     assert order == [1, 2]
 
 
-def test_failure_in_the_callers_thread_is_told_by_callback(
+def test_failure_in_the_callers_thread_is_reported_by_callback(
     bench: DiskLogBench, disk: FaultyDisk, clock: Clock
 ):
     """A sync that fails in the caller's thread poisons the log like any other."""
@@ -435,8 +435,8 @@ def test_full_disk_in_the_callers_thread_is_waited_for(
     assert outcomes == [None]
 
 
-def test_large_batch_is_left_to_the_thread(bench: DiskLogBench, clock: Clock):
-    """A batch that needs a new segment never holds the caller up."""
+def test_large_batch_is_written_in_the_log_thread(bench: DiskLogBench, clock: Clock):
+    """A batch that needs a new segment never blocks the caller."""
     outcomes: list[Any] = []
     index = ready(bench)
     assert not bench.write_now(batch(index, index, size=100_000), outcomes.append)
@@ -444,8 +444,8 @@ def test_large_batch_is_left_to_the_thread(bench: DiskLogBench, clock: Clock):
     assert outcomes == [None]
 
 
-def test_closed_loop_stops_the_log(tmp_path: Path):
-    """When nobody can be told any more, the log stops writing, and can still be closed."""
+def test_closed_event_loop_stops_the_log(tmp_path: Path):
+    """When callbacks can no longer be delivered, the log stops writing, and can still be closed."""
 
     def gone(function: Callable[[], None]) -> None:
         raise RuntimeError("Event loop is closed")

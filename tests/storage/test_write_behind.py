@@ -1,4 +1,4 @@
-"""What is on its way to the state database."""
+"""The write-behind queue in front of the state database."""
 
 import asyncio
 from pathlib import Path
@@ -74,8 +74,8 @@ async def test_flush_makes_everything_durable(tmp_path: Path):
     await store.close()
 
 
-async def test_very_many_rows_leave_memory_in_portions(gated):
-    """Whatever is ready has its turn while the rows of a large batch are freed."""
+async def test_rows_of_a_large_batch_are_freed_in_portions(gated):
+    """Other ready tasks run while the rows of a large batch are freed."""
     store, queue, _ = gated
     queue.add(batch(1, *[row(revision) for revision in range(2, 4 * ROWS_FREED_PER_TURN)]))
     written = await store.started.get()
@@ -103,8 +103,8 @@ async def test_closing_writes_what_is_left(tmp_path: Path):
     await store.close()
 
 
-async def test_changes_gather_while_one_is_written(gated):
-    """What is added during a write becomes one transaction, in which the last value wins."""
+async def test_changes_during_a_write_are_merged(gated):
+    """Changes added during a write become one transaction, in which the last value wins."""
     store, queue, _ = gated
     queue.add(batch(1, row(2)))
     await store.started.get()
@@ -122,8 +122,8 @@ async def test_changes_gather_while_one_is_written(gated):
     assert queue.durable_index == 5
 
 
-async def test_versions_dropped_on_their_way_are_never_written(gated):
-    """Compaction of a version that is still on its way keeps it from being written."""
+async def test_versions_compacted_while_queued_are_never_written(gated):
+    """A version that is compacted while it is still queued is never written."""
     store, queue, _ = gated
     queue.add(batch(1, row(2)))
     await store.started.get()
@@ -137,7 +137,7 @@ async def test_versions_dropped_on_their_way_are_never_written(gated):
     assert second.drop_versions == [(2, 0)]
 
 
-async def test_full_queue_says_so(gated):
+async def test_queue_reports_when_it_is_full(gated):
     """The queue is full from its limit on, and has room again once it has been written."""
     store = GatedStore()
     queue, _ = queue_of(store, pending_bytes=1000)
@@ -155,7 +155,7 @@ async def test_full_queue_says_so(gated):
     await queue.close()
 
 
-async def test_many_bytes_are_not_waited_for():
+async def test_queue_above_its_threshold_is_written_at_once():
     """Above its threshold the queue is written at once, whatever the interval."""
     store = GatedStore()
     queue, _ = queue_of(store, flush_interval_seconds=3600.0, flush_bytes=500)
@@ -167,7 +167,8 @@ async def test_many_bytes_are_not_waited_for():
 
 
 async def test_full_disk_is_waited_for(gated):
-    """A full disk loses nothing: the same batch is tried again, and both turns are told."""
+    """A full disk loses nothing: the same batch is retried, and both the full disk and the recovery
+    are reported."""
     store, queue, told = gated
     queue.add(batch(1, row(2)))
     first = await store.started.get()
@@ -189,7 +190,8 @@ async def test_full_disk_is_waited_for(gated):
 
 
 async def test_a_flush_need_not_wait_for_a_full_disk(gated):
-    """Who does not wait for space is told of a full disk, found before or during the flush."""
+    """A flush that does not wait for space reports a full disk, whether found before or during the
+    flush."""
     store, queue, _ = gated
     queue.add(batch(1, row(2)))
     await store.started.get()
@@ -206,7 +208,7 @@ async def test_a_flush_need_not_wait_for_a_full_disk(gated):
 
 
 async def test_closing_does_not_wait_for_a_full_disk(gated):
-    """Closing on a full disk gives up what is left: the log has it."""
+    """Closing on a full disk abandons the queued changes, which the log still has."""
     store = GatedStore()
     queue, told = queue_of(store)
     queue.add(batch(1, row(2)))
@@ -223,8 +225,8 @@ async def test_closing_does_not_wait_for_a_full_disk(gated):
 
 
 @pytest.mark.parametrize("error", [StorageFailed("broken"), RuntimeError("bug")])
-async def test_failure_is_reported_once_and_for_good(gated, error: Exception):
-    """Any other failure ends the queue, is told once, and fails every flush."""
+async def test_failure_is_permanent_and_reported_once(gated, error: Exception):
+    """Any other failure ends the queue, is reported once, and fails every flush."""
     store = GatedStore()
     queue, told = queue_of(store)
     queue.add(batch(1, row(2)))
@@ -240,8 +242,9 @@ async def test_failure_is_reported_once_and_for_good(gated, error: Exception):
     assert store.durable_index == 0
 
 
-async def test_values_on_their_way_are_found(gated):
-    """Values are found in the database, in the transaction being written, and behind it."""
+async def test_queued_values_are_found(gated):
+    """Values are found in the database, in the transaction being written, and in the queue behind
+    it."""
     store, queue, _ = gated
     store.apply(batch(1, row(2)))
     queue.add(batch(2, row(3)))
@@ -252,8 +255,9 @@ async def test_values_on_their_way_are_found(gated):
     assert await queue.fetch_values(ids) == [row(2)[7], None, row(4)[7], row(3)[7]]
 
 
-async def test_records_on_their_way_are_found(gated):
-    """Of a record, the newest is found wherever it is; one that is being deleted is not."""
+async def test_queued_records_are_found(gated):
+    """The newest version of a record is found wherever it is; a record being deleted is not
+    found."""
     store, queue, _ = gated
 
     def records(**data: bytes | None) -> StateBatch:
@@ -281,7 +285,7 @@ async def read_all(queue: WriteBehind, first: int, last: int, limit: int) -> lis
     return rows
 
 
-async def test_revisions_on_their_way_are_found(gated):
+async def test_queued_revisions_are_found(gated):
     """A range of revisions is read without gap or duplicate wherever its rows are."""
     store, queue, _ = gated
     expected = [row(2), row(3), row(3, 1), row(4), row(5), row(5, 1), row(5, 2), row(6), row(7)]
@@ -298,8 +302,8 @@ async def test_revisions_on_their_way_are_found(gated):
     assert await read_all(queue, 2, 100, 2) == expected
 
 
-async def test_revision_that_arrives_in_pieces_is_read_whole(gated):
-    """A revision of which a part is in the database already is returned as a whole."""
+async def test_partly_written_revision_is_read_whole(gated):
+    """A revision that is only partly in the database is returned whole."""
     store, queue, _ = gated
     store.apply(batch(1, row(2), row(3)))
     queue.add(batch(2, row(3, 1), row(4)))
