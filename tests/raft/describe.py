@@ -1,4 +1,4 @@
-"""Messages, entries and bundles of work as the transcripts write them."""
+"""Messages, entries and Readys as the transcripts write them."""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,4 @@
-"""A leader without other members: one step where the general way takes several."""
+"""A single-member leader's fast path: one step where the general path takes several."""
 
 import random
 from collections import deque
@@ -99,8 +99,8 @@ class LoneMember:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_both_ways_lead_to_the_same_state(seed: int) -> None:
-    """Whatever comes in between, each command is applied once, in order, as in the general way."""
+def test_fast_and_general_path_lead_to_the_same_state(seed: int) -> None:
+    """Under any interleaving, each command is applied once, in order, as on the general path."""
     rng = random.Random(seed)
     short, general = members = [LoneMember(directly=True), LoneMember(directly=False)]
     proposed: list[bytes] = []
@@ -135,8 +135,8 @@ def test_both_ways_lead_to_the_same_state(seed: int) -> None:
     assert not general.short_ways
 
 
-def test_the_short_way_is_taken() -> None:
-    """A command that comes alone is committed with its storage, without a further bundle."""
+def test_a_lone_command_takes_the_fast_path() -> None:
+    """A lone command is committed when it is stored, without a further Ready."""
     member = LoneMember(directly=True)
     for number in range(3):
         member.propose([b"%d" % number])

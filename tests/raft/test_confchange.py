@@ -1,4 +1,4 @@
-"""Changes of the configuration: any sequence of them, and what must hold after each."""
+"""Configuration changes: any sequence of them, and the invariants after each."""
 
 import pytest
 from hypothesis import given
@@ -74,7 +74,7 @@ def test_every_change_keeps_the_invariants(
 def test_every_configuration_can_be_restored(
     steps: list[tuple[str, list[ConfChangeSingle]]],
 ) -> None:
-    """A configuration written into a snapshot comes back the same."""
+    """A configuration written into a snapshot is restored unchanged."""
     current = tracker()
     for step, changes in steps:
         try:
@@ -88,7 +88,9 @@ def test_every_configuration_can_be_restored(
 
 
 @given(CHANGES)
-def test_joint_and_simple_lead_to_the_same_place(changes: list[ConfChangeSingle]) -> None:
+def test_joint_and_simple_changes_give_the_same_configuration(
+    changes: list[ConfChangeSingle],
+) -> None:
     """A change that fits the simple protocol gives the same configuration through a joint one."""
     start = tracker()
     start.config, start.progress = restore(tracker(), 7, ConfState((1, 2, 3), (4,)))
@@ -103,7 +105,7 @@ def test_joint_and_simple_lead_to_the_same_place(changes: list[ConfChangeSingle]
 
 
 def test_progress_survives_a_change() -> None:
-    """What is known of a member stays known when others come and go."""
+    """A member's progress is kept when other members are added and removed."""
     current = tracker()
     current.config, current.progress = restore(current, 7, ConfState((1, 2)))
     current.progress[2].match = 5
@@ -140,13 +142,14 @@ def broken(config: TrackerConfig, learners: tuple[int, ...] = ()) -> ChangedMemb
     ],
 )
 def test_broken_memberships_are_found(membership: ChangedMembership, message: str) -> None:
-    """Each invariant of a membership is checked, and its breach named."""
+    """Each membership invariant is checked, and a violation is reported by name."""
     with pytest.raises(ConfChangeRefused, match=message):
         check_invariants(membership)
 
 
-def test_what_a_change_means() -> None:
-    """A change says whether it enters a joint configuration, leaves it, and leaves it by itself."""
+def test_a_change_reports_its_joint_transition() -> None:
+    """A change reports whether it enters a joint configuration, leaves one, or leaves it
+    automatically."""
     two = (ConfChangeSingle(ADD, 1), ConfChangeSingle(ADD, 2))
     implicit, explicit = (
         ConfChangeTransition.JOINT_IMPLICIT,

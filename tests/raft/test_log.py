@@ -1,4 +1,4 @@
-"""The log, its end that is not durable yet, the storage in memory, and what entries count for."""
+"""The Raft log, its unstable tail, the in-memory storage, and entry sizes."""
 
 import pytest
 from hypothesis import given
@@ -61,8 +61,8 @@ def test_sizes_add_up(batch: list[tuple[int, EntryType]], first: int, term: int)
         (Entry(1, 1, EntryType.CONF_CHANGE_V2), 6),
     ],
 )
-def test_sizes_are_fixed(one: Entry, size: int) -> None:
-    """What an entry counts for is a fixed function of its fields, not of any codec."""
+def test_entry_size_does_not_depend_on_the_codec(one: Entry, size: int) -> None:
+    """An entry's size is a fixed function of its fields, not of any codec."""
     assert entry_size(one) == size
 
 
@@ -111,7 +111,7 @@ def test_storage_keeps_what_is_appended() -> None:
 def test_storage_replaces_what_follows(
     first: int, terms: tuple[int, ...], expected: list[int]
 ) -> None:
-    """Appending replaces what stood there and after it, and skips what has been compacted."""
+    """Appending replaces the entries at and after its index, and skips compacted ones."""
     storage = stored(3, 4, 5, base=2, base_term=2)
     storage.append(entries_of(*terms, first=first))
     assert [one.term for one in storage.entries(3, storage.last_index() + 1)] == expected
@@ -138,7 +138,7 @@ def test_storage_is_compacted() -> None:
         storage.compact(2)
 
 
-def test_storage_makes_and_takes_snapshots() -> None:
+def test_storage_creates_and_applies_snapshots() -> None:
     """A snapshot is made at an applied index, replaces the log, and never goes back."""
     storage = stored(1, 2, 3)
     made = storage.create_snapshot(2, ConfState((1,)), b"state")
@@ -155,8 +155,8 @@ def test_storage_makes_and_takes_snapshots() -> None:
     assert storage.initial_state() == (HardState(4, 1, 9), ConfState((1, 2, 3)))
 
 
-def test_the_log_is_one() -> None:
-    """Entries are read across the border between storage and memory."""
+def test_reads_span_storage_and_memory() -> None:
+    """Entries are read across the boundary between storage and memory."""
     log = RaftLog(stored(1, 1, 2))
     log.append(entries_of(2, 3, first=4))
     assert (log.first_index(), log.last_index, log.last_term) == (1, 5, 3)
@@ -176,7 +176,7 @@ def test_the_log_is_one() -> None:
     ("size_max", "expected"),
     [(0, [3]), (7, [3]), (10, [3]), (11, [3, 4]), (18, [3, 4]), (19, [3, 4, 5])],
 )
-def test_limits_hold_across_the_border(size_max: int, expected: list[int]) -> None:
+def test_byte_limits_span_storage_and_memory(size_max: int, expected: list[int]) -> None:
     """A limit of bytes holds for entries from storage and memory together."""
     storage = storage_of(entries=[entry(1, 1), entry(1, 2), entry(1, 3, b"x")])
     log = RaftLog(storage)
@@ -185,8 +185,8 @@ def test_limits_hold_across_the_border(size_max: int, expected: list[int]) -> No
     assert [one.index for one in log.slice(3, 6, size_max)] == expected
 
 
-def test_a_snapshot_stands_for_the_log_until_it_is_stored() -> None:
-    """A snapshot that has come in replaces the log, though storage does not know it yet."""
+def test_an_unstable_snapshot_replaces_the_log() -> None:
+    """A received snapshot replaces the log even before storage has it."""
     log = RaftLog(stored(1, 1, 1))
     log.restore(snapshot_at(7, 3))
     assert (log.first_index(), log.last_index, log.last_term, log.committed) == (8, 7, 3, 7)
@@ -219,7 +219,7 @@ def test_a_snapshot_stands_for_the_log_until_it_is_stored() -> None:
         (9, 2, (9, 0)),
     ],
 )
-def test_the_place_of_agreement_is_guessed(
+def test_the_match_guess_skips_higher_terms(
     index: int, term: int, expected: tuple[int, int]
 ) -> None:
     """The guess where logs agree skips all entries whose term is too high."""
@@ -248,12 +248,13 @@ def test_the_first_conflict_is_found(entries: list[Entry], conflict: int) -> Non
     [(3, 3, True), (4, 3, True), (2, 3, False), (1, 4, True), (9, 2, False)],
 )
 def test_logs_are_compared_by_their_end(index: int, term: int, up_to_date: bool) -> None:
-    """A log is at least as good by a higher last term, or by length if that is equal."""
+    """A log is at least as up to date if its last term is higher, or equal and it is at least as
+    long."""
     assert RaftLog(stored(1, 2, 3)).is_up_to_date(index, term) is up_to_date
 
 
-def test_confirmed_entries_leave_memory() -> None:
-    """Entries are let go up to a confirmed one, unless it has been replaced meanwhile."""
+def test_stable_entries_leave_memory() -> None:
+    """Entries are released up to one confirmed as stored, unless it has been replaced meanwhile."""
     log = RaftLog(stored(1))
     log.append(entries_of(2, 2, 2, first=2))
     unstable = log.unstable
@@ -271,7 +272,8 @@ def test_confirmed_entries_leave_memory() -> None:
 
 
 def test_replaced_entries_are_handed_out_again() -> None:
-    """What replaces entries on their way to storage is handed out, from the first replaced on."""
+    """Entries that replace ones in flight to storage are handed out, from the first replaced index
+    on."""
     log = RaftLog(stored(1, 1))
     log.append(entries_of(1, 1, first=3))
     log.unstable.hand_out_entries()
@@ -280,8 +282,9 @@ def test_replaced_entries_are_handed_out_again() -> None:
     assert (log.last_index, log.unstable.offset) == (2, 2)
 
 
-def test_committed_entries_cannot_be_appended_over() -> None:
-    """Appending at or below the commit index stops the member; so does committing the unknown."""
+def test_committed_entries_cannot_be_overwritten() -> None:
+    """Appending at or below the commit index stops the member; so does committing an unknown
+    index."""
     log = RaftLog(stored(1, 1))
     log.commit_to(2)
     log.commit_to(1)

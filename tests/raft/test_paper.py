@@ -51,7 +51,7 @@ def acknowledge(member: Member, sent: list[Message]) -> list[Message]:
 
 @pytest.mark.parametrize("role", [StateType.FOLLOWER, StateType.CANDIDATE, StateType.LEADER])
 def test_higher_term_makes_a_follower(role: StateType) -> None:
-    """Whoever sees a higher term moves to it and becomes a follower (§5.1)."""
+    """A server that sees a higher term adopts it and becomes a follower (§5.1)."""
     member = member_of()
     if role == StateType.FOLLOWER:
         member.step(Message(HEARTBEAT, 1, 2, 1))
@@ -92,8 +92,9 @@ def test_leader_sends_heartbeats() -> None:
 
 
 @pytest.mark.parametrize("role", [StateType.FOLLOWER, StateType.CANDIDATE])
-def test_no_leader_starts_an_election(role: StateType) -> None:
-    """Without a leader for an election timeout: next term, own vote, requests to all (§5.2)."""
+def test_follower_starts_an_election_after_a_timeout(role: StateType) -> None:
+    """After an election timeout without a leader, a server increments its term, votes for itself
+    and requests all votes (§5.2)."""
     member = member_of()
     if role == StateType.FOLLOWER:
         member.step(Message(HEARTBEAT, 1, 2, 1))
@@ -125,7 +126,7 @@ def test_no_leader_starts_an_election(role: StateType) -> None:
     ],
 )
 def test_election_in_one_round(size: int, granted: int, refused: int, state: StateType) -> None:
-    """A candidate wins with a majority, loses against one, and otherwise goes on waiting (§5.2)."""
+    """A candidate wins with a majority, loses against one, and otherwise keeps waiting (§5.2)."""
     member = member_of(tuple(range(1, size + 1)))
     candidate(member)
     for voter in range(2, 2 + granted + refused):
@@ -146,7 +147,7 @@ def test_one_vote_per_term(vote: int, asked_by: int, refused: bool) -> None:
 
 
 @pytest.mark.parametrize("ahead", [0, 1])
-def test_candidate_gives_way_to_a_leader(ahead: int) -> None:
+def test_candidate_yields_to_a_leader(ahead: int) -> None:
     """A candidate that hears from a leader of its term or a later one follows it (§5.2)."""
     member = member_of()
     candidate(member)
@@ -199,8 +200,8 @@ def test_leader_appends_and_replicates_in_parallel() -> None:
     ]
 
 
-def test_leader_commits_and_tells() -> None:
-    """An entry on a majority is applied, and the followers are told the commit index (§5.3)."""
+def test_leader_commits_and_notifies_followers() -> None:
+    """An entry on a majority is applied, and the followers are sent the commit index (§5.3)."""
     member = leader(member_of())
     acknowledge(member, [Message(APP, to, 1, 1, entries=[entry(1, 1)]) for to in (2, 3)])
     member.node.propose([b"some data"])
@@ -334,7 +335,7 @@ LEADER_LOG = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
     ],
     ids="abcdef",
 )
-def test_leader_brings_logs_into_line(terms: tuple[int, ...]) -> None:
+def test_leader_repairs_follower_logs(terms: tuple[int, ...]) -> None:
     """Whatever a follower's log looks like, the leader makes it equal to its own (figure 7)."""
 
     def log(terms: tuple[int, ...]) -> list[Entry]:
@@ -381,7 +382,7 @@ def test_vote_requests_describe_the_log(log: list[tuple[int, int]]) -> None:
         ([(2, 1), (1, 2)], 1, 1, True),
     ],
 )
-def test_voters_want_an_up_to_date_log(
+def test_voters_require_an_up_to_date_log(
     log: list[tuple[int, int]], log_term: int, index: int, refused: bool
 ) -> None:
     """A voter refuses a candidate whose log is behind its own, by last term and index (§5.4.1)."""
@@ -404,7 +405,7 @@ def test_only_entries_of_the_current_term_are_counted(index: int, commit: int) -
     assert member.node.committed == commit
 
 
-def test_figure_8() -> None:
+def test_figure_8_an_entry_of_an_earlier_term_can_be_replaced() -> None:
     """An entry on a majority can still be replaced if it is of an earlier term (figure 8)."""
     first = entry(1, 1, b"one")
     old, other = entry(2, 2, b"two"), entry(3, 2, b"three")

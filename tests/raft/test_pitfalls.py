@@ -67,8 +67,8 @@ def sent_by(node: RawNode) -> list[Message]:
     return node.ready().messages
 
 
-def test_a_vote_leaves_after_it_is_durable() -> None:
-    """Term and vote are stored before a granted vote leaves."""
+def test_a_vote_is_sent_after_it_is_durable() -> None:
+    """Term and vote are stored before a granted vote is sent."""
     node = async_node()
     node.step(Message(VOTE, 1, 2, 5))
     [append] = sent_by(node)
@@ -90,7 +90,7 @@ def test_a_candidate_counts_its_own_vote_after_it_is_durable() -> None:
 
 
 def test_entries_are_acknowledged_after_they_are_durable() -> None:
-    """An acknowledgement leaves only after the entries, and those before them, are stored."""
+    """An acknowledgement is sent only after the entries, and those before them, are stored."""
     node = async_node()
     node.step(Message(APP, 1, 2, 1, entries=[entry(1, 1)]))
     [first] = sent_by(node)
@@ -143,7 +143,7 @@ def test_a_commit_index_ahead_of_the_log_is_refused() -> None:
 
 
 def test_the_hard_state_never_runs_ahead_of_the_entries() -> None:
-    """In every bundle the commit index is at most the last entry stored by then."""
+    """In every Ready the commit index is at most the last entry stored by then."""
     group = group_of(3)
     behind: list[tuple[int, int]] = []
     original = MemoryStorage.set_hard_state
@@ -176,8 +176,8 @@ def test_a_new_leader_appends_an_entry_of_its_term() -> None:
     assert [member.applied_data() for member in group.members.values()] == [[b"left over"]] * 3
 
 
-def test_a_late_append_does_not_cut_the_log() -> None:
-    """A message that arrives late or twice, or has no entries, cuts off nothing."""
+def test_a_late_append_does_not_truncate_the_log() -> None:
+    """An append that arrives late or twice, or has no entries, truncates nothing."""
     member = Member(1, storage_of())
     entries = [entry(1, index) for index in range(1, 6)]
     member.step(Message(APP, 1, 2, 1, entries=entries))
@@ -208,7 +208,7 @@ def test_a_heartbeat_beyond_the_log_stops_the_member() -> None:
         member.step(Message(HEARTBEAT, 1, 2, 1, commit=5))
 
 
-def test_a_member_that_comes_back_does_not_disturb() -> None:
+def test_a_rejoining_member_causes_no_election() -> None:
     """With pre-vote and check-quorum a member that was cut off rejoins without an election."""
     group = group_of(3, **PROTECTED)
     group.elect(1)
@@ -225,9 +225,9 @@ def test_a_member_that_comes_back_does_not_disturb() -> None:
     assert {member.node.term for member in group.members.values()} == {1}
 
 
-def test_a_member_that_hears_nothing_does_not_disturb() -> None:
-    """A member that is as up to date as any and hears no leader, but is heard, deposes nobody whom
-    the others hear."""
+def test_a_member_that_receives_nothing_deposes_no_leader() -> None:
+    """An up-to-date member that can send but hears no leader does not depose a leader that the
+    others hear."""
     group = group_of(3, **PROTECTED)
     group.elect(1)
     group.tick(2)
@@ -238,8 +238,8 @@ def test_a_member_that_hears_nothing_does_not_disturb() -> None:
     assert group[1].node.term == 1
 
 
-def test_without_pre_vote_a_member_ahead_is_set_free() -> None:
-    """A member stuck in a higher term makes the leader move on, instead of staying stuck."""
+def test_without_pre_vote_a_member_in_a_higher_term_rejoins() -> None:
+    """A member in a higher term makes the leader advance its term, instead of staying stuck."""
     group = group_of(3, check_quorum=True)
     group.elect(1)
     group.isolated = [3]
@@ -252,7 +252,7 @@ def test_without_pre_vote_a_member_ahead_is_set_free() -> None:
 
 
 def test_pre_vote_switched_on_does_not_deadlock() -> None:
-    """A candidate of a lower term with the better log is told the higher term, and wins."""
+    """A candidate with a lower term and the better log learns the higher term, and wins."""
     old = Member(
         1,
         storage_of((1, 2), [entry(1, 1), entry(1, 2)], hard_state=HardState(1)),
@@ -265,7 +265,7 @@ def test_pre_vote_switched_on_does_not_deadlock() -> None:
     assert old.node.term > 5
 
 
-def test_a_pre_vote_is_no_sign_of_life_of_a_leader() -> None:
+def test_a_pre_vote_does_not_reset_the_election_timer() -> None:
     """Granting a pre-vote neither resets the election timer nor makes anyone a leader."""
     member = Member(1, storage_of(), pre_vote=True)
     member.tick(ELECTION_TICK - 1)
@@ -298,7 +298,7 @@ def test_pre_vote_answers_are_not_votes() -> None:
 
 
 def test_a_vote_counts_once() -> None:
-    """An answer that arrives twice, or changes, is the first answer."""
+    """When a vote arrives twice, or changes, the first answer counts."""
     member = Member(1, storage_of((1, 2, 3, 4, 5)))
     member.node.campaign()
     member.work()
@@ -365,7 +365,8 @@ def test_reads_need_a_quorum() -> None:
 @pytest.mark.parametrize("size", [2, 3])
 @pytest.mark.parametrize("way", [ConfChangeType.REMOVE_NODE, ConfChangeType.ADD_LEARNER_NODE])
 def test_a_leader_without_a_vote_needs_a_quorum_for_reads(way: ConfChangeType, size: int) -> None:
-    """A leader that removed or demoted itself asks those who decide now, even if it is one."""
+    """A leader that removed or demoted itself asks the current voters, even if there is only
+    one."""
     group = group_of(size)
     group.elect(1)
     for change in [ConfChange(ConfChangeType.REMOVE_NODE, 3)] * (size - 2) + [ConfChange(way, 1)]:
@@ -402,7 +403,7 @@ def test_a_read_joins_only_later_rounds() -> None:
 
 
 def test_reads_of_followers_and_learners_go_to_the_leader() -> None:
-    """A follower or learner gets its read answered by the leader, and nobody else's."""
+    """A follower or learner gets the leader's answer to its own read, and to no other member's."""
     group = Group(Member(member, storage_of((1, 2), learners=(3,))) for member in (1, 2, 3))
     group.elect(1)
     assert read(group, 2, b"of two") == 1
@@ -436,8 +437,8 @@ def test_reads_are_bounded() -> None:
     assert len(group[1].reads) == 4
 
 
-def test_lease_reads_have_to_be_asked_for() -> None:
-    """Reads are confirmed by a quorum unless told otherwise, and a lease needs check-quorum."""
+def test_lease_reads_are_opt_in() -> None:
+    """Reads are confirmed by a quorum by default, and lease reads require check-quorum."""
     config = config_of(1, storage_of())
     assert config.read_only_option == ReadOnlyOption.SAFE
     with pytest.raises(ConfigInvalid, match="check_quorum"):
@@ -448,7 +449,8 @@ LEASE = {"check_quorum": True, "read_only_option": ReadOnlyOption.LEASE_BASED}
 
 
 def test_a_leader_with_a_lease_answers_alone() -> None:
-    """With a lease a leader answers reads without asking, and is not forgotten."""
+    """With a lease, a leader answers reads without a quorum round, and followers do not forget
+    it."""
     group = group_of(3, **LEASE)
     group.elect(1)
     group.isolated = [1]
@@ -458,7 +460,7 @@ def test_a_leader_with_a_lease_answers_alone() -> None:
 
 
 def test_the_lease_ends_with_a_transfer() -> None:
-    """Whoever has told a successor to stand for election answers no read from its lease."""
+    """A leader that has asked a successor to campaign answers no read from its lease."""
     group = group_of(3, **LEASE)
     group.elect(1)
     # The order reaches the successor late, when the leader has long given up on it.
@@ -489,7 +491,7 @@ def compacted_leader(**settings: object) -> Group:
     return group
 
 
-def test_a_snapshot_brings_a_member_back() -> None:
+def test_a_lagging_member_catches_up_from_a_snapshot() -> None:
     """A member that lacks compacted entries gets a snapshot, and then entries again."""
     group = compacted_leader()
     group.tick(2, 1)
@@ -516,8 +518,8 @@ def test_a_lost_snapshot_is_sent_again_when_reported() -> None:
     assert group[3].node.committed == 6
 
 
-def test_a_delivered_snapshot_is_probed_behind() -> None:
-    """After a snapshot was delivered, the leader goes on behind it, even without an answer."""
+def test_replication_resumes_after_a_delivered_snapshot() -> None:
+    """After a snapshot is delivered, the leader resumes from its index, even without an answer."""
     group = compacted_leader()
     group.lost = lambda message: message.type == SNAP
     group.tick(2, 1)
@@ -532,7 +534,7 @@ def test_a_delivered_snapshot_is_probed_behind() -> None:
     assert group[3].node.committed == 6
 
 
-def test_no_snapshot_is_sent_into_the_void() -> None:
+def test_no_snapshot_is_sent_to_an_inactive_member() -> None:
     """A member that has not been heard from is sent no snapshot until it has been."""
     group = compacted_leader()
     group.isolated = [3]
@@ -547,7 +549,8 @@ def test_no_snapshot_is_sent_into_the_void() -> None:
 
 
 def test_a_snapshot_from_elsewhere_ends_the_wait() -> None:
-    """A follower that got a snapshot of another index goes on from where it is."""
+    """Replication to a follower that got a snapshot of another index resumes from that follower's
+    position."""
     group = compacted_leader()
     group.lost = lambda message: message.type == SNAP
     group.tick(2, 1)
@@ -563,7 +566,7 @@ def test_a_snapshot_from_elsewhere_ends_the_wait() -> None:
 
 
 def test_a_snapshot_discards_a_conflicting_log() -> None:
-    """Entries that conflict with a snapshot go, instead of being kept behind it."""
+    """Entries that conflict with a snapshot are discarded, not kept after it."""
     entries = [entry(1, index) for index in range(1, 9)]
     member = Member(1, storage_of(entries=entries, hard_state=HardState(1)))
     metadata = SnapshotMetadata(ConfState(voters=(1, 2, 3)), 5, 2)
@@ -592,7 +595,7 @@ def test_compacted_entries_do_not_come_back() -> None:
     assert member.storage.last_index() == 5
 
 
-def test_a_snapshot_being_prepared_is_asked_for_again() -> None:
+def test_a_snapshot_that_is_not_ready_is_requested_again() -> None:
     """A storage that has no snapshot yet is asked again with the next heartbeat."""
 
     class Slow(MemoryStorage):
@@ -639,7 +642,7 @@ def test_a_new_leader_waits_for_changes_of_its_predecessor() -> None:
     assert member.log[-1].type == 0
 
 
-def test_a_removal_can_commit_what_waits() -> None:
+def test_a_removal_can_commit_pending_entries() -> None:
     """Entries that lack the acknowledgement of a removed member are committed with its removal."""
     group = group_of(2)
     group.elect(1)
@@ -677,7 +680,7 @@ def test_a_joint_configuration_survives_a_restart() -> None:
 
 
 def test_changes_of_several_voters_are_joint() -> None:
-    """Replacing a voter goes through both majorities, and ends by itself."""
+    """Replacing a voter needs both majorities, and leaves the joint configuration automatically."""
     group = group_of(4)
     for member in group.members.values():
         member.storage = storage_of((1, 2, 3))
@@ -695,7 +698,7 @@ def test_changes_of_several_voters_are_joint() -> None:
     ]
 
 
-def test_an_explicit_joint_configuration_stays_until_told() -> None:
+def test_an_explicit_joint_configuration_is_left_on_demand() -> None:
     """With an explicit transition the joint configuration is left on demand."""
     group = group_of(3)
     group.elect(1)
@@ -711,7 +714,7 @@ def test_an_explicit_joint_configuration_stays_until_told() -> None:
     assert group[1].conf_states[-1] == ConfState(voters=(1, 2), learners=(3,))
 
 
-def test_a_change_that_does_not_fit_stops_the_member() -> None:
+def test_an_invalid_committed_change_stops_the_member() -> None:
     """A committed change that contradicts the configuration is not ignored."""
     node = Member(1, storage_of((1,))).node
     with pytest.raises(InvariantBroken, match="removed all voters"):
@@ -749,7 +752,7 @@ def test_the_uncommitted_tail_is_bounded() -> None:
 
 
 def test_the_window_of_a_follower_is_bounded() -> None:
-    """No more messages, and no more bytes, are on their way to a follower than allowed."""
+    """The messages and bytes in flight to a follower never exceed their limits."""
     for settings, expected in (
         ({"max_inflight_msgs": 3}, 3),
         ({"max_inflight_bytes": 250, "max_size_per_msg": 1}, 3),
@@ -766,8 +769,8 @@ def test_the_window_of_a_follower_is_bounded() -> None:
         assert group[2].node.committed == 11
 
 
-def test_what_is_handed_out_to_apply_is_bounded() -> None:
-    """Entries handed out and not yet applied stay below the limit, over several bundles."""
+def test_entries_handed_out_to_apply_are_bounded() -> None:
+    """Entries handed out and not yet applied stay below the limit, across several Readys."""
     node = async_node(storage_of((1,)), max_committed_size_per_ready=300)
     storage = node.raft.config.storage
     assert isinstance(storage, MemoryStorage)
@@ -825,7 +828,7 @@ def test_a_transfer_drops_proposals_and_ends() -> None:
 
 
 def test_a_transfer_to_a_lagging_member_waits_for_it() -> None:
-    """A successor that lags behind catches up before it is told to stand for election."""
+    """A lagging successor catches up before it is asked to campaign."""
     group = group_of(3, **PROTECTED)
     group.elect(1)
     group.isolated = [3]
@@ -838,7 +841,7 @@ def test_a_transfer_to_a_lagging_member_waits_for_it() -> None:
 
 
 def test_leadership_is_never_transferred_to_a_learner() -> None:
-    """A learner, a stranger and the leader itself are no successors."""
+    """A learner, a non-member and the leader itself cannot be successors."""
     group = Group(Member(member, storage_of((1, 2), learners=(3,))) for member in (1, 2, 3))
     group.elect(1)
     for successor in (3, 7, 1):
@@ -863,7 +866,7 @@ def test_proposals_fail_fast(state: str) -> None:
 
 
 def test_a_forwarded_proposal_reaches_the_leader() -> None:
-    """A follower passes proposals on, unless it is told not to."""
+    """A follower forwards proposals, unless forwarding is disabled."""
     group = group_of(3)
     group.elect(1)
     group.propose(2, b"x", b"y")
@@ -907,8 +910,8 @@ def test_followers_that_forget_their_leader_elect_another_at_once() -> None:
 
 
 @pytest.mark.parametrize("removed", [True, False])
-def test_a_removed_leader_steps_down_if_told_to(removed: bool) -> None:
-    """A leader that is removed steps down, or leads on without counting itself."""
+def test_a_removed_leader_steps_down_if_configured_to(removed: bool) -> None:
+    """A removed leader steps down, or keeps leading without counting itself."""
     group = group_of(3, step_down_on_removal=removed)
     group.elect(1)
     group[1].node.propose_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 1))
@@ -918,8 +921,8 @@ def test_a_removed_leader_steps_down_if_told_to(removed: bool) -> None:
         group[1].node.propose([b"x"])
 
 
-def test_local_messages_come_from_here_only() -> None:
-    """What a member tells itself is refused from others, and so are answers of strangers."""
+def test_local_messages_from_peers_are_refused() -> None:
+    """Local message types are refused from peers, and so are responses from non-members."""
     node = Member(1, storage_of()).node
     with pytest.raises(StepLocalMessage):
         node.step(Message(MessageType.MSG_HUP, 1, 2))
@@ -939,7 +942,8 @@ def crash_points() -> list[Callable[[Group], None]]:
 
 @pytest.mark.parametrize("crash", crash_points(), ids=["follower", "leader", "all"])
 def test_nothing_committed_is_lost_by_a_restart(crash: Callable[[Group], None]) -> None:
-    """Whoever restarts from storage, what was committed stays, and the term does not go back."""
+    """Whichever member restarts from storage, committed entries stay and the term does not go
+    back."""
     group = group_of(3)
     group.elect(1)
     group.propose(1, b"before")

@@ -1,4 +1,4 @@
-"""What a leader knows of a follower: states, window, steps forward and back."""
+"""A leader's progress record of a follower: states, in-flight window, and moving the indexes."""
 
 import pytest
 from hypothesis import given
@@ -51,7 +51,7 @@ def test_probes_pause_the_flow() -> None:
     assert its.next == 5
 
 
-def test_streaming_moves_on_by_itself() -> None:
+def test_streaming_advances_the_next_index() -> None:
     """While streaming, every message moves the next index, until the window is full."""
     its = progress(window=2)
     its.become_replicate()
@@ -89,7 +89,7 @@ def test_nothing_is_sent_during_a_snapshot() -> None:
         (ProgressState.PROBE, 4, 10, 9, 2, True, 5),
     ],
 )
-def test_rejections_step_back(
+def test_rejections_move_the_next_index_back(
     state: ProgressState,
     match: int,
     following: int,
@@ -118,7 +118,7 @@ def test_acknowledgements_move_forward(index: int, news: bool, match: int, follo
 
 
 def test_progress_describes_itself() -> None:
-    """Everything unusual about a follower is named in its description."""
+    """A follower's description names everything unusual about its progress."""
     its = progress(window=1)
     assert str(its) == "StateProbe match=3 next=5 inactive"
     its.is_learner = its.recent_active = True
@@ -129,8 +129,8 @@ def test_progress_describes_itself() -> None:
     assert str(its) == "StateSnapshot match=3 next=8 learner paused pendingSnap=7"
 
 
-def test_copies_share_what_they_should() -> None:
-    """A copy for a new configuration shares the window; one to look at shares nothing."""
+def test_only_configuration_copies_share_the_window() -> None:
+    """A copy for a new configuration shares the window; a copy for inspection shares nothing."""
     its = progress()
     assert its.copy().inflights is its.inflights
     seen = its.snapshot_copy()
@@ -139,7 +139,7 @@ def test_copies_share_what_they_should() -> None:
 
 
 def test_the_commit_index_is_only_sent_if_it_may_help() -> None:
-    """The commit index is told again only if the follower could commit more by it."""
+    """The commit index is resent only if it lets the follower commit more."""
     its = progress(match=3, following=6)
     assert its.can_bump_commit(4)
     its.sent_commit = 5
@@ -148,14 +148,14 @@ def test_the_commit_index_is_only_sent_if_it_may_help() -> None:
 
 
 def test_configurations_describe_themselves() -> None:
-    """A configuration names both halves, the learners, and who will be one."""
+    """A configuration's description names both halves, the learners and the future learners."""
     config = TrackerConfig((1, 2), (2, 3), (4,), (3,), auto_leave=True)
     assert str(config) == "voters=(1 2)&&(2 3) learners=(4) learners_next=(3) autoleave"
     assert config.voter_ids() == (1, 2, 3)
     assert config.is_joint
 
 
-def test_votes_of_learners_and_strangers_do_not_count() -> None:
+def test_votes_of_learners_and_non_members_do_not_count() -> None:
     """Only voters count in an election, and each of them once."""
     tracker = ProgressTracker(1, 0)
     tracker.config = TrackerConfig((1, 2, 3), learners=(4,))

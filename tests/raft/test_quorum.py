@@ -1,4 +1,4 @@
-"""Majorities and joint majorities, compared with definitions too slow to be used."""
+"""Majority and joint quorums, compared with slow reference definitions."""
 
 from itertools import product
 
@@ -75,12 +75,13 @@ def test_votes_are_decided_as_early_as_possible(
 
 @given(VOTERS, VOTES)
 def test_an_empty_half_changes_nothing(voters: tuple[int, ...], votes: dict[int, bool]) -> None:
-    """Joined with nobody, or with itself, a configuration decides as it would alone."""
+    """Joined with an empty configuration, or with itself, a configuration decides as it would
+    alone."""
     assert joint_vote(voters, (), votes) == majority_vote(voters, votes)
     assert joint_vote(voters, voters, votes) == majority_vote(voters, votes)
 
 
-def test_nobody_agrees_with_everything() -> None:
+def test_an_empty_configuration_agrees_with_everything() -> None:
     """The empty configuration has committed everything and wins every election."""
     assert majority_committed((), {}) == INFINITE_INDEX
     assert joint_committed((), (), {}) == INFINITE_INDEX

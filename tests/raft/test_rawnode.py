@@ -1,4 +1,5 @@
-"""The door to the core: bundles, their order, settings, status, and the wire format."""
+"""`RawNode`, the core's interface: Readys and their order, settings, status, and the wire
+format."""
 
 import ast
 import logging
@@ -58,8 +59,8 @@ def test_settings_are_checked(settings: dict[str, object], message: str) -> None
         RawNode(config_of(0, storage_of(), **settings))
 
 
-def test_a_bundle_comes_in_order() -> None:
-    """A lone member: vote, first entry, commit and apply, each in a bundle after the one before."""
+def test_readys_come_in_order() -> None:
+    """For a single member, vote, first entry, commit and apply arrive in successive Readys."""
     storage = storage_of((1,))
     node = RawNode(config_of(1, storage))
     node.campaign()
@@ -84,8 +85,9 @@ def test_a_bundle_comes_in_order() -> None:
     assert not node.ready()
 
 
-def test_a_bundle_has_to_be_advanced_over() -> None:
-    """Two bundles without a call in between, or a call where answers take its place, are errors."""
+def test_a_ready_must_be_followed_by_advance() -> None:
+    """Two Readys without `advance` in between are an error, as is `advance` with asynchronous
+    storage writes."""
     node = RawNode(config_of(1, storage_of((1,))))
     node.campaign()
     node.ready()
@@ -96,7 +98,7 @@ def test_a_bundle_has_to_be_advanced_over() -> None:
         other.advance()
 
 
-def test_both_ways_of_storing_end_alike() -> None:
+def test_sync_and_async_storage_give_the_same_log() -> None:
     """With and without asynchronous storage writes the same commands give the same log."""
     logs = []
     for is_async in (False, True):
@@ -126,7 +128,7 @@ def test_both_ways_of_storing_end_alike() -> None:
     assert len(logs[0][0]) == 29
 
 
-def test_a_proposal_lands_where_the_caller_expects_it() -> None:
+def test_proposals_take_the_indexes_after_last_index() -> None:
     """Commands take the positions after last_index, in order, in the term of that moment."""
     member = Member(1, storage_of((1,)))
     member.node.campaign()
@@ -142,7 +144,7 @@ def test_a_proposal_lands_where_the_caller_expects_it() -> None:
         member.node.propose([])
 
 
-def test_status_shows_what_there_is() -> None:
+def test_only_a_leaders_status_shows_progress() -> None:
     """The status of a leader shows everyone's progress; that of a follower does not."""
     group = group_of(3)
     group.elect(1)
@@ -165,7 +167,7 @@ def test_status_shows_what_there_is() -> None:
     assert (follower.lead, follower.committed, follower.applied) == (1, 1, 1)
 
 
-def test_a_restart_goes_on_after_what_was_applied() -> None:
+def test_a_restart_resumes_after_the_applied_index() -> None:
     """After a restart only entries beyond the applied index are handed out."""
     entries = [entry(1, index, b"%d" % index) for index in (1, 2, 3)]
     member = Member(1, storage_of(entries=entries, hard_state=HardState(1, 2, 3)), applied=1)
@@ -174,7 +176,7 @@ def test_a_restart_goes_on_after_what_was_applied() -> None:
     assert (member.node.term, member.node.raft.vote) == (1, 2)
 
 
-def test_a_hard_state_travels_whole_or_not_at_all() -> None:
+def test_a_storage_message_carries_only_a_changed_hard_state() -> None:
     """A message to the storage carries the hard state if it has changed, else none."""
     message = Message(MessageType.MSG_STORAGE_APPEND, term=3, vote=2, commit=1)
     assert hard_state_of(message) == HardState(3, 2, 1)
@@ -190,8 +192,8 @@ def test_a_broken_configuration_is_refused() -> None:
         RawNode(config_of(1, storage))
 
 
-def test_the_story_can_be_listened_to(caplog: pytest.LogCaptureFixture) -> None:
-    """A logger of the standard library can be handed in, and hears of every transition."""
+def test_a_standard_logger_receives_every_transition(caplog: pytest.LogCaptureFixture) -> None:
+    """A standard library logger can be passed in, and receives every transition."""
     caplog.set_level(logging.DEBUG)
     group = group_of(3, logger=logging.getLogger("raft"))
     group.elect(1)
@@ -204,8 +206,8 @@ def test_the_story_can_be_listened_to(caplog: pytest.LogCaptureFixture) -> None:
     assert "decreased progress" in caplog.text
 
 
-def test_everything_crosses_the_wire() -> None:
-    """A message with everything in it comes back equal."""
+def test_a_message_round_trips() -> None:
+    """A message with every field set is equal after encoding and decoding."""
     state = ConfState((1, 2), (3,), (1, 4), (4,), True)
     message = Message(
         MessageType.MSG_APP,
@@ -234,11 +236,11 @@ def test_everything_crosses_the_wire() -> None:
     ],
 )
 def test_configuration_changes_travel_in_entries(change: ConfChange | ConfChangeV2) -> None:
-    """A configuration change comes back from the entry that carries it."""
+    """A configuration change is decoded from the entry that carries it."""
     assert wire.decode_conf_change(wire.conf_change_entry(change)) == change
 
 
-def test_leaving_a_joint_configuration_weighs_nothing() -> None:
+def test_leaving_a_joint_configuration_has_no_payload() -> None:
     """The entry that leaves a joint configuration has no payload, so no limit refuses it."""
     assert wire.conf_change_entry(None) == Entry(type=EntryType.CONF_CHANGE_V2)
     assert wire.conf_change_entry(ConfChangeV2()).data == b""
@@ -259,13 +261,14 @@ def test_leaving_a_joint_configuration_weighs_nothing() -> None:
         msgspec.msgpack.encode({"type": 3}),
     ],
 )
-def test_garbage_is_refused(data: bytes) -> None:
-    """What is no message, or out of range, or pretends to come from the storage, is refused."""
+def test_malformed_messages_are_refused(data: bytes) -> None:
+    """Data that is not a message, is out of range, or pretends to come from the storage is
+    refused."""
     with pytest.raises(msgspec.DecodeError):
         wire.decode_message(data)
 
 
-def test_versions_understand_each_other() -> None:
+def test_the_wire_format_tolerates_extra_and_missing_fields() -> None:
     """Unknown trailing fields are ignored, and missing ones take their defaults."""
     heartbeat = Message(MessageType.MSG_HEARTBEAT, 2, 1)
     longer = msgspec.msgpack.encode([*msgspec.structs.astuple(heartbeat), "new"])
@@ -274,7 +277,8 @@ def test_versions_understand_each_other() -> None:
 
 
 def test_the_core_is_pure() -> None:
-    """The core imports the wire room and harmless parts of the standard library, nothing else."""
+    """The core imports only `coordinator.wire`, msgspec and harmless parts of the standard
+    library."""
     allowed = {"collections", "dataclasses", "enum", "typing", "msgspec", "coordinator"}
     imported = set()
     for path in Path(coordinator.raft.__file__).parent.glob("*.py"):

@@ -1,4 +1,4 @@
-"""The transcripts and tables, recorded and our own, and the referee itself."""
+"""The recorded and our own transcripts and tables, and the referee that runs them."""
 
 from pathlib import Path
 
@@ -31,7 +31,7 @@ def failures(folder: Path) -> list[str]:
 
 
 def test_recorded_transcripts_are_reproduced(conformance_dir: Path) -> None:
-    """The core reproduces every message and every bundle of the recorded transcripts."""
+    """The core reproduces every message and every Ready of the recorded transcripts."""
     folder = conformance_dir / "raft"
     if not folder.is_dir():
         pytest.skip(f"no folder {folder}: no recorded transcripts")
@@ -66,15 +66,15 @@ def test_the_referee_counts_by_case(tmp_path: Path, capsys: pytest.CaptureFixtur
     assert "+1: StateCandidate" in output
 
 
-def test_the_referee_wants_a_folder(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Without a folder the referee says what it wants; a folder without transcripts fails."""
+def test_the_referee_requires_a_folder(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Without a folder the referee prints its usage; a folder without transcripts fails."""
     assert main([]) == 2
     assert main([str(tmp_path / "absent")]) == 2
     assert capsys.readouterr().err.count("usage") == 2
     assert main([str(tmp_path)]) == 1
 
 
-def test_a_command_that_blows_up_fails_alone(tmp_path: Path) -> None:
+def test_a_command_that_raises_fails_only_its_case(tmp_path: Path) -> None:
     """A command that raises counts as one failed case, and shows what was raised."""
     file = tmp_path / "broken.txt"
     file.write_text("process-ready\n----\nok\n\npropose\n----\nok\n\nnonsense\n----\nok\n")
@@ -93,7 +93,7 @@ def test_outputs_can_be_recorded(tmp_path: Path) -> None:
 
 
 def test_log_lines_are_left_out() -> None:
-    """Log lines do not count, on either side, and saying nothing is the same as saying ok."""
+    """Log lines are ignored on both sides, and "ok" is the same as empty output."""
     assert comparable("INFO 1 became follower\n  DEBUG x\nWARN y\nERROR z\n") == ""
     assert comparable("ok\n") == ""
     assert comparable("> 1 handling Ready\n  INFO x\n  Ready\n") == "> 1 handling Ready\n  Ready"

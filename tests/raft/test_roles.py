@@ -1,4 +1,4 @@
-"""What the roles do with the messages that are not the main story: late, odd, or out of place."""
+"""How the Raft roles handle unusual messages: late, odd, or out of place."""
 
 import pytest
 
@@ -56,7 +56,7 @@ def lead(member: Member) -> Member:
         Message(SNAP, 1, 2, 1, snapshot=snapshot_at(5, 1)),
     ],
 )
-def test_a_candidate_gives_way_to_whatever_a_leader_sends(message: Message) -> None:
+def test_a_candidate_yields_to_a_heartbeat_or_snapshot(message: Message) -> None:
     """A heartbeat or a snapshot of its term makes a candidate a follower."""
     member = Member(1, storage_of())
     member.node.campaign()
@@ -65,8 +65,8 @@ def test_a_candidate_gives_way_to_whatever_a_leader_sends(message: Message) -> N
     assert (member.node.raft.state, member.node.lead) == (StateType.FOLLOWER, 2)
 
 
-def test_a_transfer_can_be_asked_for_anywhere() -> None:
-    """A follower passes the wish for another leader on; without a leader it is dropped."""
+def test_a_follower_forwards_a_transfer_request() -> None:
+    """A follower forwards a transfer request; without a leader it drops it."""
     group = group_of(3)
     group[2].node.transfer_leader(3)
     group.elect(1)
@@ -75,7 +75,7 @@ def test_a_transfer_can_be_asked_for_anywhere() -> None:
     assert group.leaders() == [3]
 
 
-def test_a_transfer_can_be_changed() -> None:
+def test_a_transfer_target_can_be_changed() -> None:
     """Another successor replaces the one before; the same one again changes nothing."""
     group = group_of(3)
     group.elect(1)
@@ -101,7 +101,7 @@ def test_a_transfer_ends_when_its_target_is_removed() -> None:
 
 
 def test_a_joint_configuration_is_left_after_a_failed_transfer() -> None:
-    """The way out of a joint configuration waits for a transfer, and is taken afterwards."""
+    """Leaving a joint configuration waits for a transfer, and happens afterwards."""
     group = group_of(3)
     group.elect(1)
     change = ConfChangeV2(ConfChangeTransition.JOINT_IMPLICIT, (ConfChangeSingle(LEARN, 3),))
@@ -119,8 +119,9 @@ def test_a_joint_configuration_is_left_after_a_failed_transfer() -> None:
     assert group[1].conf_states[-1] == ConfState((1, 2), (3,))
 
 
-def test_changes_that_do_not_fit_become_empty() -> None:
-    """In a joint configuration only leaving is appended, outside of one only changing."""
+def test_invalid_changes_become_empty_entries() -> None:
+    """In a joint configuration only a change that leaves it is appended; outside of one, only other
+    changes are."""
     member = lead(Member(1, storage_of((1,))))
     node = member.node
     node.propose_conf_change(ConfChangeV2())
@@ -155,8 +156,8 @@ def test_a_cancelled_change_changes_nothing() -> None:
     assert node.apply_conf_change(ConfChange(ConfChangeType.UPDATE_NODE, 2)) == ConfState((1, 2, 3))
 
 
-def test_strangers_are_ignored() -> None:
-    """A leader ignores reports about those who are no members."""
+def test_reports_about_non_members_are_ignored() -> None:
+    """A leader ignores reports about non-members."""
     node = lead(Member(1, storage_of((1,)))).node
     node.report_unreachable(9)
     node.report_snapshot(9, delivered=False)
@@ -176,7 +177,7 @@ def test_an_unreachable_follower_is_probed() -> None:
     assert node.status().progress[2].state == ProgressState.REPLICATE
 
 
-def test_an_answer_during_a_snapshot_may_come_too_early() -> None:
+def test_an_early_answer_does_not_end_the_wait_for_a_snapshot() -> None:
     """A follower that is still behind the log keeps waiting for its snapshot."""
     member = lead(Member(1, storage_of(index=5, term=1)))
     member.step(Message(APP_RESP, 1, 2, 1, index=5, reject=True))
@@ -197,7 +198,7 @@ def test_a_read_without_leader_is_lost() -> None:
 
 
 def test_a_lone_member_reads_at_once() -> None:
-    """A group of one needs no round of heartbeats."""
+    """A single member needs no round of heartbeats to read."""
     member = lead(Member(1, storage_of((1,))))
     member.node.read_index(b"alone")
     member.work()
@@ -227,15 +228,15 @@ def test_reads_beyond_the_bound_are_dropped() -> None:
     assert member.reads == {b"0": 1, b"1": 1}
 
 
-def test_a_snapshot_for_others_is_refused() -> None:
-    """A snapshot whose configuration lacks this member, or that is old, is not taken up."""
+def test_a_foreign_or_old_snapshot_is_refused() -> None:
+    """A snapshot that is old, or whose configuration lacks this member, is not installed."""
     member = Member(1, storage_of(index=5, term=1))
     for snapshot in (snapshot_at(9, 1, (2, 3)), snapshot_at(4, 1), None):
         [answer] = member.step(Message(SNAP, 1, 2, 1, snapshot=snapshot))
         assert answer == Message(APP_RESP, 2, 1, 1, index=5)
 
 
-def test_a_leader_takes_no_snapshot() -> None:
+def test_a_leader_installs_no_snapshot() -> None:
     """Should a leader ever be given a snapshot, it steps down instead of installing it."""
     member = lead(Member(1, storage_of()))
     assert not follower.restore(member.node.raft, snapshot_at(9, 9))
@@ -278,8 +279,9 @@ def test_impossible_transitions_stop_the_member() -> None:
         Member(1, storage_of()).node.raft.become_leader()
 
 
-def test_messages_are_checked_before_they_leave() -> None:
-    """A message with a term where none belongs, without one, or to its sender, is a mistake."""
+def test_messages_are_checked_before_they_are_sent() -> None:
+    """A message with a term where none belongs, without a required term, or addressed to its sender
+    is an error."""
     raft = lead(Member(1, storage_of())).node.raft
     with pytest.raises(InvariantBroken, match="should be set"):
         raft.send(Message(MessageType.MSG_VOTE, 2))
@@ -289,7 +291,7 @@ def test_messages_are_checked_before_they_leave() -> None:
         raft.send(Message(MessageType.MSG_HEARTBEAT, 1))
 
 
-def test_a_configuration_that_comes_back_changed_is_refused() -> None:
+def test_an_unrestorable_configuration_stops_the_member() -> None:
     """A stored configuration that cannot be restored as it is stops the member."""
     raft = Member(1, storage_of()).node.raft
     for state in (
@@ -300,8 +302,8 @@ def test_a_configuration_that_comes_back_changed_is_refused() -> None:
             membership.restore(raft, state)
 
 
-def test_a_demoted_leader_takes_no_commands() -> None:
-    """A leader that has removed itself leads on, but takes no new commands."""
+def test_a_removed_leader_accepts_no_commands() -> None:
+    """A leader that has removed itself keeps leading, but accepts no new commands."""
     group = group_of(2)
     group.elect(1)
     group[1].node.propose_conf_change(ConfChange(REMOVE, 1))
