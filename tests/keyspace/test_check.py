@@ -1,4 +1,4 @@
-"""What is refused before it is proposed, with the texts etcd's clients match."""
+"""Validation before a proposal, with the error messages that etcd's clients match."""
 
 import pytest
 
@@ -118,7 +118,8 @@ def test_negative_numbers_pass_for_etcds_clients() -> None:
     ],
 )
 def test_a_transaction_has_a_limit_of_operations(op, field) -> None:
-    """More than 128 compares or operations of a branch are too many; nested ones share the rest."""
+    """More than 128 compares, or operations in a branch, are refused; nested transactions share the
+    remainder."""
     with pytest.raises(InvalidRequest, match=MANY) as caught:
         check.check(op)
     assert caught.value.details["field"] == field
@@ -140,8 +141,8 @@ def test_deep_nesting_is_refused_before_it_is_followed() -> None:
         check.check(op)
 
 
-def test_something_else_is_no_operation() -> None:
-    """What is no operation is refused as etcd refuses an empty one."""
+def test_a_non_operation_is_refused() -> None:
+    """An object that is not an operation is refused as etcd refuses an empty one."""
     with pytest.raises(InvalidRequest, match="etcdserver: key not found"):
         check.check(Compare(0, 0, b"k"))  # type: ignore[arg-type]
 
@@ -155,7 +156,7 @@ def test_something_else_is_no_operation() -> None:
         (Watch(b"k", credit=-1), "credit must not be negative"),
     ],
 )
-def test_a_watch_must_cover_something(op, text) -> None:
+def test_a_watch_of_an_empty_range_is_refused(op, text) -> None:
     """A watch of an empty range is refused."""
     with pytest.raises(InvalidRequest, match=text):
         check.check_watch(op)

@@ -47,8 +47,9 @@ def test_compaction_moves_forward_only(stored) -> None:
     assert keyspace.revision == 5
 
 
-def test_a_version_goes_when_nothing_can_see_it(stored) -> None:
-    """A version superseded at s goes at compact s, a tombstone of t only above t."""
+def test_a_version_is_dropped_when_no_read_can_see_it(stored) -> None:
+    """A version superseded at s is dropped by compaction at s, a tombstone at t only by compaction
+    above t."""
     stored.put(b"k")  # 2
     stored.put(b"k")  # 3 supersedes 2
     stored.apply(Delete(b"k"))  # 4 supersedes 3
@@ -62,7 +63,7 @@ def test_a_version_goes_when_nothing_can_see_it(stored) -> None:
     assert len(stored.keyspace.stores[USER].deleted_keys) == 0
 
 
-def test_what_one_revision_wrote_twice_stays_for_its_watchers(stored) -> None:
+def test_a_version_superseded_in_its_own_revision_stays_readable(stored) -> None:
     """A version superseded by its own entry stays readable at that very revision."""
     txn = stored.keyspace.begin()
     for value in (b"1", b"2"):
@@ -96,7 +97,7 @@ def test_sweeping_is_bounded_and_in_order(stored) -> None:
 
 
 def test_reads_are_exact_while_sweeping_lags(stored) -> None:
-    """What is readable does not depend on how far sweeping has come."""
+    """Read results do not depend on how far sweeping has progressed."""
     for value in (b"1", b"2", b"3"):
         stored.put(b"k", value)
     stored.apply(Delete(b"k"))
@@ -161,7 +162,7 @@ def test_the_digest_is_that_of_the_live_rows(stored) -> None:
     assert keyspace.digest == stored.digest_at() == 0
 
 
-def test_the_form_that_is_hashed_is_frozen() -> None:
+def test_the_row_digest_format_is_frozen() -> None:
     """The digest of a row is the first 64 bits of BLAKE2b over a MessagePack array of six."""
     record = KeyValue(b"key", 2, 300, 3, 1 << 62, b"value")
     form = msgspec.msgpack.encode([b"key", 2, 300, 3, 1 << 62, b"value"])
@@ -222,8 +223,8 @@ def written() -> Stored:
     return stored
 
 
-def test_a_loaded_keyspace_is_the_one_that_was_written() -> None:
-    """Rows, leases and numbers rebuild records, history, queues and digest; sweeping goes on."""
+def test_a_loaded_keyspace_equals_the_written_one() -> None:
+    """Rows, leases and counters rebuild records, history, queues and digest; sweeping resumes."""
     stored = written()
     loaded = stored.reload()
     assert contents(loaded) == contents(stored.keyspace)
@@ -269,7 +270,7 @@ def test_damage_is_found_when_loading() -> None:
 
 
 def test_the_digest_may_be_trusted_when_loading() -> None:
-    """Without verification the stored digest is taken over, and goes on from there."""
+    """Without verification the stored digest is adopted, and updated from there."""
     stored = written()
     rows = [stored.rows[place] for place in sorted(stored.rows)]
     trusted = feed(stored, rows, stored.keyspace.meta, verify=False)
@@ -281,7 +282,7 @@ def test_the_digest_may_be_trusted_when_loading() -> None:
     assert contents(trusted) == contents(stored.keyspace)
 
 
-def test_loading_pauses() -> None:
+def test_loading_can_be_sliced() -> None:
     """A load can be driven in slices, portion by portion."""
     stored = Stored()
     txn = stored.keyspace.begin()
@@ -293,8 +294,8 @@ def test_loading_pauses() -> None:
     assert sum(1 for _ in loader.finish_steps(stored.keyspace.meta)) >= 6
 
 
-def test_a_row_tells_what_an_event_wrote() -> None:
-    """A deletion's row has nothing but key and place."""
+def test_a_row_holds_what_its_event_wrote() -> None:
+    """A deletion's row has only the key and its position."""
     before = KeyValue(b"k", 2, 3, 4, 5, b"v")
     gone = Event(1, KeyValue(b"k", 0, 9), before)
     assert row_of(SYSTEM, 3, gone) == (9, 3, SYSTEM, b"k", 0, 0, 0, b"")
@@ -309,7 +310,7 @@ def test_events_of_damaged_rows_are_refused(stored) -> None:
         stored.keyspace.events_of_rows([rows[0], rows[2]], False)
 
 
-def test_the_record_before_may_be_gone(stored) -> None:
+def test_prev_kv_is_empty_if_its_value_was_dropped(stored) -> None:
     """A value that the database has dropped leaves prev_kv empty."""
     stored = Stored(tail_bytes_max=0)
     stored.put(b"k", b"1")
@@ -322,7 +323,7 @@ def test_the_record_before_may_be_gone(stored) -> None:
     assert past.missing == []
 
 
-def test_a_key_put_back_leaves_the_ghosts(stored) -> None:
+def test_past_ranges_list_deleted_and_recreated_keys_once(stored) -> None:
     """Ranges of the past list live and deleted keys once, in order, in any mixture."""
     for number in range(60):
         stored.put(b"%02d" % number)
@@ -342,8 +343,8 @@ def test_a_key_put_back_leaves_the_ghosts(stored) -> None:
             assert all(chunks)
 
 
-def test_room_comes_back_after_a_large_deletion(stored) -> None:
-    """Once the history of many deleted keys is gone, no dictionary is as large as they were."""
+def test_memory_is_released_after_a_large_deletion(stored) -> None:
+    """Once the history of many deleted keys is gone, no dictionary is still sized for them."""
     stored.put(b"stays")
     for number in range(30_000):
         stored.put(b"k%d" % number)

@@ -12,7 +12,7 @@ def events(revision: int):
     return [(USER, Event(0, KeyValue(b"k", 2, revision, 1, 0, b"v")))]
 
 
-def test_the_tail_keeps_what_is_not_persisted() -> None:
+def test_the_tail_keeps_unpersisted_revisions() -> None:
     """Only persisted revisions leave the tail, the oldest first, and only while it is too large."""
     log = RevisionLog(1, bytes_max=200)
     for revision in range(2, 6):
@@ -34,8 +34,9 @@ def test_the_tail_keeps_what_is_not_persisted() -> None:
 
 
 @pytest.mark.parametrize("revisions", [1, 5])
-def test_very_many_changes_are_freed_little_by_little(revisions: int) -> None:
-    """Nobody waits until all changes are freed that nobody needs any more."""
+def test_many_changes_are_freed_incrementally(revisions: int) -> None:
+    """Changes that are no longer needed are freed in portions, so that no caller waits for all of
+    them."""
     log = RevisionLog(1, bytes_max=5000)
     count = 3 * FREED_AT_ONCE_MAX // revisions
     for revision in range(2, 2 + revisions):
@@ -53,7 +54,7 @@ def test_very_many_changes_are_freed_little_by_little(revisions: int) -> None:
 
 
 def test_the_tail_has_no_gap() -> None:
-    """A revision that does not follow the last one is a mistake of the caller."""
+    """A revision that does not follow the last one is a caller's error."""
     log = RevisionLog(1)
     with pytest.raises(AssertionError):
         log.append(3, events(3), 1)
@@ -69,8 +70,8 @@ def test_commits_reach_tail_and_time_index() -> None:
     assert stored.keyspace.times.samples() == [(123_456, 2)]
 
 
-def test_one_sample_a_second() -> None:
-    """At most one sample a second is kept; times between samples give the one before."""
+def test_the_time_index_keeps_one_sample_per_second() -> None:
+    """At most one sample per second is kept; a time between samples maps to the earlier one."""
     index = TimeIndex()
     for clock, revision in ((0, 1), (1000, 2), (1500, 3), (1999, 4), (2000, 5), (9000, 6)):
         index.note(clock, revision)
@@ -87,7 +88,8 @@ def test_one_sample_a_second() -> None:
 
 
 def test_the_time_index_is_bounded() -> None:
-    """The oldest samples go when there are too many, and when compaction makes them useless."""
+    """The oldest samples are dropped when there are too many, and when compaction makes them
+    useless."""
     index = TimeIndex(samples_max=16)
     for number in range(1, 101):
         index.note(number * 1000, number)

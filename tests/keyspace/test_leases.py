@@ -16,7 +16,7 @@ def stored() -> Stored:
 
 
 def test_a_grant_makes_no_revision(stored) -> None:
-    """Granting a lease changes no revision; the commit tells what to store."""
+    """Granting a lease changes no revision; the commit lists what to store."""
     txn = stored.keyspace.begin()
     txn.grant_lease(8, 2500, data=b"d")
     commit = stored.commit(txn)
@@ -26,15 +26,15 @@ def test_a_grant_makes_no_revision(stored) -> None:
     assert table.require(8).ttl_ms == 2500
 
 
-def test_the_smallest_ttl_is_the_callers_rule(stored) -> None:
-    """A TTL below the smallest is raised to it."""
+def test_a_ttl_below_the_minimum_is_raised(stored) -> None:
+    """A TTL below the caller's minimum is raised to it."""
     txn = stored.keyspace.begin()
     asked = {1: 0, 2: -1, 3: 2001}
     granted = [txn.grant_lease(id_, ttl, ttl_ms_min=2000).ttl_ms for id_, ttl in asked.items()]
     assert granted == [2000, 2000, 2001]
 
 
-def test_a_ttl_can_be_too_large(stored) -> None:
+def test_a_too_large_ttl_is_refused(stored) -> None:
     """A TTL above nine billion seconds is refused with etcd's text."""
     txn = stored.keyspace.begin()
     assert txn.grant_lease(1, TTL_MS_MAX).ttl_ms == 9_000_000_000 * 1000
@@ -42,7 +42,7 @@ def test_a_ttl_can_be_too_large(stored) -> None:
         txn.grant_lease(2, TTL_MS_MAX + 1)
 
 
-def test_an_id_is_taken_once(stored) -> None:
+def test_an_existing_lease_id_cannot_be_granted(stored) -> None:
     """A lease id that exists cannot be granted again, until it is revoked."""
     txn = stored.keyspace.begin()
     with pytest.raises(AlreadyExists, match="etcdserver: lease already exists"):
@@ -52,7 +52,7 @@ def test_an_id_is_taken_once(stored) -> None:
 
 
 def test_a_revoke_deletes_the_keys_in_one_revision(stored) -> None:
-    """All attached keys go in one revision, the user's first, each space's in order."""
+    """All attached keys are deleted in one revision, user keys first, each space's in order."""
     for key in (b"c", b"a", b"b"):
         stored.put(key, lease=7)
     txn = stored.keyspace.begin()
@@ -101,8 +101,8 @@ def test_a_large_revoke_can_be_sliced(stored) -> None:
     assert stored.keyspace.lease_keys(7) == []
 
 
-def test_a_key_hangs_on_the_lease_of_its_last_put(stored) -> None:
-    """A put moves the key to its lease; a delete takes it off."""
+def test_a_key_is_attached_to_the_lease_of_its_last_put(stored) -> None:
+    """A put attaches the key to its lease; a delete detaches it."""
     stored.grant(8)
     stored.put(b"k", lease=7)
     stored.put(b"k", lease=8)
@@ -115,7 +115,7 @@ def test_a_key_hangs_on_the_lease_of_its_last_put(stored) -> None:
 
 
 def test_sessions_are_hidden_from_the_lease_calls(stored) -> None:
-    """A session's lease is not among the plain ones, and ends with its keys as they do."""
+    """A session's lease is not listed among plain leases, but ends with its keys as they do."""
     stored.grant(3, kind=SESSION)
     stored.grant(2)
     table = stored.keyspace.leases
@@ -139,14 +139,14 @@ def test_sessions_are_hidden_from_the_lease_calls(stored) -> None:
     ],
 )
 def test_unknown_leases_are_not_found(stored, call) -> None:
-    """Every call about an unknown lease says so, and names it."""
+    """Every call about an unknown lease fails with an error that names the lease."""
     with pytest.raises(LeaseNotFound) as caught:
         call(stored.keyspace.begin())
     assert caught.value.details == {"field": "lease", "lease": f"{99:016x}"}
 
 
 def test_only_the_last_change_of_a_lease_is_stored(stored) -> None:
-    """An entry that changes a lease several times tells its last record only."""
+    """An entry that changes a lease several times stores only its last record."""
     txn = stored.keyspace.begin()
     txn.grant_lease(8, 1000, data=b"one")
     txn.revoke_lease(8)
@@ -156,8 +156,8 @@ def test_only_the_last_change_of_a_lease_is_stored(stored) -> None:
     assert stored.reload().leases.require(8).data == b"two"
 
 
-def test_what_users_own_is_counted(stored) -> None:
-    """A user's leases and the records of its sessions are counted, through undo and restart."""
+def test_leases_and_records_are_counted_per_user(stored) -> None:
+    """A user's leases and its sessions' records are counted, across rollback and restart."""
 
     def counts(table: LeaseTable) -> list[tuple[int, int]]:
         return [(one.leases, one.records) for one in map(table.owned_by, ("ana", "bob", ""))]
@@ -185,7 +185,7 @@ def test_what_users_own_is_counted(stored) -> None:
     assert counts(stored.reload().leases) == kept
 
 
-def test_a_lease_is_stored_once() -> None:
+def test_duplicate_lease_records_are_damage() -> None:
     """Two records with one id are damage."""
     table = LeaseTable()
     record = table.add(1, 1000, PLAIN, b"", 0, "").dump()

@@ -1,4 +1,4 @@
-"""Finding what is interested in a key, against trying every span."""
+"""Finding the spans that contain a key, compared with trying every span."""
 
 import random
 
@@ -64,8 +64,9 @@ class CountedKey(bytes):
 
 
 @pytest.mark.parametrize("order", ["rising", "falling", "mixed"])
-def test_a_key_is_not_compared_with_the_ranges_that_others_watch(order: str) -> None:
-    """Ten thousand ranges cost a key outside them, or in one of them, a few comparisons."""
+def test_matching_does_not_scan_unrelated_ranges(order: str) -> None:
+    """With ten thousand ranges, matching a key outside them or in one of them takes a few
+    comparisons."""
     matcher: Matcher[int] = Matcher()
     numbers = list(range(10_000))
     if order != "rising":
@@ -87,6 +88,6 @@ def test_a_key_is_not_compared_with_the_ranges_that_others_watch(order: str) -> 
     ("prefix", "end"),
     [(b"a", b"b"), (b"a\xff\xff", b"b"), (b"\xff", b"\0"), (b"", b"\0"), (b"a\xfe", b"a\xff")],
 )
-def test_the_end_of_a_prefix(prefix, end) -> None:
-    """The range of a prefix ends where its last byte that is not 0xff is counted up."""
+def test_a_prefix_end_increments_the_last_byte_below_0xff(prefix, end) -> None:
+    """A prefix's range end is the prefix with its last byte other than 0xff incremented."""
     assert prefix_end(prefix) == end

@@ -71,7 +71,7 @@ def test_an_unchanged_put_is_a_change(stored) -> None:
     assert stored.put(b"k", b"same") == 3
 
 
-def test_events_carry_what_was_before(stored) -> None:
+def test_events_carry_the_previous_record(stored) -> None:
     """An event has the record before the change; a deletion only key and mod_revision."""
     keyspace = stored.keyspace
     stored.put(b"k", b"1")
@@ -86,8 +86,8 @@ def test_events_carry_what_was_before(stored) -> None:
     ]
 
 
-def test_put_answers_with_the_record_before(stored) -> None:
-    """prev_kv asks for the record before; a new key has none."""
+def test_put_returns_the_previous_record(stored) -> None:
+    """prev_kv requests the previous record; a new key has none."""
     assert stored.apply(Put(b"k", b"1", prev_kv=True)) == PutResult(2, None)
     before = stored.get(b"k")
     assert stored.apply(Put(b"k", b"2", prev_kv=True)) == PutResult(3, before)
@@ -105,7 +105,7 @@ def test_put_may_keep_value_or_lease(stored) -> None:
 
 
 @pytest.mark.parametrize("op", [Put(b"k", ignore_value=True), Put(b"k", ignore_lease=True)])
-def test_put_cannot_keep_what_is_not_there(stored, op) -> None:
+def test_ignore_flags_require_an_existing_key(stored, op) -> None:
     """ignore_* needs the key to exist."""
     with pytest.raises(InvalidRequest, match="etcdserver: key not found"):
         stored.apply(op)
@@ -114,7 +114,7 @@ def test_put_cannot_keep_what_is_not_there(stored, op) -> None:
     assert stored.keyspace.revision == 1
 
 
-def test_put_needs_its_lease(stored) -> None:
+def test_put_with_an_unknown_lease_changes_nothing(stored) -> None:
     """A put with an unknown lease changes nothing."""
     for op in (Put(b"k", lease=9), Txn([], [Put(b"a"), Put(b"k", lease=9)])):
         txn = stored.keyspace.begin()
@@ -125,8 +125,8 @@ def test_put_needs_its_lease(stored) -> None:
     assert contents(stored.keyspace) == contents(Stored().keyspace)
 
 
-def test_the_lease_of_a_put_is_looked_at_in_etcds_order(stored) -> None:
-    """A put alone looks for its lease before its key, in a transaction the other way round."""
+def test_put_checks_lease_and_key_in_etcds_order(stored) -> None:
+    """A plain put checks its lease before its key; in a transaction the order is reversed."""
     op = Put(b"k", lease=9, ignore_value=True)
     with pytest.raises(LeaseNotFound):
         stored.apply(op)
@@ -134,7 +134,7 @@ def test_the_lease_of_a_put_is_looked_at_in_etcds_order(stored) -> None:
         stored.apply(Txn([], [op]))
 
 
-def test_delete_answers_with_what_it_deleted(stored) -> None:
+def test_delete_returns_the_deleted_records(stored) -> None:
     """A range is deleted in the order of keys, with the records on request."""
     for key in (b"c", b"a", b"b", b"d"):
         stored.put(key)
@@ -193,7 +193,7 @@ ORDERS = [
 
 
 @pytest.mark.parametrize(("options", "expected"), ORDERS)
-def test_ranges_filter_order_and_cut(four, options, expected) -> None:
+def test_ranges_filter_sort_and_limit(four, options, expected) -> None:
     """Filters come first, then the order (ties by key), then the limit; count ignores all."""
     result = four.range(Range(b"a", b"z", **options))
     keys = b"".join(kv.key for kv in result.kvs).decode()
@@ -206,7 +206,7 @@ def test_ranges_filter_order_and_cut(four, options, expected) -> None:
     assert (past.kvs, past.more, past.count) == (result.kvs, result.more, 4)
 
 
-def test_ranges_may_leave_out_values_or_all(four) -> None:
+def test_ranges_support_keys_only_and_count_only(four) -> None:
     """keys_only leaves out values, after ordering by them; count_only leaves out everything."""
     result = four.range(Range(b"a", b"z", keys_only=True, sort_target=4))
     assert [(kv.key, kv.value, kv.version) for kv in result.kvs][:2] == [
@@ -220,7 +220,8 @@ def test_ranges_may_leave_out_values_or_all(four) -> None:
 
 
 def test_old_revisions_stay_readable(stored) -> None:
-    """A read of an old revision sees the records of then, and states the current revision."""
+    """A read at an old revision returns the records as of then, and reports the current
+    revision."""
     stored.put(b"k", b"1")
     stored.put(b"k", b"2")
     stored.apply(Delete(b"k"))
@@ -246,8 +247,8 @@ def test_future_and_compacted_revisions_are_refused(stored) -> None:
 
 
 @pytest.mark.parametrize("tail", [0, 1 << 20])
-def test_values_that_left_memory_are_asked_for(tail) -> None:
-    """A past range says which values it needs; they can be fetched and put in, in any order."""
+def test_a_past_range_requests_values_that_left_memory(tail) -> None:
+    """A past range lists the values it needs; they can be fetched and filled in, in any order."""
     stored = Stored(tail)
     for key, value in ((b"a", b"3"), (b"b", b"2"), (b"c", b"1")):
         stored.put(key, value)
@@ -292,10 +293,10 @@ COMPARES = [
 
 
 @pytest.mark.parametrize(("target", "result", "number", "value", "outcome"), COMPARES)
-def test_every_target_is_compared_in_every_way(
+def test_every_compare_target_works_with_every_operator(
     stored, target, result, number, value, outcome
 ) -> None:
-    """Every target is compared in every way, for one key and for a range of one."""
+    """Every target is compared with every operator, for one key and for a range of one key."""
     stored.grant(7)
     stored.put(b"k", lease=7)
     stored.put(b"k", b"m", lease=7)
@@ -315,7 +316,7 @@ def test_a_missing_key_compares_as_zeros(stored, end) -> None:
         assert not stored.apply(Txn([Compare(3, result, b"k", 0, b"", end)])).succeeded
 
 
-def test_a_range_compare_is_about_every_key(stored) -> None:
+def test_a_range_compare_applies_to_every_key(stored) -> None:
     """With a range_end, every key of the range must satisfy the compare."""
     for key in (b"a", b"b"):
         stored.put(key, b"x")
@@ -389,7 +390,8 @@ def test_before_any_compaction_a_transaction_may_read_minus_one(stored) -> None:
 
 
 def test_reads_of_the_past_are_marked(stored) -> None:
-    """A transaction that reads a past revision says so, whether or not values are in memory."""
+    """A transaction that reads a past revision is marked so, whether or not the values are in
+    memory."""
     stored.put(b"k", b"1")
     stored.put(b"k", b"2")
     for op, marked in ((Range(b"k"), False), (Range(b"k", revision=2), True)):
@@ -411,12 +413,12 @@ def test_reads_of_the_past_are_marked(stored) -> None:
         (Txn([], [Range(b"k")], [Txn([], [], [Put(b"k")])]), False),
     ],
 )
-def test_an_operation_only_reads_if_no_branch_writes(op, reads) -> None:
-    """An operation only reads if no branch of it can write."""
+def test_an_operation_is_read_only_if_no_branch_writes(op, reads) -> None:
+    """An operation is read-only if none of its branches can write."""
     assert only_reads(op) is reads
 
 
-def test_the_spaces_are_apart(stored) -> None:
+def test_user_and_system_keys_are_separate(stored) -> None:
     """Operations change user keys only; both spaces share the order of revisions."""
     txn = stored.keyspace.begin()
     txn.put(SYSTEM, b"k", b"system")
@@ -473,8 +475,8 @@ def test_large_entries_can_be_sliced(op) -> None:
     assert contents(stored.keyspace) == contents(other.keyspace)
 
 
-def test_rollback_takes_everything_back(stored) -> None:
-    """After a rollback nothing tells that the entry was ever begun."""
+def test_rollback_undoes_everything(stored) -> None:
+    """A rollback leaves no trace of the entry."""
     stored.grant(7)
     stored.put(b"a", lease=7)
     stored.put(b"b")
@@ -493,7 +495,7 @@ def test_rollback_takes_everything_back(stored) -> None:
 
 
 def test_a_transaction_ends_once(stored) -> None:
-    """One entry at a time, and each ends once."""
+    """Only one entry is open at a time, and each ends once."""
     txn = stored.keyspace.begin()
     with pytest.raises(AssertionError):
         stored.keyspace.begin()
@@ -508,8 +510,8 @@ def test_a_transaction_ends_once(stored) -> None:
         stored.keyspace.open.rollback()
 
 
-def test_scans_allow_changes_on_the_way(stored) -> None:
-    """A scan sees each key that stays once, in order, while keys come and go."""
+def test_keys_may_change_during_a_scan(stored) -> None:
+    """A scan sees each remaining key once, in order, while keys are changed."""
     txn = stored.keyspace.begin()
     for number in range(1200):
         txn.put(SYSTEM, b"%04d" % number, b"")
@@ -526,8 +528,8 @@ def test_scans_allow_changes_on_the_way(stored) -> None:
     txn.rollback()
 
 
-def test_refusals_are_certain(stored) -> None:
-    """Whatever execution refuses has certainly not happened."""
+def test_execution_errors_are_not_applied_errors(stored) -> None:
+    """An operation that execution refuses raises `NotApplied`: it has certainly not happened."""
     with pytest.raises(NotApplied):
         stored.apply(Range(b"k", revision=9))
     steps = execute.steps(stored.keyspace.begin(), Put(b"k"))

@@ -12,7 +12,8 @@ from coordinator.keyspace.ordered import OrderedKeys
 
 @pytest.mark.parametrize("seed", range(20))
 def test_keys_are_those_of_a_sorted_set(seed: int, monkeypatch: pytest.MonkeyPatch):
-    """Whatever comes and goes, one by one or together, all ranges are those of a sorted list."""
+    """After any inserts and removals, single or in bulk, every range equals that of a sorted
+    list."""
     draw = Random(seed)
     monkeypatch.setattr(ordered, "PART_KEYS", draw.choice((1, 2, 5, 20)))
     names = [b"%03d" % number for number in range(draw.choice((3, 30, 200)))]
@@ -61,8 +62,9 @@ def _compare(keys: OrderedKeys, expected: list[bytes], draw: Random) -> None:
     assert keys.first(lower, upper, count, exclude_lower=True) == behind[:count]
 
 
-def test_lists_stay_of_middling_length():
-    """However keys come and go together, there are no more lists than so many keys need."""
+def test_sublists_stay_balanced_under_bulk_inserts():
+    """After any bulk inserts, no sublist is too long, and there are no more sublists than the keys
+    need."""
     draw = Random(1)
     keys, present = OrderedKeys(), set[int]()
     for _ in range(600):

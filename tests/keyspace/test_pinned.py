@@ -84,7 +84,8 @@ def present(keyspace: Keyspace) -> list[KeyValue]:
 
 @pytest.mark.parametrize("seed", range(60))
 def test_a_long_read_sees_one_revision(seed: int) -> None:
-    """Records, counts, the last ones and the keys of leases stay those of the beginning."""
+    """Records, counts, last records and the keys of leases stay as they were when the read
+    began."""
     writer = Writer(seed)
     expected = present(writer.keyspace)
     leases = {lease: writer.keyspace.lease_keys(lease) for lease in LEASES}
@@ -137,8 +138,8 @@ def test_a_large_range_is_answered_as_a_small_one(seed: int) -> None:
         view.close()
 
 
-def test_the_log_is_held_for_who_reads() -> None:
-    """What a reader has yet to take in stays in memory; once it has, or is gone, it leaves."""
+def test_history_stays_in_memory_for_a_pinned_reader() -> None:
+    """Changes that a reader has not processed stay in memory until it has, or is closed."""
     writer = Writer(1)
     keyspace = writer.keyspace
     if keyspace.open is not None:

@@ -1,4 +1,4 @@
-"""Keys that are deleted together leave what they leave when they are deleted one by one."""
+"""Deleting keys in bulk has the same result as deleting them one by one."""
 
 from __future__ import annotations
 
@@ -103,8 +103,8 @@ def read(view: PinnedSpace) -> list[Any]:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_together_leaves_what_one_by_one_leaves(seed: int):
-    """State, events, rows, digests and what others read meanwhile are the same."""
+def test_bulk_deletion_equals_deleting_one_by_one(seed: int):
+    """State, events, rows, digests and concurrent reads are the same."""
     together, one_by_one = Side(seed, 2), Side(seed, 1 << 30)
     for _ in range(40):
         together.step()
@@ -121,8 +121,8 @@ def test_together_leaves_what_one_by_one_leaves(seed: int):
     assert (owned[0].leases, owned[0].records) == (owned[1].leases, owned[1].records)
 
 
-def test_no_function_is_called_for_each_key():
-    """Of keys that are deleted together, a portion costs a few calls in Python, not each key."""
+def test_bulk_deletion_calls_no_function_per_key():
+    """A bulk deletion costs a few Python calls per portion, not per key."""
     keyspace = Stored().keyspace
     txn = keyspace.begin()
     for number in range(1000):

@@ -115,7 +115,7 @@ def world() -> World:
     return World()
 
 
-def test_a_watch_starts_after_now(world) -> None:
+def test_a_watch_without_a_start_sees_only_later_changes(world) -> None:
     """A watch without a start sees what happens after it was opened."""
     world.write(b"k", b"before")
     assert world.hub.watch(world.sink, 1, Watch(b"k")).state is WatcherState.SYNCED
@@ -125,7 +125,7 @@ def test_a_watch_starts_after_now(world) -> None:
 
 
 def test_a_watch_of_the_past_catches_up(world) -> None:
-    """A watch from a past revision gets everything from it on, inclusive, then goes on live."""
+    """A watch from a past revision gets everything from that revision on, then continues live."""
     for value in (b"2", b"3", b"4"):
         world.write(b"k", value)
     watcher = world.hub.watch(world.sink, 1, Watch(b"k", start_revision=3))
@@ -142,7 +142,8 @@ def test_a_watch_of_the_past_catches_up(world) -> None:
 
 @pytest.mark.parametrize("ahead", [1, 2, 4])
 def test_a_watch_of_the_future_waits(world, ahead) -> None:
-    """A watch from a future revision says nothing before it, and nothing about waiting."""
+    """A watch from a future revision delivers nothing before it, not even a notice that it
+    waits."""
     watcher = world.hub.watch(world.sink, 1, Watch(b"k", start_revision=1 + ahead))
     assert (watcher.state is WatcherState.WAITING) == (ahead > 1)
     for _ in range(5):
@@ -162,8 +163,9 @@ def test_a_future_watch_joins_at_the_revision_of_a_snapshot(world) -> None:
     assert world.sink.take() == [([1], 4, [b"seen"])]
 
 
-def test_a_compacted_start_is_told_so(world) -> None:
-    """A start below the compact revision ends the watch with that revision; at it is fine."""
+def test_a_compacted_start_revision_ends_the_watch(world) -> None:
+    """A start below the compact revision ends the watch with that revision; a start at it is
+    fine."""
     for value in (b"2", b"3", b"4"):
         world.write(b"k", value)
     world.stored.keyspace.compact(3)
@@ -178,8 +180,8 @@ def test_a_compacted_start_is_told_so(world) -> None:
     assert world.sink.take() == [([1], 4, [b"3", b"4"])]
 
 
-def test_what_was_compacted_while_lagging_is_told(world) -> None:
-    """A lagging watch whose history is gone is ended; one that has it still gets it."""
+def test_a_lagging_watch_ends_if_its_history_is_compacted(world) -> None:
+    """A lagging watch whose history is gone is ended; one whose history remains still gets it."""
     world = World(tail_bytes_max=0)
     world.sink.room = 0
     world.hub.watch(world.sink, 1, Watch(b"k"))
@@ -201,8 +203,8 @@ def test_what_was_compacted_while_lagging_is_told(world) -> None:
     assert len(world.hub) == 2
 
 
-def test_the_tail_serves_what_is_compacted(world) -> None:
-    """A lagging watch goes on if the tail still has what it needs."""
+def test_the_tail_serves_compacted_revisions(world) -> None:
+    """A lagging watch continues if the tail still has the revisions it needs."""
     world.sink.room = 0
     world.hub.watch(world.sink, 1, Watch(b"k"))
     for value in (b"2", b"3"):
@@ -214,7 +216,7 @@ def test_the_tail_serves_what_is_compacted(world) -> None:
     assert world.sink.take() == [([1], 3, [b"2", b"3"])]
 
 
-def test_what_leaves_the_tail_after_its_compaction_is_told() -> None:
+def test_a_watch_ends_if_compacted_history_leaves_the_tail() -> None:
     """A watch that the tail could still have served is ended if the tail moves on first."""
     world = World(tail_bytes_max=0)
     world.sink.room = 0
@@ -232,7 +234,7 @@ def test_what_leaves_the_tail_after_its_compaction_is_told() -> None:
     assert isinstance(item, WatchCancelled)
 
 
-def test_events_of_a_revision_come_together(world) -> None:
+def test_events_of_a_revision_are_delivered_together(world) -> None:
     """All events of a revision that a watch sees are one item, in order."""
     world.hub.watch(world.sink, 1, Watch(*EVERYTHING))
     world.hub.watch(world.sink, 2, Watch(b"a", b"c"))
@@ -243,7 +245,8 @@ def test_events_of_a_revision_come_together(world) -> None:
 
 
 def test_watchers_of_a_sink_share_a_delivery(world) -> None:
-    """Watchers of one sink that ask alike get one delivery with all ids, others their own."""
+    """Watchers of one sink with the same options get one delivery with all their ids; others get
+    their own."""
     other = Connection()
     for stream in (1, 2, 3):
         world.hub.watch(world.sink, stream, Watch(b"k"))
@@ -278,8 +281,8 @@ def test_an_item_is_encoded_once(world) -> None:
     assert calls == [batch.item, batch.item]
 
 
-def test_filters_and_the_record_before(world) -> None:
-    """Filters leave out puts or deletions; the record before comes only on request."""
+def test_filters_and_prev_kv_are_honoured(world) -> None:
+    """Filters omit puts or deletions; the previous record is included only on request."""
     world.write(b"k", b"1")
     options: list[dict[str, Any]] = [
         {"no_put": True},
@@ -312,7 +315,7 @@ def test_a_watcher_may_be_denied_keys(world) -> None:
     assert world.sink.take() == [([2], 3, [b"2"]), ([1], 4, [b"3"]), ([2], 4, [b"3"])]
 
 
-def test_spaces_are_watched_apart(world) -> None:
+def test_a_watch_sees_only_its_space(world) -> None:
     """A watch sees one space only."""
     world.hub.watch(world.sink, 1, Watch(b"k", space=SYSTEM))
     world.write(b"k")
@@ -320,7 +323,7 @@ def test_spaces_are_watched_apart(world) -> None:
     assert world.sink.take() == [([1], 3, [b"s"])]
 
 
-def test_a_watch_without_key_begins_at_the_first(world) -> None:
+def test_a_watch_of_the_empty_key_means_a_zero_byte(world) -> None:
     """An empty key is the key of one zero byte."""
     world.hub.watch(world.sink, 1, Watch(b""))
     world.hub.watch(world.sink, 2, Watch(b"", b"\0"))
@@ -329,7 +332,7 @@ def test_a_watch_without_key_begins_at_the_first(world) -> None:
 
 
 def test_credit_bounds_what_is_sent(world) -> None:
-    """When its credit is used up a watch waits; with new credit it goes on without gap."""
+    """A watch waits when its credit is used up, and resumes without a gap on new credit."""
     world.hub.watch(world.sink, 1, Watch(b"k", credit=2))
     world.hub.watch(world.sink, 2, Watch(b"k", credit=3))
     world.hub.watch(world.sink, 3, Watch(b"k"))
@@ -356,7 +359,7 @@ def test_credit_bounds_what_is_sent(world) -> None:
 
 
 def test_a_revision_is_not_split_by_credit(world) -> None:
-    """A revision goes out whole, and what it exceeds the credit by is paid back first."""
+    """A revision is sent whole, and any overdraft of credit is repaid first."""
     world.hub.watch(world.sink, 1, Watch(*EVERYTHING, credit=1))
     txn = world.stored.keyspace.begin()
     for key in (b"a", b"b", b"c"):
@@ -370,7 +373,7 @@ def test_a_revision_is_not_split_by_credit(world) -> None:
         assert len(world.sink.take()) == arrived
 
 
-def test_a_sink_that_fills_up_gives_no_credit(world) -> None:
+def test_a_watch_needs_both_credit_and_room_in_its_sink(world) -> None:
     """A watch whose credit and sink are used up by one item waits for both."""
     for value in (b"2", b"3", b"4"):
         world.write(b"k", value)
@@ -386,7 +389,7 @@ def test_a_sink_that_fills_up_gives_no_credit(world) -> None:
     assert world.sink.take() == [([1], 4, [b"4"])]
 
 
-def test_credit_for_nobody_is_ignored(world) -> None:
+def test_credit_for_an_unknown_or_unlimited_stream_is_ignored(world) -> None:
     """Credit for an unknown stream, or for one without a limit, changes nothing."""
     world.hub.credit(world.sink, 1, 5)
     world.hub.watch(world.sink, 1, Watch(b"k"))
@@ -425,7 +428,8 @@ def test_a_full_sink_stalls_its_watchers_only(world) -> None:
 
 
 def test_history_that_left_memory_is_fetched(monkeypatch) -> None:
-    """What has left the tail is asked for in portions, one fetch at a time, and then delivered."""
+    """Revisions that have left the tail are fetched in portions, one fetch at a time, and then
+    delivered."""
     monkeypatch.setattr(watch_module, "FETCH_REVISIONS_MAX", 3)
     world = World(tail_bytes_max=0)
     for number in range(2, 8):
@@ -448,8 +452,8 @@ def test_history_that_left_memory_is_fetched(monkeypatch) -> None:
     assert world.sink.take() == [([1], 7, [b"6", b"7"]), ([1], 8, [b"8"])]
 
 
-def test_a_fetch_without_prev_kv_is_no_good_for_those_that_want_it() -> None:
-    """Who wants the record before waits for a fetch that brings it."""
+def test_a_prev_kv_watch_waits_for_a_fetch_with_prev_kv() -> None:
+    """A watch that wants previous records waits for a fetch that includes them."""
     world = World(tail_bytes_max=0)
     for value in (b"2", b"3"):
         world.write(b"k", value)
@@ -469,7 +473,7 @@ def test_a_fetch_without_prev_kv_is_no_good_for_those_that_want_it() -> None:
     assert before.value == b"2"
 
 
-def test_a_gap_in_what_was_fetched_is_damage() -> None:
+def test_a_gap_in_fetched_history_is_damage() -> None:
     """A revision that the database does not have is never skipped; the watch stays where it is."""
     world = World(tail_bytes_max=0)
     for value in (b"2", b"3", b"4"):
@@ -495,8 +499,9 @@ def test_a_watch_from_the_first_revision(world) -> None:
     assert world.sink.take() == [([1], 2, [b"2"])]
 
 
-def test_a_snapshot_moves_everybody_to_their_own_place() -> None:
-    """After a snapshot each watch catches up from where it stood; nothing is skipped or doubled."""
+def test_watches_resume_from_their_positions_after_a_snapshot() -> None:
+    """After a snapshot each watch catches up from its own position; nothing is skipped or
+    duplicated."""
     world = World(tail_bytes_max=0)
     world.hub.watch(world.sink, 1, Watch(b"k"))
     world.write(b"k", b"2")
@@ -516,7 +521,7 @@ def test_a_snapshot_moves_everybody_to_their_own_place() -> None:
 
 
 def test_a_snapshot_makes_fetches_stale(world) -> None:
-    """A fetch of before the snapshot is ignored, and asked for anew."""
+    """A fetch begun before the snapshot is ignored, and requested again."""
     world = World(tail_bytes_max=0)
     world.write(b"k", b"2")
     world.forget()
@@ -529,8 +534,9 @@ def test_a_snapshot_makes_fetches_stale(world) -> None:
     assert world.sink.take() == [([1], 2, [b"2"])]
 
 
-def test_progress_tells_the_position(world) -> None:
-    """A progress notice covers exactly what was sent: the present, or a laggard's own place."""
+def test_progress_reports_the_watchs_position(world) -> None:
+    """A progress notice covers exactly what was sent: the current revision, or a lagging watch's
+    own position."""
     world.hub.watch(world.sink, 1, Watch(b"k"))
     for _ in range(3):
         world.write(b"other")
@@ -545,8 +551,9 @@ def test_progress_tells_the_position(world) -> None:
     ]
 
 
-def test_notices_go_to_the_quiet(world) -> None:
-    """Periodic notices go, together, to those that asked, are synced, and got no events."""
+def test_periodic_progress_goes_to_idle_watches(world) -> None:
+    """Periodic notices are sent together to the watches that asked for them, are synced, and got no
+    events."""
     for stream in (1, 2):
         world.hub.watch(world.sink, stream, Watch(b"k", progress=True))
     world.hub.watch(world.sink, 3, Watch(b"busy", progress=True))
@@ -561,7 +568,7 @@ def test_notices_go_to_the_quiet(world) -> None:
 
 
 def test_cancelled_watches_get_nothing_more(world) -> None:
-    """A cancelled watch, and those of a sink that went away, get nothing more."""
+    """A cancelled watch, and the watches of a removed sink, get nothing more."""
     world.sink.room = 0
     for stream, start in ((1, 0), (2, 1), (3, 99), (4, 99)):
         world.hub.watch(world.sink, stream, Watch(b"k", start_revision=start))
@@ -579,7 +586,7 @@ def test_cancelled_watches_get_nothing_more(world) -> None:
     assert not world.hub.is_lagging
 
 
-def test_functions_of_the_server_can_watch(world) -> None:
+def test_a_local_watch_calls_its_callbacks(world) -> None:
     """A local watch calls a function with whole revisions, and another if history was lost."""
     world = World(tail_bytes_max=0)
     for value in (b"2", b"3"):
@@ -608,7 +615,8 @@ def test_functions_of_the_server_can_watch(world) -> None:
 
 
 def test_deliveries_may_open_and_end_watches(world) -> None:
-    """What a delivery opens sees nothing of the revision being delivered; what it ends neither."""
+    """Neither a watch opened by a delivery nor one ended by it sees the revision being
+    delivered."""
     late = Connection()
 
     def react(revision, events) -> None:
@@ -629,7 +637,7 @@ def test_deliveries_may_open_and_end_watches(world) -> None:
 
 
 def test_catching_up_may_end_watches(world) -> None:
-    """A delivery while catching up can end a watch that was taken along."""
+    """A delivery during catch-up can end another watch that is being caught up with it."""
     world.write(b"k", b"2")
 
     def end_the_other(revision, events) -> None:
@@ -643,7 +651,8 @@ def test_catching_up_may_end_watches(world) -> None:
 
 
 def test_a_large_revision_is_published_in_slices(world, monkeypatch) -> None:
-    """While a revision is published, a new watch counts it as past, and nobody else sees half."""
+    """While a revision is being published, a new watch counts it as past, and no other watch sees
+    half of it."""
     monkeypatch.setattr(watch_module, "CHUNK_KEYS", 2)
     world.hub.watch(world.sink, 1, Watch(*EVERYTHING))
     txn = world.stored.keyspace.begin()
@@ -664,9 +673,9 @@ def test_a_large_revision_is_published_in_slices(world, monkeypatch) -> None:
     assert world.watchers(WatcherState.SYNCED) == 3
 
 
-def test_a_crowd_is_told_in_turns(world, monkeypatch) -> None:
-    """Of many who watch a key, some are told in each turn; each sees every change once, in order,
-    and the server's own watches see it at once."""
+def test_many_watchers_are_notified_over_several_turns(world, monkeypatch) -> None:
+    """Of many watchers of a key, some are notified in each turn; each sees every change once, in
+    order, and the server's own watches see it at once."""
     monkeypatch.setattr(watch_module, "DELIVERIES_MAX", 3)
     monkeypatch.setattr(watch_module, "FEW_GROUPS_MAX", 1)
     monkeypatch.setattr(catchup, "PASS_WATCHERS_MAX", 3)
@@ -699,8 +708,8 @@ def test_a_crowd_is_told_in_turns(world, monkeypatch) -> None:
         assert [event.kv.value for event in events] == [b"1", b"2"]
 
 
-def test_few_do_not_wait_for_a_crowd(world, monkeypatch) -> None:
-    """Who has a key nearly for itself, such as that of a lock, hears of it in the same turn."""
+def test_a_key_with_few_watchers_is_not_delayed_by_a_crowd(world, monkeypatch) -> None:
+    """The few watchers of a key, such as a lock's, are notified in the same turn."""
     monkeypatch.setattr(watch_module, "DELIVERIES_MAX", 3)
     for _ in range(10):
         world.hub.watch(Connection(), 1, Watch(b"k"))
@@ -710,8 +719,8 @@ def test_few_do_not_wait_for_a_crowd(world, monkeypatch) -> None:
     assert world.sink.take() == [([1], 3, [b"v"])]
 
 
-def test_progress_is_told_in_portions(world, monkeypatch) -> None:
-    """Between two portions others have their turn, and whoever has come or gone is no trouble."""
+def test_progress_notices_are_sent_in_portions(world, monkeypatch) -> None:
+    """Other work runs between two portions, and watches may open or close meanwhile."""
     monkeypatch.setattr(watch_module, "CHUNK_KEYS", 2)
     crowd = [Connection() for _ in range(6)]
     for connection in crowd:
@@ -732,7 +741,7 @@ def test_progress_is_told_in_portions(world, monkeypatch) -> None:
 
 
 def test_revisions_are_published_in_order() -> None:
-    """A revision that does not follow the last one is a mistake of the caller."""
+    """A revision that does not follow the last one is a caller's error."""
     stored = Stored()
     hub = WatchHub(RevisionLog(1))
     stored.put(b"k")
@@ -741,9 +750,9 @@ def test_revisions_are_published_in_order() -> None:
         hub.publish(3, stored.keyspace.log.events(3) or [])
 
 
-def test_keys_may_be_made_of_records(world) -> None:
-    """A watch of `DERIVED` sees the keys of users and what is made of records, in order; so it does
-    from the past, in memory and on disk; others see nothing of it."""
+def test_a_derived_watch_sees_keys_derived_from_records(world) -> None:
+    """A watch of `DERIVED` sees user keys and the keys derived from records, in order, also from
+    the past, in memory and on disk; other watches see no derived keys."""
     world.hub.derive = lambda events: [
         Event(event.type, KeyValue(b"made", 0, event.kv.mod_revision, 1, 0, event.kv.value))
         for space, event in events
