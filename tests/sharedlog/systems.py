@@ -1,4 +1,4 @@
-"""What can keep a shared log, one line for each: `test_contract.py` holds all of them to it."""
+"""The systems that can keep a shared log, one line each: `test_contract.py` tests them all."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `SharedLog` promises, sentence by sentence, on every system that keeps such a log."""
+"""The contract of `SharedLog`, sentence by sentence, on every system that can keep such a log."""
 
 from __future__ import annotations
 
@@ -33,8 +33,9 @@ REMOVED = 50
 # ---------------------------------------------------------------- opening and closing
 
 
-async def test_who_opens_first_names_the_cluster(system: MakeLog) -> None:
-    """All replicas are told the same id, even if they open the log at once; no other cluster is."""
+async def test_all_replicas_get_the_same_cluster_id(system: MakeLog) -> None:
+    """All replicas get the same id, even if they open the log concurrently; no other cluster gets
+    it."""
     logs = [system(name) for name in ("named", "named", "named", "another")]
     *ids, another = await asyncio.gather(*(log.open() for log in logs))
     assert ids == [await logs[0].open()] * 3
@@ -45,7 +46,7 @@ async def test_who_opens_first_names_the_cluster(system: MakeLog) -> None:
 
 
 async def test_clusters_see_nothing_of_each_other(system: MakeLog, join: Join) -> None:
-    """What is appended to the log of one cluster is not in that of another."""
+    """A batch appended to one cluster's log does not appear in another's."""
     log, other = await join(), system("other")
     await other.open()
     await log.append("a", 0, b"ours")
@@ -54,8 +55,8 @@ async def test_clusters_see_nothing_of_each_other(system: MakeLog, join: Join) -
     await other.close()
 
 
-async def test_closing_ends_what_waits(join: Join) -> None:
-    """Who follows a log that is closed is told so, and so is who asks it for anything later."""
+async def test_closing_fails_followers_and_later_calls(join: Join) -> None:
+    """Closing a log raises an error in its followers and in every later call."""
     log = await join()
     following = aiter(log.follow(0))
     waiting = asyncio.ensure_future(anext(following))
@@ -74,7 +75,7 @@ async def test_closing_ends_what_waits(join: Join) -> None:
 
 
 async def test_positions_have_no_gap(join: Join) -> None:
-    """Batches that many append at once get the positions 1, 2, 3, one each."""
+    """Concurrently appended batches get the positions 1, 2, 3, one each."""
     logs = [await join() for _ in range(3)]
     appended = await asyncio.gather(
         *(log.append(f"{w}.{n}", 0, b"%d" % n) for n in range(20) for w, log in enumerate(logs))
@@ -87,8 +88,8 @@ async def test_positions_have_no_gap(join: Join) -> None:
     assert {batch.name for batch in batches} == {f"{w}.{n}" for n in range(20) for w in range(3)}
 
 
-async def test_a_batch_is_there_as_it_was_written(join: Join) -> None:
-    """Name, data and the writer's place come back as they were, whatever stands in them."""
+async def test_a_batch_is_read_back_unchanged(join: Join) -> None:
+    """Name, data and the writer's position are read back unchanged, whatever they contain."""
     log = await join()
     written = [("a/b c%é", b""), ("", bytes(range(256))), ("x" * 100, b"\0" * 1000)]
     for seen, (name, data) in enumerate(written):
@@ -97,8 +98,8 @@ async def test_a_batch_is_there_as_it_was_written(join: Join) -> None:
     assert await read(log) == expected
 
 
-async def test_repeated_tries_count_once(join: Join) -> None:
-    """Of many tries of the same batch, at once and later, by whomever, one appends it."""
+async def test_a_retried_batch_is_appended_once(join: Join) -> None:
+    """Of many attempts at the same batch, concurrent or later, by any writer, one appends it."""
     log, other = await join(), await join()
     tries = await asyncio.gather(*(one.append("a", 0, b"1") for one in (log, other) * 5))
     assert sum(each.is_new for each in tries) == 1
@@ -107,8 +108,9 @@ async def test_repeated_tries_count_once(join: Join) -> None:
     assert [batch.name for batch in await read(log)] == ["a", "b"]
 
 
-async def test_large_batches(join: Join) -> None:
-    """Batches of the greatest size are taken, and reading gives a few at a time, at least one."""
+async def test_batches_of_the_maximum_size_are_accepted(join: Join) -> None:
+    """Batches of the maximum size are accepted, and a read returns a few at a time, at least
+    one."""
     log = await join()
     data = random.Random(1).randbytes(BATCH_BYTES_MAX)
     for number in range(7):
@@ -121,8 +123,9 @@ async def test_large_batches(join: Join) -> None:
     assert [batch.position for batch in await gathered(log, 3, 7)] == [4, 5, 6, 7]
 
 
-async def test_a_writer_with_another_past_is_refused(join: Join) -> None:
-    """Who has read more than there is hears that the log was put back, and writes nothing."""
+async def test_a_writer_ahead_of_the_log_is_refused(join: Join) -> None:
+    """A writer that has read past the end of the log learns that it was rolled back, and writes
+    nothing."""
     log = await join()
     await log.append("a", 0, b"1")
     with pytest.raises(LogRewound):
@@ -133,8 +136,8 @@ async def test_a_writer_with_another_past_is_refused(join: Join) -> None:
 # ---------------------------------------------------------------- reading
 
 
-async def test_the_end_is_never_old(join: Join) -> None:
-    """Whatever one replica was told is appended, the end that another one asks for covers."""
+async def test_the_end_position_is_never_stale(join: Join) -> None:
+    """The end that one replica reads covers every append acknowledged to another."""
     log, other = await join(), await join()
     assert await other.end() == 0
     for number in range(20):
@@ -142,8 +145,8 @@ async def test_the_end_is_never_old(join: Join) -> None:
         assert await other.end() == appended.position
 
 
-async def test_reading_a_part(join: Join) -> None:
-    """Reading gives what is behind the first position, up to the second, and nothing else."""
+async def test_a_read_returns_exactly_the_requested_range(join: Join) -> None:
+    """A read returns the batches after the first position, up to the second, and nothing else."""
     log = await join()
     await fill(log, 10)
     assert [batch.position for batch in await read(log, 3, 6)] == [4, 5, 6]
@@ -151,8 +154,9 @@ async def test_reading_a_part(join: Join) -> None:
     assert await read(log, 4, 4) == await read(log, 10, ALL) == []
 
 
-async def test_all_who_follow_see_the_same(join: Join) -> None:
-    """Whenever they begin, among writers who repeat themselves, all get the log as it is read."""
+async def test_all_followers_see_the_same_log(join: Join) -> None:
+    """Whenever they start, and while writers retry, all followers get the log as a read returns
+    it."""
     logs = [await join() for _ in range(3)]
     chance = random.Random(7)
     followers = [asyncio.ensure_future(gathered(log, 0, 90)) for log in logs]
@@ -176,10 +180,10 @@ async def test_all_who_follow_see_the_same(join: Join) -> None:
 # ---------------------------------------------------------------- long logs
 
 
-async def test_a_long_log(join: Join) -> None:
-    """A batch is taken while fewer than ``WINDOW`` have come since its writer read the log. What
-    was removed is neither read nor followed, nor appended anew by a try that comes late; the rest
-    stays, and positions go on."""
+async def test_window_and_trimming_hold_on_a_long_log(join: Join) -> None:
+    """A batch is accepted while fewer than ``WINDOW`` were appended since its writer read the log.
+    Trimmed batches are neither read, followed, nor appended again by a late retry; the rest stay,
+    and positions continue."""
     log, other = await join(), await join()
     end = WINDOW + REMOVED
     await fill(log, end)
@@ -199,8 +203,8 @@ async def test_a_long_log(join: Join) -> None:
     assert await log.append("new", end, b"") == Appended(end + 2, is_new=True)
 
 
-async def test_trimming_everything(join: Join) -> None:
-    """However much is trimmed, a batch that is tried again is there once, and counting goes on."""
+async def test_trimming_everything_keeps_deduplication_and_positions(join: Join) -> None:
+    """However much is trimmed, a retried batch is appended once, and positions continue."""
     log = await join()
     await fill(log, 5)
     await log.trim(ALL)
@@ -224,8 +228,8 @@ async def save(
     return SnapshotManifest(name, position, len(pieces), len(data), digest, b"\0facts")
 
 
-async def test_a_snapshot_takes_the_place_of_the_former(join: Join) -> None:
-    """A snapshot counts from when it is published; then the former one is gone."""
+async def test_a_published_snapshot_replaces_the_former(join: Join) -> None:
+    """A snapshot takes effect when it is published; the former one is then gone."""
     log, other = await join(), await join()
     assert await log.snapshot() is None
     assert await log.load_piece("a", 0) is None
@@ -243,8 +247,9 @@ async def test_a_snapshot_takes_the_place_of_the_former(join: Join) -> None:
     assert await log.load_piece("b", 0) == b"newer"
 
 
-async def test_one_of_two_snapshots_counts(join: Join) -> None:
-    """Of two that take the place of the same one, at once, one does; and a try can be repeated."""
+async def test_one_of_two_concurrent_snapshots_wins(join: Join) -> None:
+    """Of two snapshots that concurrently replace the same one, one wins; an attempt can be
+    retried."""
     log, other = await join(), await join()
     mine, theirs = await save(log, "a", [b"1"]), await save(other, "b", [b"2"])
     published = await asyncio.gather(
@@ -257,8 +262,8 @@ async def test_one_of_two_snapshots_counts(join: Join) -> None:
     assert await log.load_piece(winner.name, 0) is not None
 
 
-async def test_what_never_counted_is_discarded(join: Join) -> None:
-    """Pieces of a snapshot that came too late go, and those of the one that counts stay."""
+async def test_pieces_of_an_unpublished_snapshot_are_discarded(join: Join) -> None:
+    """Pieces of a snapshot that came too late are discarded, and those of the current one stay."""
     log = await join()
     await save(log, "abandoned", [b"1", b"2"])
     current = await save(log, "current", [b"3"])
@@ -268,8 +273,8 @@ async def test_what_never_counted_is_discarded(join: Join) -> None:
     assert await log.load_piece("current", 0) == b"3"
 
 
-async def test_a_snapshot_with_a_hole_never_counts(join: Join) -> None:
-    """If pieces were discarded before a snapshot was published, it is not."""
+async def test_an_incomplete_snapshot_is_never_published(join: Join) -> None:
+    """A snapshot is not published if some of its pieces were discarded first."""
     log = await join()
     current = await save(log, "current", [b"1"])
     late = await save(log, "late", [b"2", b"3"])

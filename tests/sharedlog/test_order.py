@@ -1,4 +1,4 @@
-"""Replicas on a shared log: each rule by itself. The simulation has them all at once."""
+"""Replicas on a shared log, one rule at a time. The simulation tests the rules together."""
 
 from functools import partial
 from typing import Any
@@ -45,7 +45,8 @@ def versions(replica: HandReplica, key: bytes = b"key") -> int:
 
 
 def test_all_replicas_write_and_agree():
-    """Whoever writes, all apply the same in the same order, and a read anywhere shows it."""
+    """Whichever replica writes, all apply the same commands in the same order, and a read at any
+    replica sees them."""
     cluster = Cluster(3)
     for number, replica in enumerate(cluster.replicas * 3):
         replica.execute(Put(b"key", b"%d" % number))
@@ -58,7 +59,7 @@ def test_all_replicas_write_and_agree():
 
 
 def test_a_lost_answer_does_not_write_twice():
-    """A batch is tried again until its writer hears of it, and lies in the log once."""
+    """A batch is retried until its writer gets an answer, and is in the log once."""
     cluster = Cluster()
     writer, other = cluster.replicas
     writer.loses_answers = True
@@ -72,8 +73,8 @@ def test_a_lost_answer_does_not_write_twice():
     assert (versions(writer), versions(other)) == (1, 1)
 
 
-def test_readers_pass_over_what_a_simple_log_holds_twice():
-    """In a log that only appends, readers find what was written twice, newcomers too."""
+def test_readers_skip_duplicates_in_an_append_only_log():
+    """In a log that only appends, readers detect duplicate batches, new readers included."""
     cluster = Cluster()
     cluster.system.only_appends = True
     writer = cluster.replicas[0]
@@ -88,7 +89,7 @@ def test_readers_pass_over_what_a_simple_log_holds_twice():
     assert len(cluster.chains) == 1
 
 
-def test_who_is_too_far_behind_writes_anew(monkeypatch: pytest.MonkeyPatch):
+def test_a_writer_too_far_behind_rewrites_its_batch(monkeypatch: pytest.MonkeyPatch):
     """A batch whose writer has not read the log for too long is refused, and written again."""
     monkeypatch.setattr(ports, "WINDOW", 8)
     cluster = Cluster()
@@ -106,7 +107,7 @@ def test_who_is_too_far_behind_writes_anew(monkeypatch: pytest.MonkeyPatch):
 
 
 def test_a_missing_batch_is_noticed():
-    """What gets lost on the way to a reader shows with the next batch, and is read anew."""
+    """A batch lost on its way to a reader is noticed at the next batch, and read again."""
     cluster = Cluster()
     writer, reader = cluster.replicas
     writer.execute(PUT)
@@ -117,8 +118,9 @@ def test_a_missing_batch_is_noticed():
     assert versions(reader) == 2
 
 
-def test_what_nobody_tells_is_not_sent_for_ever():
-    """Callers are told in time that the log is away, and what was given up is not written later."""
+def test_commands_time_out_while_the_log_is_unreachable():
+    """Callers get a timely error while the log is unreachable, and abandoned commands are not
+    written later."""
     cluster = Cluster()
     writer, other = cluster.replicas
     writer.execute(ClientRegister(5))
@@ -139,8 +141,8 @@ def test_what_nobody_tells_is_not_sent_for_ever():
     assert [versions(other, key) for key in (b"plain", b"known", b"late")] == [0, 0, 0]
 
 
-def test_a_full_log_refuses_writes_and_ends_nothing():
-    """Writes are refused while there is no space, reads go on, and all leases live on."""
+def test_a_full_log_refuses_writes_and_expires_no_lease():
+    """While there is no space, writes are refused, reads work, and all leases stay alive."""
     cluster = Cluster()
     replica = cluster.replicas[0]
     replica.execute(LeaseGrant(2000, 9))
@@ -164,7 +166,7 @@ def test_a_full_log_refuses_writes_and_ends_nothing():
 
 
 def test_a_command_too_large_for_a_batch_is_refused():
-    """The error names the limit, and nobody behind it waits."""
+    """The error names the limit, and later commands are not held up."""
     cluster = Cluster()
     replica = cluster.replicas[0]
     large = replica.propose(Put(b"large", bytes(COMMAND_BYTES_MAX)))
@@ -180,8 +182,9 @@ def test_a_command_too_large_for_a_batch_is_refused():
     assert max(len(each.data) for each in cluster.system.batches.values()) < ports.BATCH_BYTES_MAX
 
 
-def test_no_batch_is_larger_than_a_log_takes():
-    """The largest command, the most renewals and messages that may come at once still fit."""
+def test_no_batch_exceeds_the_logs_size_limit():
+    """The largest command still fits together with the most renewals and messages that a batch may
+    carry."""
     cluster = Cluster()
     replica = cluster.replicas[0]
     replica.execute(LeaseGrant(5000, 9))
@@ -199,8 +202,9 @@ def test_no_batch_is_larger_than_a_log_takes():
     assert COMMAND_BYTES_MAX < max(sizes) < ports.BATCH_BYTES_MAX
 
 
-def test_members_are_not_changed_by_hand():
-    """Replicas come and go by themselves; who wants to add one is told so."""
+def test_manual_membership_changes_are_refused():
+    """Replicas join and leave automatically; a request to add one is refused with that
+    explanation."""
     cluster = Cluster()
     answer = cluster.replicas[0].propose(MemberAdd(["http://127.0.0.1:8"], member=8))
     cluster.replicas[0].settle()
@@ -211,7 +215,7 @@ def test_members_are_not_changed_by_hand():
 
 
 def test_a_lease_ends_after_its_time_and_not_before():
-    """It lives as long as somebody renews it, anywhere, and ends soon after."""
+    """A lease lives as long as it is renewed at any replica, and ends soon after."""
     cluster = Cluster()
     one, other = cluster.replicas
     one.execute(LeaseGrant(1000, 9))
@@ -226,8 +230,9 @@ def test_a_lease_ends_after_its_time_and_not_before():
     assert len(cluster.chains) == 1
 
 
-def test_who_wakes_up_ends_no_lease_that_was_renewed():
-    """A replica that stood still finds leases over that others have renewed: that is void."""
+def test_a_paused_replica_expires_no_renewed_lease():
+    """An expiry written by a replica that was paused is void if another replica has renewed the
+    lease."""
     cluster = Cluster()
     sleeper, other = cluster.replicas
     sleeper.execute(LeaseGrant(1000, 9))
@@ -266,8 +271,9 @@ def test_a_renewal_counts_from_when_it_is_applied():
     assert replica.order.remaining([9]) == [1000]
 
 
-def test_an_outage_gives_every_lease_its_full_time():
-    """Nobody could renew while the log was away: then nothing ends that somebody still wants."""
+def test_an_outage_restarts_every_ttl():
+    """No lease could be renewed while the log was unreachable, so none that is still in use expires
+    afterwards."""
     cluster = Cluster()
     replica = cluster.replicas[0]
     replica.execute(LeaseGrant(4000, 9))
@@ -284,7 +290,7 @@ def test_an_outage_gives_every_lease_its_full_time():
 
 
 def test_leases_end_without_the_replica_on_duty():
-    """When that replica is gone, the others end what is over, with no time to take over."""
+    """When the replica on duty is gone, the others end expired leases without a takeover delay."""
     cluster = Cluster(3)
     other = next(each for each in cluster.replicas if each is not cluster.duty_replica)
     other.execute(LeaseGrant(1000, 9))
@@ -297,7 +303,7 @@ def test_leases_end_without_the_replica_on_duty():
 
 
 def test_one_replica_is_on_duty():
-    """One at a time; another one takes over once that is silent, in a new term."""
+    """One replica is on duty at a time; when it falls silent, another takes over in a new term."""
     cluster = Cluster(3)
     assert [each.replica.is_leader for each in cluster.replicas].count(True) == 1
     former, term = cluster.duty_replica, cluster.replicas[0].replica.standing.term
@@ -319,8 +325,8 @@ def test_one_replica_is_on_duty():
     assert len(cluster.chains) == 1
 
 
-def test_who_leaves_hands_the_duties_over():
-    """A replica that stops in good order leaves nobody waiting."""
+def test_a_stopping_replica_hands_its_duties_over():
+    """After a clean stop, the other replicas need not wait to take over."""
     cluster = Cluster(3)
     former = cluster.duty_replica
     former.order.leave()
@@ -332,7 +338,7 @@ def test_who_leaves_hands_the_duties_over():
 
 
 def test_the_cluster_knows_its_replicas(monkeypatch: pytest.MonkeyPatch):
-    """Replicas are noted when they come, and forgotten when they say goodbye or are silent."""
+    """Replicas are recorded when they join, and forgotten when they say goodbye or fall silent."""
     monkeypatch.setattr(liveness, "GONE_MS", 4000)
     monkeypatch.setattr(order, "BEAT_MS", 1000)
     cluster = Cluster(3)
@@ -352,7 +358,8 @@ def test_the_cluster_knows_its_replicas(monkeypatch: pytest.MonkeyPatch):
 
 
 def test_the_format_is_that_of_the_oldest_replica():
-    """What came with a release is used once every replica knows it, or the older ones have gone."""
+    """A release's new format is used once every replica knows it, or the older replicas have
+    left."""
     cluster = Cluster(3)
     cluster.advance(3000)
     one, two, three = cluster.replicas
@@ -370,7 +377,7 @@ def test_the_format_is_that_of_the_oldest_replica():
 
 
 def test_messages_reach_the_others():
-    """What one replica says all others hear, once, and no state changes."""
+    """A replica's message reaches every other replica once, and changes no state."""
     cluster = Cluster(3)
     heard: list[tuple[int, int, bytes]] = []
 
@@ -389,8 +396,8 @@ def test_messages_reach_the_others():
 # ---------------------------------------------------------------- starting again
 
 
-def test_a_state_may_end_amid_a_batch():
-    """A start goes on behind the last entry that is in the database, and applies nothing twice."""
+def test_a_restart_resumes_in_the_middle_of_a_batch():
+    """A restart resumes after the last entry in the database, and applies nothing twice."""
     cluster = Cluster()
     replica, other = cluster.replicas
     for _ in range(5):
@@ -407,8 +414,8 @@ def test_a_state_may_end_amid_a_batch():
     assert len(cluster.chains) == 1
 
 
-def test_a_snapshot_takes_the_place_of_what_was_trimmed():
-    """A replica that has slept for too long goes on with the state of another one."""
+def test_a_snapshot_replaces_trimmed_batches():
+    """A replica that was paused for too long resumes from another replica's state."""
     cluster = Cluster()
     sleeper, other = cluster.replicas
     cluster.asleep.append(sleeper)
@@ -435,8 +442,8 @@ def test_a_snapshot_takes_the_place_of_what_was_trimmed():
     assert (versions(sleeper, b"other"), versions(other)) == (10, 1)
 
 
-def test_a_log_that_was_put_back_is_refused():
-    """A replica does not go on with another past: a shorter log, or other batches."""
+def test_a_rolled_back_log_is_refused():
+    """A replica does not continue on a different history: a shorter log, or other batches."""
     cluster = Cluster()
     replica = cluster.replicas[0]
     replica.execute(PUT)
@@ -456,16 +463,18 @@ def test_a_log_that_was_put_back_is_refused():
         replica.ask()
 
 
-def test_what_no_replica_has_written_is_refused():
-    """Whoever else writes to the log stops the replicas, and changes nothing."""
+def test_foreign_batches_stop_the_replicas():
+    """Data that anything but a replica writes to the log stops the replicas, and changes
+    nothing."""
     cluster = Cluster()
     cluster.system.append("strange", cluster.system.end, b"\x93\x01")
     with pytest.raises(LogRefused, match="no replica"):
         cluster.replicas[0].follow()
 
 
-def test_the_place_is_kept_with_the_state():
-    """What a database tells of the log is what a start goes on from; without it, the beginning."""
+def test_the_log_position_is_stored_with_the_state():
+    """A start resumes from the log position in the database, or from the beginning if there is
+    none."""
     cluster = Cluster()
     replica = cluster.replicas[0]
     replica.execute(PUT)
@@ -481,7 +490,7 @@ def test_the_place_is_kept_with_the_state():
 
 
 def test_one_wrong_clock_changes_nothing():
-    """A replica that takes itself for a day ahead stamps what it writes with the others' time."""
+    """A replica whose clock is a day ahead stamps its writes with the other replicas' time."""
     cluster = Cluster(3)
     wrong = cluster.replicas[0]
     wrong.execute(PUT)
@@ -496,8 +505,8 @@ def test_one_wrong_clock_changes_nothing():
     assert 1500 < wrong.machine.clock_ms - clock_ms < 3000
 
 
-def test_a_newcomer_hears_what_time_it_is():
-    """Who starts with a wrong clock is told the time by the others before long."""
+def test_a_new_replica_learns_the_time_from_the_others():
+    """A replica that starts with a wrong clock soon learns the time from the others."""
     cluster = Cluster(2)
     cluster.replicas[0].execute(PUT)
     clock_ms = cluster.replicas[0].machine.clock_ms

@@ -1,4 +1,4 @@
-"""What counts of the batches in a shared log is the same for all readers, whenever they begin."""
+"""All readers of a shared log agree on which batches are valid, wherever they start."""
 
 import random
 
@@ -35,9 +35,11 @@ def drawn_log(rng: random.Random) -> list[tuple[LoggedBatch, BatchContents]]:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_who_begins_later_judges_alike(seed: int, monkeypatch: pytest.MonkeyPatch):
-    """A replica that starts anywhere, and has looked back, says the same of each batch as one that
-    has read all; the numbers of entries add up."""
+def test_a_late_reader_validates_batches_like_a_full_reader(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+):
+    """A replica that starts anywhere, and has looked back, judges each batch like one that has read
+    them all; the entry counts add up."""
     monkeypatch.setattr(validation, "WINDOW", WINDOW)
     rng = random.Random(seed)
     log = drawn_log(rng)
