@@ -1,4 +1,4 @@
-"""Finds the PostgreSQLs that tests run on, and does to them what happens to servers."""
+"""Finds the PostgreSQL servers that tests run on, and injects faults into them."""
 
 from __future__ import annotations
 

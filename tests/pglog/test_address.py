@@ -1,4 +1,4 @@
-"""The address of a PostgreSQL, as libpq's users write it."""
+"""PostgreSQL addresses in libpq's syntax."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from coordinator.config.postgres_rules import parse_postgres_url, problems
         ),
     ],
 )
-def test_what_libpq_takes_is_understood(
+def test_libpq_addresses_are_parsed(
     url: str, driver_url: str, hosts: list[tuple[str, int | None]]
 ) -> None:
     """Hosts, ports, sockets, services and parameters are found where libpq finds them."""
@@ -44,8 +44,8 @@ def test_what_libpq_takes_is_understood(
     assert (address.url, list(address.hosts)) == (driver_url, hosts)
 
 
-def test_the_authorities_of_the_system_can_be_trusted() -> None:
-    """`sslrootcert=system` is no file."""
+def test_sslrootcert_system_uses_the_system_authorities() -> None:
+    """`sslrootcert=system` is not treated as a file name."""
     address = parse_postgres_url("postgresql://db/shop?sslmode=verify-full&sslrootcert=system")
     assert address.trusts_system
     assert "sslrootcert" not in address.url
@@ -66,8 +66,8 @@ def test_the_authorities_of_the_system_can_be_trusted() -> None:
         ("postgresql://db/shop?sslmod=require", "sslmod: there is no such parameter"),
     ],
 )
-def test_what_is_wrong_is_named_without_the_password(url: str, rule: str) -> None:
-    """Each mistake gets its rule; nothing that may be a password is repeated."""
+def test_address_errors_do_not_reveal_the_password(url: str, rule: str) -> None:
+    """Each error names the violated rule, and repeats nothing that may be a password."""
     (problem,) = problems(url, "coordinator")
     assert problem.startswith("--postgres-url: ")
     assert rule in problem
@@ -76,6 +76,7 @@ def test_what_is_wrong_is_named_without_the_password(url: str, rule: str) -> Non
 
 @pytest.mark.parametrize("schema", ["", "1st", "pg_mine", "a b", 'a"b', "x" * 64])
 def test_a_schema_has_a_plain_name(schema: str) -> None:
-    """What would need quotes everywhere is refused, and so is what PostgreSQL keeps for itself."""
+    """Schema names that would need quoting are refused, and so are those that PostgreSQL
+    reserves."""
     (problem,) = problems("postgresql://db/shop", schema)
     assert problem.startswith(f"--postgres-schema {schema}: ")

@@ -55,7 +55,8 @@ async def read_all(log: PostgresLog) -> list[LoggedBatch]:
 
 
 async def test_a_failover_loses_nothing_with_a_synchronous_standby(folder: Path) -> None:
-    """Writers go on with the new primary; every batch is there once, where it was acknowledged."""
+    """Writers continue on the new primary; every batch is there once, at its acknowledged
+    position."""
     pair = Pair(folder)
     async with running(pair, logs=3) as logs:
         writing = [
@@ -75,7 +76,8 @@ async def test_a_failover_loses_nothing_with_a_synchronous_standby(folder: Path)
 
 
 async def test_a_standby_without_the_last_commits_is_recognised(folder: Path) -> None:
-    """Who has seen more than the new primary has stops instead of going on with another past."""
+    """A replica that has seen more than the new primary has stops instead of continuing on a
+    different history."""
     pair = Pair(folder, is_synchronous=False)
     async with running(pair, logs=2) as (writer, other):
         await append_all(writer, "kept", 3)
@@ -91,8 +93,9 @@ async def test_a_standby_without_the_last_commits_is_recognised(folder: Path) ->
         assert [batch.name for batch in await read_all(other)] == ["kept.0", "kept.1", "kept.2"]
 
 
-async def test_what_the_standby_lacks_is_told_to_nobody(folder: Path) -> None:
-    """While the synchronous standby is away nothing is acknowledged or read; then it is there."""
+async def test_a_batch_is_invisible_until_the_standby_has_it(folder: Path) -> None:
+    """While the synchronous standby is down, a new batch is neither acknowledged nor read;
+    afterwards it is there."""
     pair = Pair(folder)
     async with running(pair, logs=2) as (writer, other):
         await append_all(writer, "a", 1)

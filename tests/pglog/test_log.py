@@ -1,4 +1,4 @@
-"""A log in a real PostgreSQL: what is its own, beside the contract of all shared logs."""
+"""A log in a real PostgreSQL: behaviour beyond the contract of all shared logs."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from tools.postgres import LocalPostgres
 pytestmark = pytest.mark.process
 
 
-async def test_one_of_many_begins_the_log(make_log: MakeLog) -> None:
+async def test_concurrent_starts_create_one_log(make_log: MakeLog) -> None:
     """Replicas that start together agree on one cluster."""
     logs = [make_log() for _ in range(6)]
     assert len(set(await asyncio.gather(*(log.open() for log in logs)))) == 1
 
 
-async def test_all_lies_in_one_schema(make_log: MakeLog, postgres: LocalPostgres) -> None:
-    """An ordinary user is enough, and nothing is made outside of the schema."""
+async def test_the_log_stays_within_one_schema(make_log: MakeLog, postgres: LocalPostgres) -> None:
+    """An ordinary user is enough, and nothing is created outside the schema."""
     log = make_log(schema="of_its-own")
     await log.open()
     assert (await log.append("a", 0, b"x")).position == 1
@@ -50,8 +50,10 @@ async def test_all_lies_in_one_schema(make_log: MakeLog, postgres: LocalPostgres
     assert await administer(postgres, "SELECT count(*) FROM pg_extension") == 1
 
 
-async def test_other_replicas_are_woken(make_log: MakeLog, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A batch reaches those who follow without their asking for it."""
+async def test_followers_are_notified_of_new_batches(
+    make_log: MakeLog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A batch reaches followers without polling."""
     monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 3600.0)
     writer, reader = make_log(), make_log()
     await writer.open()
@@ -64,10 +66,10 @@ async def test_other_replicas_are_woken(make_log: MakeLog, monkeypatch: pytest.M
         await appended
 
 
-async def test_own_batches_wait_for_nobody(
+async def test_own_batches_reach_the_local_follower_at_once(
     make_log: MakeLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What a replica has appended in a row reaches its own follower at once, in order."""
+    """Batches that a replica appends consecutively reach its own follower at once, in order."""
     monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 3600.0)
     log = make_log()
     await log.open()
@@ -83,7 +85,7 @@ async def test_own_batches_wait_for_nobody(
 async def test_a_lost_notification_loses_no_batch(
     make_log: MakeLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who follows looks from time to time, whatever he is told."""
+    """A follower also polls periodically, regardless of notifications."""
     monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 0.01)
     writer, reader = make_log(), make_log()
     monkeypatch.setattr(writer, "_announce", lambda position: None)
@@ -96,7 +98,7 @@ async def test_a_lost_notification_loses_no_batch(
 
 
 @pytest.mark.slow
-async def test_what_is_acknowledged_survives_a_crash(
+async def test_acknowledged_batches_survive_a_crash(
     make_log: MakeLog, postgres: LocalPostgres
 ) -> None:
     """Batches are synced even if the user's settings have PostgreSQL acknowledge sooner."""
@@ -117,7 +119,7 @@ async def test_what_is_acknowledged_survives_a_crash(
 async def test_a_long_transaction_slows_no_writer(
     make_log: MakeLog, postgres: LocalPostgres
 ) -> None:
-    """While somebody makes a dump, appending leaves no dead rows behind that others go through."""
+    """During a dump, appending leaves no dead rows that other writers must scan."""
     log = make_log(schema="dumped")
     await log.open()
     dump = await asyncpg.connect(postgres.admin_url)
@@ -130,15 +132,15 @@ async def test_a_long_transaction_slows_no_writer(
     await dump.close()
 
 
-async def test_a_database_put_back_in_time_is_recognised(
+async def test_a_rolled_back_database_is_detected(
     make_log: MakeLog, postgres: LocalPostgres
 ) -> None:
-    """Who has seen a batch that is missing now neither reads on nor writes."""
+    """A replica that has seen a batch which is now missing neither reads further nor writes."""
     log, other = make_log(), make_log(schema="restored")
     await log.open()
     for position in range(1, 4):
         await log.append(f"{position}", 0, b"x")
-    schema = '"test_a_database_put_back_in_time_is_recognised"'
+    schema = '"test_a_rolled_back_database_is_detected"'
     await administer(postgres, f"DELETE FROM {schema}.log WHERE position = 3")
     fresh = make_log()
     await fresh.open()
@@ -152,10 +154,11 @@ async def test_a_database_put_back_in_time_is_recognised(
         await anext(other.follow(7))
 
 
-async def test_a_read_only_database_is_a_full_one(
+async def test_a_read_only_database_counts_as_full(
     make_log: MakeLog, postgres: LocalPostgres
 ) -> None:
-    """As hosting services do it when the disk is full: changes are refused, reads go on."""
+    """Hosting services make a database read-only when its disk is full: writes are refused, and
+    reads work."""
     log = make_log()
     await log.open()
     await log.append("1", 0, b"x")
@@ -171,8 +174,10 @@ async def test_a_read_only_database_is_a_full_one(
     assert (await reached(lambda: log.append("2", 1, b"x"))).is_new
 
 
-async def test_what_can_never_work_is_refused(make_log: MakeLog, postgres: LocalPostgres) -> None:
-    """Wrong credentials and names are final; a server that is away is not."""
+async def test_wrong_credentials_and_names_are_permanent_errors(
+    make_log: MakeLog, postgres: LocalPostgres
+) -> None:
+    """Wrong credentials and names are permanent errors; an unreachable server is not."""
     for old, new in (("coordinator:", "coordinator:wrong"), ("/coordinator", "/nowhere")):
         with pytest.raises(LogRefused, match="PostgreSQL at 127.0.0.1"):
             await make_log(postgres.url.replace(old, new)).open()
@@ -187,8 +192,8 @@ async def test_the_next_server_is_tried(make_log: MakeLog, postgres: LocalPostgr
     assert await log.end() == 0
 
 
-async def test_a_closed_log_answers_nobody(make_log: MakeLog) -> None:
-    """Who waits when it is closed gets an error, and so does who comes later."""
+async def test_a_closed_log_fails_pending_and_later_calls(make_log: MakeLog) -> None:
+    """Calls pending when the log is closed get an error, and so do later calls."""
     log = make_log()
     await log.open()
     waiting = asyncio.ensure_future(anext(log.follow(0)))
@@ -204,7 +209,7 @@ async def test_a_closed_log_answers_nobody(make_log: MakeLog) -> None:
 
 
 async def test_a_password_may_change(postgres: LocalPostgres, tmp_path: Path) -> None:
-    """The file with the password is read for each connection, however an editor saves it."""
+    """The password file is read for each connection, however an editor saves it."""
     name, password = postgres.url.split("//")[1].partition("@")[0].split(":")
     file = tmp_path / "password"
     file.write_text("wrong")
@@ -220,8 +225,11 @@ async def test_a_password_may_change(postgres: LocalPostgres, tmp_path: Path) ->
 
 @pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="NOT ROOT: no small disk can be made")
-async def test_a_full_disk(make_log: MakeLog, postgres: LocalPostgres) -> None:
-    """When the disk of the tables is full, appending says so, and goes on once there is space."""
+async def test_appending_resumes_after_a_full_disk(
+    make_log: MakeLog, postgres: LocalPostgres
+) -> None:
+    """When the tables' disk is full, appending reports that, and works again once there is
+    space."""
     disk = postgres.folder / "disk"
     disk.mkdir()
     options = "size=16m,mode=0777"
@@ -261,7 +269,8 @@ async def test_a_full_disk(make_log: MakeLog, postgres: LocalPostgres) -> None:
 
 @pytest.mark.slow
 async def test_the_connection_can_be_encrypted(make_log: MakeLog, folder: Path) -> None:
-    """A certificate of the named authority is trusted, and one of another is refused for good."""
+    """A certificate from the configured authority is trusted; one from another is refused
+    permanently."""
     made = CertificateFolder(folder / "certificates")
     made.create(CertificateRequest())
     CertificateFolder(folder / "others").create(CertificateRequest())
@@ -286,10 +295,10 @@ async def test_the_connection_can_be_encrypted(make_log: MakeLog, folder: Path) 
         server.stop(signal.SIGQUIT)
 
 
-async def test_nobody_stops_while_a_password_is_renewed(
+async def test_a_password_rotation_is_a_temporary_error(
     postgres: LocalPostgres, tmp_path: Path
 ) -> None:
-    """While the file with the password is behind, the log can't be reached; then all goes on."""
+    """While the password file is out of date the log is unreachable; then it works again."""
     password = tmp_path / "password"
     password.write_text("old")
     await administer(

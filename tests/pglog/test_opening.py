@@ -1,4 +1,4 @@
-"""From settings to a log in PostgreSQL."""
+"""Opening a log in PostgreSQL from the settings."""
 
 from __future__ import annotations
 
@@ -28,6 +28,6 @@ def test_a_missing_driver_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_missing_password_file_is_named(tmp_path: Path) -> None:
-    """The flag stands in the message."""
+    """The error message names the flag."""
     with pytest.raises(ConfigError, match="--postgres-password-file .*: no such file"):
         open_log(settings("postgresql://db/shop", postgres_password_file=str(tmp_path / "none")))

@@ -1,4 +1,4 @@
-"""Whole replicas on a PostgreSQL that takes no changes, or was put back in time."""
+"""Whole replicas on a PostgreSQL that refuses writes, or was rolled back."""
 
 from __future__ import annotations
 
@@ -53,8 +53,11 @@ async def value_of(client: Client, key: str) -> bytes | None:
     return found.value if found else None
 
 
-async def test_a_database_that_takes_no_changes(client: Client, postgres: LocalPostgres) -> None:
-    """Changes are refused as on a full disk, reads go on, and then all goes on; no lock is lost."""
+async def test_a_read_only_database_refuses_writes_and_loses_no_lock(
+    client: Client, postgres: LocalPostgres
+) -> None:
+    """Writes are refused as on a full disk while reads work; then everything resumes, and no lock
+    is lost."""
     async with client.locks.lock("held", ttl=60) as lock:
         await client.kv.put("before", b"1")
         async with take_no_changes(postgres):
@@ -68,7 +71,7 @@ async def test_a_database_that_takes_no_changes(client: Client, postgres: LocalP
                 continue
 
 
-async def test_who_comes_while_a_database_takes_no_changes(
+async def test_a_new_client_can_read_from_a_read_only_database(
     client: Client, replica: CoordinatorProcess, postgres: LocalPostgres
 ) -> None:
     """A new client reads at once, and writes as soon as there is space."""
@@ -82,10 +85,11 @@ async def test_who_comes_while_a_database_takes_no_changes(
         await newcomer.kv.put("after", b"3")
 
 
-async def test_a_database_that_was_put_back(
+async def test_a_rolled_back_database_stops_the_replica(
     client: Client, replica: CoordinatorProcess, postgres: LocalPostgres
 ) -> None:
-    """A replica that has seen what is gone ends and says what to do; without data, it serves."""
+    """A replica that has seen lost batches exits and says what to do; with its data wiped, it
+    serves again."""
     await client.kv.put("kept", b"1")
     async with put_back(postgres):
         await client.kv.put("lost", b"2")

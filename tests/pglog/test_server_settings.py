@@ -1,4 +1,4 @@
-"""What settings of PostgreSQL mean for the promises."""
+"""How PostgreSQL's settings affect the guarantees."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SOUND = ServerSettings(
 )
 
 
-def test_a_server_as_it_comes_is_taken() -> None:
+def test_default_server_settings_are_accepted() -> None:
     """The defaults of PostgreSQL need neither a refusal nor a warning."""
     assert refusals(SOUND) == warnings(SOUND) == []
 
@@ -33,7 +33,7 @@ def test_a_server_as_it_comes_is_taken() -> None:
         ({"isolation": "serializable"}, "default_transaction_isolation = 'read committed'"),
     ],
 )
-def test_what_breaks_a_promise_is_refused(change: dict[str, Any], reason: str) -> None:
+def test_settings_that_break_a_guarantee_are_refused(change: dict[str, Any], reason: str) -> None:
     """Each refusal says what to do."""
     (refusal,) = refusals(replace(SOUND, **change))
     assert reason in refusal
@@ -47,8 +47,8 @@ def test_what_breaks_a_promise_is_refused(change: dict[str, Any], reason: str) -
         ({"synchronous_standbys": "*", "synchronous_commit": "local"}, "synchronous_commit"),
     ],
 )
-def test_what_weakens_a_promise_is_told(change: dict[str, Any], reason: str) -> None:
-    """Settings that lose writes in a failover are allowed, and named."""
+def test_settings_that_weaken_a_guarantee_are_reported(change: dict[str, Any], reason: str) -> None:
+    """Settings that lose writes in a failover are allowed, and reported."""
     (warning,) = warnings(replace(SOUND, **change))
     assert reason in warning
     assert warnings(replace(SOUND, standbys=2, synchronous_standbys="*")) == []

@@ -48,8 +48,8 @@ def test_a_server_lives_as_long_as_a_command(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("how", [signal.SIGHUP, signal.SIGKILL], ids=lambda how: how.name)
-def test_the_next_run_goes_on_whatever_ended_the_last(folder: Path, how: signal.Signals) -> None:
-    """A terminal that is closed ends the server; one that was left behind is no obstacle."""
+def test_the_next_run_starts_however_the_last_ended(folder: Path, how: signal.Signals) -> None:
+    """Closing the terminal stops the server; a server left behind does not block the next run."""
     programs()
     command = [sys.executable, "-m", "tools.postgres", str(folder / "data")]
     wait = [sys.executable, "-c", "print('runs', flush=True); input()"]
@@ -68,10 +68,10 @@ def test_the_next_run_goes_on_whatever_ended_the_last(folder: Path, how: signal.
     assert run(folder / "data", KEEP) == (0, "1")
 
 
-def test_without_postgresql_it_says_how_to_get_one(
+def test_missing_postgresql_is_reported_with_install_advice(
     folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Where there is none, it names what installs one, and how to use another."""
+    """Without PostgreSQL, the message says how to install it, and how to use another server."""
     monkeypatch.setattr(postgres, "installed", list)
     assert postgres.main([str(folder), "true"]) == 1
     said = capsys.readouterr().err
