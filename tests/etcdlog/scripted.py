@@ -1,4 +1,4 @@
-"""A server of grpcio that ends calls as a test wants it, where an etcd would be."""
+"""A grpcio server that stands in for etcd and ends calls as a test scripts it."""
 
 from __future__ import annotations
 

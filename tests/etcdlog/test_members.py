@@ -1,4 +1,4 @@
-"""How a replica finds a member of the etcd that answers, and what it makes of errors."""
+"""How a replica finds a responsive etcd member, and how it maps etcd's errors."""
 
 from __future__ import annotations
 
@@ -62,8 +62,8 @@ async def listening(greeting: bytes = b"") -> AsyncIterator[str]:
         yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
 
 
-async def test_the_next_member_is_asked(member: Running) -> None:
-    """Members that are gone, silent or something else are passed over, wherever one begins."""
+async def test_unusable_members_are_skipped(member: Running) -> None:
+    """Members that are down, silent or not etcd are skipped, whichever is tried first."""
     good = f"http://127.0.0.1:{member.port}"
     async with listening() as silent, listening(b"HTTP/1.1 400 Bad Request\r\n\r\n") as web:
         for _ in range(4):  # It begins at any of them.
@@ -72,8 +72,8 @@ async def test_the_next_member_is_asked(member: Running) -> None:
                 assert await insist(log.open)
 
 
-async def test_nobody_answers() -> None:
-    """If no member will do, the error names each of them with the reason, and may be temporary."""
+async def test_the_error_lists_every_unusable_member() -> None:
+    """If no member is usable, the error names each with its reason, and may be temporary."""
     gone = f"http://127.0.0.1:{free_port()}"
     async with listening(b"HTTP/1.1 400 Bad Request\r\n\r\n") as web:
         async with log_on(gone, web) as log:
@@ -83,16 +83,16 @@ async def test_nobody_answers() -> None:
     assert f"{web}: it does not speak HTTP/2" in str(error.value)
 
 
-async def test_the_wrong_scheme(member: Running) -> None:
-    """Whoever writes https for a member without TLS, or the reverse, is asked about it."""
+async def test_a_wrong_url_scheme_is_pointed_out(member: Running) -> None:
+    """With https for a member without TLS, or the reverse, the error questions the scheme."""
     async with log_on(f"https://127.0.0.1:{member.port}") as log:
         with pytest.raises(LogRefused, match="is it reached by http?"):
             await log.open()
 
 
-async def test_a_member_that_falls_silent_is_left(member: Running) -> None:
-    """When no answer comes the call is in doubt; the next one goes to another member, where the
-    same batch counts once."""
+async def test_a_silent_member_is_abandoned_for_another(member: Running) -> None:
+    """An unanswered call is in doubt; the next goes to another member, where the same batch counts
+    once."""
     proxies = [Proxy(f"http://127.0.0.1:{member.port}") for _ in "ab"]
     for proxy in proxies:
         await proxy.start()
@@ -113,15 +113,15 @@ async def test_a_member_that_falls_silent_is_left(member: Running) -> None:
         await proxy.close()
 
 
-async def test_a_slow_etcd_is_of_use() -> None:
-    """An etcd that always takes longer than it should is given more time, and gets things done."""
+async def test_a_slow_etcd_gets_longer_timeouts() -> None:
+    """An etcd that is always slower than expected gets more time, and its calls succeed."""
     async with scripted() as etcd, log_on(etcd.url, timeout_s=0.2) as log:
         etcd.delay_s = 0.3
         assert await insist(log.end) == 0
 
 
-async def test_whoever_follows_hears_that_it_broke(member: Running) -> None:
-    """A broken connection ends the following; it goes on from the last position, without a gap."""
+async def test_a_broken_connection_ends_following(member: Running) -> None:
+    """A broken connection ends following, which resumes from the last position without a gap."""
     proxy = Proxy(f"http://127.0.0.1:{member.port}")
     await proxy.start()
     async with log_on(proxy.url) as log:
@@ -155,8 +155,8 @@ async def test_whoever_follows_hears_that_it_broke(member: Running) -> None:
 async def test_errors_keep_their_meaning(
     code: grpc.StatusCode, text: str, kind: type[LogError]
 ) -> None:
-    """Each error of etcd becomes the one that callers know, in etcd's own words, and the next call
-    is served again."""
+    """Each etcd error is mapped to the error that callers know, with etcd's own message, and the
+    next call is served."""
     async with scripted() as etcd, log_on(etcd.url) as log:
         assert await log.end() == 0
         etcd.failures["KV/Range"] = [(code, text)]
@@ -167,7 +167,7 @@ async def test_errors_keep_their_meaning(
 
 
 async def test_faulty_releases_are_refused() -> None:
-    """A release that loses writes is refused with the reason, unless one insists."""
+    """A release that loses writes is refused with the reason, unless that is overridden."""
     async with scripted("3.5.1") as etcd:
         async with log_on(etcd.url) as log:
             with pytest.raises(LogRefused, match=r"etcd 3\.5\.1: .*; 3\.5\.3 mends it"):
@@ -177,8 +177,8 @@ async def test_faulty_releases_are_refused() -> None:
         await insisting.close()
 
 
-async def test_faults_are_warned_of(caplog: pytest.LogCaptureFixture) -> None:
-    """Operators read once what is wrong with their release."""
+async def test_release_faults_are_warned_of_once(caplog: pytest.LogCaptureFixture) -> None:
+    """Operators are warned once about the faults of their etcd release."""
     async with scripted("3.6.8") as etcd, log_on(etcd.url) as log:
         await log.end()
         etcd.failures["KV/Range"] = [(Status.UNAVAILABLE, "etcdserver: no leader")]
@@ -190,7 +190,7 @@ async def test_faults_are_warned_of(caplog: pytest.LogCaptureFixture) -> None:
     assert warning.startswith("etcd 3.6.8: a member that was paused")
 
 
-async def test_history_that_nobody_removes(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_large_uncompacted_etcd_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
     """Operators are warned of a large etcd that was never compacted, and of no other."""
     async with scripted() as etcd, log_on(etcd.url) as log:
         await log.check_size()
@@ -205,7 +205,7 @@ async def test_history_that_nobody_removes(caplog: pytest.LogCaptureFixture) -> 
 
 
 async def test_a_token_is_renewed() -> None:
-    """When etcd does not know the token any more, the user logs in again, and nobody notices."""
+    """When etcd no longer knows the token, the user logs in again transparently."""
     async with scripted() as etcd, log_on(etcd.url, user="ada", password="x") as log:
         await log.end()
         etcd.failures["KV/Range"] = [(Status.UNAUTHENTICATED, INVALID_TOKEN)] * 2
@@ -218,8 +218,8 @@ async def test_a_token_is_renewed() -> None:
         assert logins == ["", ""]
 
 
-async def test_a_busy_replica_blames_nobody() -> None:
-    """What came while this process did something else, for however long, is in time."""
+async def test_a_blocked_event_loop_causes_no_timeout() -> None:
+    """An answer that arrived while this process was busy, for however long, counts as in time."""
     ours, theirs = socket.socketpair()
     loop = asyncio.get_running_loop()
     arrived = asyncio.Event()
@@ -232,8 +232,8 @@ async def test_a_busy_replica_blames_nobody() -> None:
         loop.remove_reader(ours)
 
 
-async def test_a_login_that_fails() -> None:
-    """A wrong password is told, and an etcd without users needs none."""
+async def test_a_wrong_password_is_reported() -> None:
+    """A wrong password is reported, and an etcd without users needs none."""
     async with scripted() as etcd, log_on(etcd.url, user="ada", password="x") as log:
         wrong = "etcdserver: authentication failed, invalid user ID or password"
         etcd.failures["Auth/Authenticate"] = [

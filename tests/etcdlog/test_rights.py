@@ -1,4 +1,4 @@
-"""A user of etcd with rights on the prefix alone is enough, and nothing else is ever touched."""
+"""An etcd user with rights on the prefix alone is enough, and no other key is ever touched."""
 
 from __future__ import annotations
 
@@ -86,8 +86,8 @@ def settings_of(server: EtcdServer, user: str = "replica", password: str = "r") 
 
 
 async def test_rights_on_the_prefix_are_enough(server: EtcdServer, root: Administrator) -> None:
-    """Everything that a log does is allowed to who has no other right, and the keys of others are
-    as they were."""
+    """A user with no other rights can do everything that a log does, and other keys are
+    unchanged."""
     for key in (b"/ours", b"/ours0", b"/a", b"\0"):
         await root.call("KV/Put", key=key, value=b"theirs")
     everything = {"key": b"\0", "range_end": b"\0"}
@@ -114,8 +114,10 @@ async def test_rights_on_the_prefix_are_enough(server: EtcdServer, root: Adminis
     assert {key: at for key, at in after.items() if not key.startswith(b"/ours/")} == before
 
 
-async def test_rights_are_taken_and_given_back(server: EtcdServer, root: Administrator) -> None:
-    """Without its right a replica is refused with what it needs, and goes on when it has it."""
+async def test_a_replica_resumes_when_revoked_rights_return(
+    server: EtcdServer, root: Administrator
+) -> None:
+    """Without its rights a replica is refused with what it needs, and resumes once it has them."""
     log = EtcdLog(settings_of(server))
     await log.open()
     end = await log.end()
@@ -127,7 +129,7 @@ async def test_rights_are_taken_and_given_back(server: EtcdServer, root: Adminis
     await log.close()
 
 
-async def test_a_token_that_was_made_void(server: EtcdServer, root: Administrator) -> None:
+async def test_an_invalidated_token_is_replaced(server: EtcdServer, root: Administrator) -> None:
     """A token that etcd has forgotten is replaced by a new one, for calls and for watches."""
     log = EtcdLog(settings_of(server))
     await log.open()
@@ -139,7 +141,7 @@ async def test_a_token_that_was_made_void(server: EtcdServer, root: Administrato
     await log.close()
 
 
-async def test_who_does_not_log_in_is_told_how(server: EtcdServer) -> None:
+async def test_a_missing_or_wrong_login_is_explained(server: EtcdServer) -> None:
     """Without a user, and with a wrong password, the refusal says what is wrong."""
     for user, password, reason in (
         ("", "", "--etcd-user"),

@@ -1,4 +1,4 @@
-"""Where an etcd is and who we are: what can be wrong with it."""
+"""Validating the settings for etcd's address and the credentials."""
 
 from __future__ import annotations
 
@@ -27,14 +27,15 @@ GOOD = EtcdSettings(("http://127.0.0.1:2379",), "/coordinator/")
     ],
 )
 def test_every_problem_names_flag_and_rule(change: dict[str, object], problem: str):
-    """What can't be meant is refused before anything is dialled."""
+    """Invalid settings are refused before anything is dialled."""
     assert GOOD.problems() == []
     (found,) = dataclasses.replace(GOOD, **change).problems()  # type: ignore[arg-type]
     assert found.startswith(problem)
 
 
-def test_files_are_looked_at(tmp_path: Path):
-    """A file that is missing, alone or no certificate is named with its flag."""
+def test_certificate_files_are_validated(tmp_path: Path):
+    """A file that is missing, lacks its counterpart or is not a certificate is reported with its
+    flag."""
     cert, key = (str(file) for file in Authority(tmp_path).issue("replica"))
     good = dataclasses.replace(
         GOOD, endpoints=("https://db:2379",), ca_file=cert, cert_file=cert, key_file=key
@@ -53,5 +54,5 @@ def test_files_are_looked_at(tmp_path: Path):
 
 
 def test_the_password_is_not_shown():
-    """Settings may be printed."""
+    """The repr of the settings omits the password, so they may be printed."""
     assert "hunter2" not in repr(dataclasses.replace(GOOD, user="ada", password="hunter2"))

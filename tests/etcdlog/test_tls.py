@@ -1,4 +1,4 @@
-"""A log in an etcd that is reached by TLS: whom we trust, who we are, and certificates renewed."""
+"""A log in an etcd reached over TLS: trusted authorities, client certificates, and renewal."""
 
 from __future__ import annotations
 
@@ -65,9 +65,11 @@ async def secured(tmp_path: Path, repository: Path) -> AsyncIterator[tuple[EtcdS
         yield server, files
 
 
-async def test_both_sides_prove_who_they_are(tmp_path: Path, repository: Path) -> None:
-    """With the authority and a certificate of it all is well; without one of them the refusal
-    names what is missing."""
+async def test_mutual_tls_needs_the_authority_and_a_certificate(
+    tmp_path: Path, repository: Path
+) -> None:
+    """With the authority and a certificate signed by it, the connection works; without either, the
+    error names what is missing."""
     async with secured(tmp_path, repository) as (server, files):
         settings = files.settings(server)
         log = EtcdLog(settings)
@@ -113,8 +115,8 @@ async def test_a_certificate_names_the_user(tmp_path: Path, repository: Path) ->
 
 
 async def test_renewed_files_are_used(tmp_path: Path, repository: Path) -> None:
-    """After certificates and authority were renewed, the same log goes on with the new ones; while
-    they are being replaced it uses the former."""
+    """After certificates and authority are renewed, the same log continues with the new ones; while
+    they are being replaced it uses the old ones."""
     async with secured(tmp_path, repository) as (server, files):
         log = EtcdLog(files.settings(server))
         await log.open()

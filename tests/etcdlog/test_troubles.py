@@ -1,4 +1,4 @@
-"""What etcd and its operators may do to a log: each thing gets the error that callers know."""
+"""Faults of etcd and actions of its operators: each maps to the error that callers know."""
 
 from __future__ import annotations
 
@@ -69,9 +69,11 @@ async def save_many(log: EtcdLog, pieces: int) -> None:
         await log.save_piece("large", number, data)
 
 
-async def test_a_full_etcd(server: EtcdServer, log: EtcdLog) -> None:
-    """Without space nothing is written, everything can be read and removed, and when there is room
-    again writes go on."""
+async def test_a_full_etcd_refuses_writes_until_it_has_space(
+    server: EtcdServer, log: EtcdLog
+) -> None:
+    """Without space nothing is written, but everything can be read and removed; writes resume once
+    there is space."""
     await fill(log, WINDOW + 10)
     with pytest.raises(LogFull, match="compact and defragment"):
         await save_many(log, 100)
@@ -99,9 +101,11 @@ async def test_a_full_etcd(server: EtcdServer, log: EtcdLog) -> None:
     assert (await log.append("new", WINDOW + 10, b"")).is_new
 
 
-async def test_what_finds_it_full(server: EtcdServer, log: EtcdLog) -> None:
-    """Of batches that come while an etcd fills up, those that were refused are not in the log, and
-    all others are."""
+async def test_only_accepted_batches_are_in_a_log_that_filled_up(
+    server: EtcdServer, log: EtcdLog
+) -> None:
+    """Of the batches sent while etcd fills up, the refused ones are not in the log, and all others
+    are."""
     data = random.Random(1).randbytes(50_000)
     names, refused = [f"{number}" for number in range(400)], []
     for first in range(0, len(names), 20):
@@ -120,8 +124,8 @@ async def test_what_finds_it_full(server: EtcdServer, log: EtcdLog) -> None:
     assert sorted([*refused, *(batch.name for batch in batches)]) == sorted(names)
 
 
-async def test_history_that_others_compact(server: EtcdServer, log: EtcdLog) -> None:
-    """However often others compact, who follows gets every batch, also after he was away."""
+async def test_followers_survive_compaction_by_others(server: EtcdServer, log: EtcdLog) -> None:
+    """However often others compact, a follower gets every batch, also after it was disconnected."""
     ended = asyncio.Event()
 
     async def keep_compacting() -> None:
@@ -149,10 +153,10 @@ async def test_history_that_others_compact(server: EtcdServer, log: EtcdLog) -> 
     assert [batch.name for batch in batches] == [f"{number}" for number in range(200)]
 
 
-async def test_events_that_etcd_loses(
+async def test_batches_are_read_when_etcd_loses_events(
     server: EtcdServer, log: EtcdLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """If events never come, as some releases have it, what was in them is read."""
+    """If watch events never arrive, as in some releases, their batches are read instead."""
     reader = log_in(server)
     client = reader._client
     receive, chance = client.next_answer, random.Random(3)
@@ -176,8 +180,9 @@ async def test_events_that_etcd_loses(
     assert len(names) > 50
 
 
-async def test_a_restart(server: EtcdServer, log: EtcdLog) -> None:
-    """While etcd is away calls say so; when it is back everything is there, and goes on."""
+async def test_the_log_survives_an_etcd_restart(server: EtcdServer, log: EtcdLog) -> None:
+    """While etcd is down, calls report that; once it is back, nothing is missing and calls work
+    again."""
     await log.append("a", 0, b"1")
     await server.kill()
     with pytest.raises(LogUnreachable):
@@ -189,8 +194,8 @@ async def test_a_restart(server: EtcdServer, log: EtcdLog) -> None:
     assert [batch.name for batch in await read(log, 0, 9)] == ["a", "b"]
 
 
-async def test_a_pause(server: EtcdServer) -> None:
-    """An etcd that stands still is noticed, and a write that was under way counts once."""
+async def test_a_paused_etcd_is_detected(server: EtcdServer) -> None:
+    """A paused etcd is detected, and a write in flight counts once."""
     log = log_in(server, timeout_s=0.5)
     await insist(log.open)
     await insist(log.append, "a", 0, b"1")
@@ -203,8 +208,8 @@ async def test_a_pause(server: EtcdServer) -> None:
     await log.close()
 
 
-async def test_an_etcd_without_a_leader(tmp_path: Path, repository: Path) -> None:
-    """Without most of its members an etcd does nothing, and says so; then it goes on."""
+async def test_calls_fail_while_etcd_has_no_leader(tmp_path: Path, repository: Path) -> None:
+    """Without a quorum etcd does nothing, and calls report that; afterwards they work again."""
     program = etcd_program(repository)
     async with etcd_cluster(program, tmp_path, "--unsafe-no-fsync") as servers:
         urls = tuple(server.url for server in servers)
@@ -221,9 +226,11 @@ async def test_an_etcd_without_a_leader(tmp_path: Path, repository: Path) -> Non
         await log.close()
 
 
-async def test_an_etcd_that_was_put_back(server: EtcdServer, log: EtcdLog, tmp_path: Path) -> None:
-    """After a restore, whoever has seen what is gone is refused, even when as many new batches are
-    there; and nothing of his gets in. Whoever has seen no more than there is goes on."""
+async def test_a_restored_etcd_refuses_replicas_that_saw_lost_batches(
+    server: EtcdServer, log: EtcdLog, tmp_path: Path
+) -> None:
+    """After a restore, a replica that has seen lost batches is refused and writes nothing, even
+    when as many new batches exist. A replica that has seen no lost batch continues."""
     early = log_in(server)
     await early.open()
     for number in range(3):
