@@ -1,8 +1,8 @@
-"""Clients that write, hold locks, publish and watch while a server is ended; and the verdict.
+"""Clients that write, hold locks, publish and watch while a server is killed; and the verdict.
 
-Every client notes what it was told, and only that. Afterwards `Load.verdict` compares the
+Every client notes the answers it got, and only those. Afterwards `Load.verdict` compares the
 notes with what the server has: nothing that was acknowledged may be missing or have happened
-twice, no lock may have had two live tokens, and the watch must have told the whole history.
+twice, no lock may have had two live tokens, and the watch must have delivered the whole history.
 """
 
 from __future__ import annotations

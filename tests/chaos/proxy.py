@@ -2,7 +2,7 @@
 
 Members advertise the address of their proxy, so every byte between two of them passes here. Who
 dials is read from its hello, which is the first thing on every connection. A cut is silent, as a
-network's is: bytes stop in one direction or both and nobody is told; they go on when it heals.
+network's is: bytes stop in one direction or both without any error, and resume when it heals.
 """
 
 from __future__ import annotations

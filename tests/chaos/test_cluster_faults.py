@@ -87,7 +87,7 @@ async def test_all_members_are_killed_at_once(tmp_path: Path):
 
 
 async def test_a_stopped_leader_is_replaced(tmp_path: Path):
-    """A leader that is stopped (SIGSTOP) is replaced; when it goes on it answers nothing stale."""
+    """A leader stopped with SIGSTOP is replaced, and gives no stale answer when it resumes."""
     async with running(tmp_path) as cluster, judged(cluster.urls) as load:
         for _ in range(3):
             leader = await leader_of(cluster)
@@ -137,9 +137,9 @@ def resets(network: Network, leader: str, others: list[str]) -> None:
     [whole, outgoing, incoming, one_link, between_followers, a_follower, resets],
     ids=lambda cut: cut.__name__,
 )
-async def test_links_are_cut(tmp_path: Path, cut: Cut):
-    """Links cut in both directions or one, or broken again and again: a majority that can talk
-    goes on, and every register is linearizable."""
+async def test_a_majority_survives_cut_links(tmp_path: Path, cut: Cut):
+    """With links cut in one or both directions, or broken repeatedly, a connected majority keeps
+    working, and every register is linearizable."""
     async with cuttable(tmp_path) as (cluster, network), judged(cluster.urls) as load:
         for _ in range(3):
             leader = await leader_of(cluster)
@@ -152,7 +152,7 @@ async def test_links_are_cut(tmp_path: Path, cut: Cut):
 
 
 async def test_no_majority_no_writes(tmp_path: Path):
-    """With every link cut nothing is acknowledged; when they heal, everything goes on."""
+    """With every link cut nothing is acknowledged; when the links heal, everything resumes."""
     async with cuttable(tmp_path) as (cluster, network), judged(cluster.urls) as load:
         for member in cluster.members:
             network.isolate(member.name)
@@ -175,8 +175,8 @@ def member_leads(cluster: ClusterProcess) -> list[bool]:
 
 
 async def test_a_wiped_member_is_refused(tmp_path: Path):
-    """A member whose data directory was wiped does not come back as the member it was; the
-    others go on."""
+    """A member whose data directory was wiped cannot rejoin as the same member; the others keep
+    working."""
     async with running(tmp_path) as cluster, judged(cluster.urls) as load:
         victim = (await asyncio.to_thread(cluster.followers))[0]
         await asyncio.to_thread(victim.stop)
@@ -188,8 +188,8 @@ async def test_a_wiped_member_is_refused(tmp_path: Path):
 
 
 async def test_a_disk_whose_syncs_fail_stops_its_member(tmp_path: Path):
-    """A leader whose disk fails to sync stops for good and acknowledges nothing more; the others
-    go on, and nothing acknowledged is lost."""
+    """A leader whose disk fails to sync stops permanently and acknowledges nothing more; the others
+    keep working, and nothing acknowledged is lost."""
     marks = {}
     cluster = ClusterProcess(tmp_path)
     for member in cluster.members:
@@ -216,9 +216,9 @@ async def test_a_disk_whose_syncs_fail_stops_its_member(tmp_path: Path):
 @pytest.mark.skipif(
     sys.platform != "linux" or os.geteuid() != 0, reason="needs root to mount a small file system"
 )
-async def test_a_full_disk_of_the_leader(tmp_path: Path):
-    """When the leader's disk is full writes go on through the cluster, and nothing is lost; when
-    there is space again the member serves as before."""
+async def test_writes_continue_when_the_leaders_disk_is_full(tmp_path: Path):
+    """When the leader's disk is full, the cluster keeps accepting writes and loses nothing; once
+    there is space, the member serves as before."""
     cluster = ClusterProcess(tmp_path, options=("--log-level", "info"))
     mounted = []
     try:
@@ -271,7 +271,7 @@ def fill(path: Path) -> None:
                 continue
 
 
-async def test_a_random_mixture(tmp_path: Path):
+async def test_promises_hold_under_random_faults(tmp_path: Path):
     """Kills, stops, cuts and resets in random order, overlapping: every promise holds."""
     draw = random.Random(20)
     async with cuttable(tmp_path) as (cluster, network), judged(cluster.urls, 20) as load:
@@ -298,8 +298,8 @@ async def test_a_random_mixture(tmp_path: Path):
             await settle(cluster)
 
 
-async def test_the_clients_of_a_stopped_member_move_on(tmp_path: Path):
-    """A client of a member that is stopped goes on with another member by itself."""
+async def test_clients_of_a_stopped_member_fail_over(tmp_path: Path):
+    """A client of a stopped member switches to another member automatically."""
     async with running(tmp_path) as cluster:
         for member in cluster.members:
             others = [one.url for one in cluster.members if one is not member]

@@ -1,4 +1,4 @@
-"""A member with few open files, and far more clients than it may have."""
+"""A member with a low open-file limit, and far more clients than that allows."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ runpy.run_module("coordinator", run_name="__main__")
 
 
 @pytest.mark.slow
-async def test_root_gets_in_past_a_crowd(tmp_path: Path) -> None:
-    """With every open file but a few taken by connections that say nothing, or half of a request,
-    root connects and works, a client that was there before works on, and the member is up."""
+async def test_root_can_connect_when_idle_connections_use_up_files(tmp_path: Path) -> None:
+    """With all but a few file descriptors taken by connections that send nothing or half a request,
+    root connects and works, an existing client keeps working, and the member stays up."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < CROWD + FILES:
         pytest.skip(f"this process may have {hard} open files, the test takes {CROWD + FILES}")
@@ -61,9 +61,9 @@ async def test_root_gets_in_past_a_crowd(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-async def test_who_begins_no_tls_takes_few_files(tmp_path: Path) -> None:
-    """Whoever connects to a TLS port and says nothing takes a part of the open files, not all: a
-    client is served meanwhile on the other port, and makes as many connections as it likes."""
+async def test_stalled_tls_handshakes_cannot_use_up_all_files(tmp_path: Path) -> None:
+    """Silent connections to a TLS port take only a part of the file descriptors: meanwhile a client
+    is served on the other port, with as many connections as it likes."""
     port = free_port()
     member = CoordinatorProcess(tmp_path / "data")
     member.command = [sys.executable, "-c", LIMITED, str(FILES), "serve"]

@@ -1,4 +1,4 @@
-"""One member alone on a full disk: it stays up, says what it can't do, and needs nobody's help."""
+"""A single member on a full disk stays up, reports what it cannot do, and recovers without help."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ PAUSE_SECONDS = 0.1
 @pytest.mark.skipif(
     sys.platform != "linux" or os.geteuid() != 0, reason="needs root to mount a small file system"
 )
-async def test_a_full_disk_of_a_member_alone(tmp_path: Path):
-    """It serves linearizable reads, refuses writes with the reason, and takes them again by itself
-    once there is space; what it acknowledged is all there, also after a restart."""
+async def test_a_single_member_survives_a_full_disk(tmp_path: Path):
+    """The member serves linearizable reads, refuses writes with the reason, and accepts them again
+    once there is space; everything acknowledged is kept, also after a restart."""
     server = CoordinatorProcess(tmp_path / "data")
     server.data_dir.mkdir(mode=0o700)
     mount(server.data_dir)

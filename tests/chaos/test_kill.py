@@ -1,4 +1,4 @@
-"""The server is killed again and again while clients work; nothing that was promised breaks."""
+"""The server is killed repeatedly while clients work, and every promise holds."""
 
 from pathlib import Path
 
@@ -28,16 +28,16 @@ async def killed_under_load(directory: Path, kills: int, changes: int) -> Load:
 
 
 @pytest.mark.slow
-async def test_one_kill_under_load(tmp_path: Path):
+async def test_one_kill_under_load_loses_nothing(tmp_path: Path):
     """After a SIGKILL under load every acknowledged write is there, no lock had two live tokens,
-    and the watch told exactly the history."""
+    and the watch delivered exactly the history."""
     load = await killed_under_load(tmp_path, kills=1, changes=100)
     assert load.notes.guarded > 0
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-async def test_twenty_kills_under_load(tmp_path: Path):
+async def test_twenty_kills_under_load_lose_nothing(tmp_path: Path):
     """Twenty SIGKILLs under load: every acknowledged write is found, no lock has two live tokens,
     watch events equal history."""
     load = await killed_under_load(tmp_path, kills=20, changes=300)

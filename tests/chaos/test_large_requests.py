@@ -1,4 +1,4 @@
-"""The largest requests that a cluster is set to take."""
+"""The largest requests that a cluster can be configured to accept."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(200)]
 
 
 async def test_a_large_value_reaches_every_member(tmp_path: Path):
-    """With a higher limit of requests, a value of that size is stored by all members, by those too
-    that were away when it came; none of them stops."""
+    """With a raised request limit, a value of that size is stored by all members, including one
+    that was down when it was written; none of them stops."""
     cluster = ClusterProcess(tmp_path, options=("--max-request-bytes", "64MiB"))
     value = b"v" * (60 << 20)
     try:

@@ -1,4 +1,4 @@
-"""What a member holds in memory follows from what it keeps, not from what it was given."""
+"""A member's memory use depends on the data it keeps, not on how much was written."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ KEYS = 128_000
 KEYS_PER_TXN = 128
 
 
-async def test_large_values_written_over_and_over(tmp_path: Path):
-    """A member that was given 700 MB for ten keys holds no more than its buffers may."""
+async def test_overwriting_large_values_uses_bounded_memory(tmp_path: Path):
+    """After 700 MB were written to ten keys, a member holds no more than its buffers allow."""
     async with running(tmp_path, 1) as cluster, Client(cluster.url) as client:
         for number in range(PUTS):
             await client.kv.put(f"key/{number % 10}", os.urandom(VALUE_BYTES))
         assert resident_bytes(cluster.url) < RESIDENT_BYTES_MAX
 
 
-async def test_memory_comes_back_after_large_deletions(tmp_path: Path):
-    """What it takes to delete very many keys is given back once they are compacted away."""
+async def test_memory_is_released_after_large_deletions(tmp_path: Path):
+    """The memory used to delete very many keys is released once they are compacted."""
     async with running(tmp_path, 1) as cluster, Client(cluster.url) as client:
         for start in range(0, KEYS, KEYS_PER_TXN):
             numbers = range(start, start + KEYS_PER_TXN)

@@ -1,4 +1,4 @@
-"""Three members under load, and the leader is killed: the quick one of the tests of faults."""
+"""The quick fault test: the leader of three members is killed under load."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from tests.chaos.running import leader_of, running, start
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
 
-async def test_the_leader_is_killed_under_load(tmp_path: Path):
-    """After a SIGKILL of the leader under load nothing acknowledged is lost or doubled, writes go
-    on without it, no watch has a gap, no lock had two live tokens, no session ended; and it comes
-    back."""
+async def test_killing_the_leader_under_load_loses_nothing(tmp_path: Path):
+    """After a SIGKILL of the leader under load nothing acknowledged is lost or duplicated, writes
+    continue, no watch has a gap, no lock had two live tokens, no session ended, and the member
+    rejoins."""
     async with running(tmp_path) as cluster, Load(cluster.url) as load:
         await load.until_acknowledged(100)
         leader = await leader_of(cluster)

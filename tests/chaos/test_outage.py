@@ -1,4 +1,4 @@
-"""Services go on finding each other while all members of the cluster are dead."""
+"""Services keep finding each other while all members of the cluster are down."""
 
 from __future__ import annotations
 
@@ -71,8 +71,8 @@ def neighbour(name: str, other: str, folder: Path, urls: list[str]) -> Iterator[
 
 
 def test_services_find_each_other_without_the_cluster(tmp_path: Path) -> None:
-    """With all members killed, services go on calling each other by name. So does one that is
-    started anew meanwhile. When the members are back, nobody has noticed."""
+    """With all members killed, services keep calling each other by name, even one that restarts
+    meanwhile. When the members are back, no service has noticed."""
     cluster = ClusterProcess(tmp_path / "cluster")
     with ExitStack() as stack:
         stack.callback(cluster.stop)

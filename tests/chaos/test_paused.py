@@ -1,4 +1,4 @@
-"""Holders stopped for longer than their session lives, which then go on as if nothing was."""
+"""Lock holders that are paused for longer than their session's TTL, and then resume unaware."""
 
 import asyncio
 import json

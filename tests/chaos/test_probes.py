@@ -1,4 +1,4 @@
-"""Instances that a cluster probes while its members come and go."""
+"""Instances that a cluster probes while its members stop and start."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from tests.chaos.running import leader_of, running, start
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
 
 
-async def test_probes_outlive_whoever_makes_them(tmp_path: Path) -> None:
-    """The next leader goes on with the probes; without one no status changes."""
+async def test_the_next_leader_continues_the_probes(tmp_path: Path) -> None:
+    """The next leader continues the probes; without a leader no status changes."""
     status = [b"200 OK"]
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,4 +1,4 @@
-"""The proxies between members let through, hold back and break what they are told to."""
+"""The proxies between members forward, hold back and break connections as instructed."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def is_silent(reader: asyncio.StreamReader) -> bool:
 
 
 async def test_both_directions_pass(tmp_path: Path):
-    """What one side sends arrives at the other, the hello included, and so does the end."""
+    """Data from either side reaches the other, including the hello and the end of the stream."""
     async with two(tmp_path) as members:
         reader, _ = await members.dial()
         inner_reader, inner_writer = await members.accepted.get()
@@ -109,7 +109,7 @@ async def test_a_cut_holds_back_one_direction(tmp_path: Path, direction: tuple[s
 
 
 async def test_a_cut_holds_back_new_connections(tmp_path: Path):
-    """Who is cut off can dial, but reaches nobody until it heals."""
+    """A member that is cut off can dial, but reaches no peer until the cut heals."""
     async with two(tmp_path) as members:
         members.network.isolate("m1")
         await members.dial()

@@ -1,4 +1,4 @@
-"""A full quota is no emergency: whoever deletes can write again, and nobody has to be called."""
+"""A full quota needs no operator: deleting keys makes writes possible again."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ PAUSE_SECONDS = 0.1
 @pytest.mark.slow
 @pytest.mark.timeout(180)
 async def test_a_full_quota_needs_no_operator(tmp_path: Path):
-    """Writes are refused when the quota is full; reads, locks and deletions go on; after keys were
-    deleted, writes succeed again by themselves and the alarm is gone."""
+    """At the quota, writes are refused while reads, locks and deletions work; after keys are
+    deleted, writes succeed again automatically and the alarm is gone."""
     server = CoordinatorProcess(
         tmp_path / "data", options=["--quota-backend-bytes", str(QUOTA_BYTES)]
     )

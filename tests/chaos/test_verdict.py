@@ -34,7 +34,7 @@ def told() -> Notes:
 
 
 def test_kept_promises_pass():
-    """What is as it should be is not complained about."""
+    """A load that kept every promise causes no complaint."""
     notes = told()
     assert check_writes(notes, HISTORY) == []
     assert check_tokens(notes, HISTORY) == []
@@ -98,8 +98,8 @@ def test_wrong_events_are_found(events: list[Change]):
 
 
 def test_outages_are_measured():
-    """The outage after a moment is the longest pause from there on, even one that goes beyond
-    the span; without any later acknowledgement it has no end."""
+    """The outage after a moment is the longest pause from then on, even one that extends beyond the
+    span; without a later acknowledgement it is infinite."""
     moments = [1.0, 2.0, 2.25, 4.25, 4.5, 9.5]
     assert outage(moments, 2.0, 4.4) == 2.0
     assert outage(moments, 3.0, 4.4) == 1.25
