@@ -1,5 +1,5 @@
-"""Restored clusters, members that stand still and leaders that remove themselves; and the mistakes
-that each of these scenarios has to find."""
+"""Restored clusters, paused members and leaders that remove themselves; and the planted mistakes
+that each scenario must find."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ SEEDS = 25
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_no_two_lives_of_a_cluster_meet(seed: int):
+def test_restored_clusters_never_reissue_a_number(seed: int):
     """However often and in whatever order backups are restored, also side by side, no revision,
-    fencing token or sequence is given out twice, each is higher than all before, and members that
-    restore the same backup for themselves are equal."""
+    fencing token or sequence is issued twice, each is higher than all before, and members that
+    restore the same backup separately are equal."""
     assert restores(seed) == []
 
 
@@ -54,10 +54,10 @@ _SKEW = itertools.count()
     ],
     ids=["the same for each life", "the time of each member", "sequences go on as in the backup"],
 )
-def test_lives_that_meet_are_found(
+def test_a_restore_that_reissues_numbers_is_found(
     owner: Any, name: str, mistake: Any, monkeypatch: pytest.MonkeyPatch
 ):
-    """A restore that gives out anything again, planted, is found."""
+    """A planted restore that issues a number twice is found."""
     monkeypatch.setattr(owner, name, mistake)
     assert any(restores(seed) for seed in range(SEEDS))
 
@@ -67,9 +67,9 @@ def first_seeds(size: int, count: int) -> list[int]:
 
 
 @pytest.mark.parametrize("seed", [*first_seeds(1, 4), *first_seeds(3, 2)])
-def test_nobody_loses_a_session_because_a_member_stood_still(seed: int):
-    """Whoever renews keeps its session through any pauses of leaders, short ones in a row and long
-    ones; whoever stops loses it within its TTL and a second."""
+def test_a_paused_member_costs_no_client_its_session(seed: int):
+    """A client that renews keeps its session through any leader pauses, long ones and series of
+    short ones; a client that stops loses it within its TTL plus a second."""
     assert Standstills(seed).play().violations == []
 
 
@@ -95,22 +95,21 @@ def let_nothing_end(self: LeaderClock, now_ms: int) -> None:
 def test_a_clock_that_counts_wrongly_is_found(
     mistake: Callable[..., None], monkeypatch: pytest.MonkeyPatch
 ):
-    """A leader that takes the time of a standstill from leases, or gives back too much, planted,
-    is found."""
+    """A planted leader that charges a pause to leases, or credits them too much, is found."""
     monkeypatch.setattr(LeaderClock, "set_time", mistake)
     assert any(Standstills(seed).play().violations for seed in first_seeds(1, 6))
 
 
-def test_a_leader_that_removed_itself_answers_nothing_old():
+def test_a_leader_that_removed_itself_serves_no_stale_read():
     """Leaders that remove or demote themselves and are cut off answer no linearizable read with
-    less than others have committed; in an ordinary group they answer."""
+    less than others have committed; in an ordinary cluster they answer."""
     runs = [Removals(seed) for seed in range(100)]
     assert [run.play() for run in runs] == [[]] * 100
     assert sum(run.answered for run in runs) > 1000
 
 
 def test_a_removed_leader_that_trusts_itself_is_found(monkeypatch: pytest.MonkeyPatch):
-    """A leader that takes another single voter for itself, planted, is found."""
+    """A planted leader that mistakes the only remaining voter for itself is found."""
     monkeypatch.setattr(
         ProgressTracker, "decides_alone", lambda self, member: len(self.config.voters) == 1
     )

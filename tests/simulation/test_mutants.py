@@ -40,14 +40,14 @@ def test_planted_mistake_is_found(name: str):
 
 
 def test_every_mistake_is_on_the_page():
-    """The page on testing tells of every planted mistake which seed shows it."""
+    """The page on testing lists, for every planted mistake, the seed that shows it."""
     assert list(last_seeds()) == list(MUTANTS)
 
 
 @pytest.mark.parametrize("name", MUTANTS)
-def test_planted_mistake_fits(name: str):
-    """A wrong function takes what the right one takes, and goes away again. It is planted where one
-    runs: nobody calls the methods of a protocol."""
+def test_planted_mistake_matches_the_signature_and_is_undone(name: str):
+    """A mutant accepts the original's arguments and is removed afterwards. It is never planted on a
+    protocol, whose methods are not called."""
     mutant = MUTANTS[name]
     assert not getattr(mutant.owner, "_is_protocol", False)
     right = getattr(mutant.owner, mutant.name)
@@ -61,8 +61,8 @@ def test_planted_mistake_fits(name: str):
     assert getattr(mutant.owner, mutant.name) is right
 
 
-def test_what_looks_on_goes_away_again():
-    """What the simulation replaces in the product is there, and is there again afterwards."""
+def test_instrumentation_is_removed_afterwards():
+    """Everything that the simulation patches in the product exists, and is restored afterwards."""
     from coordinator.node import node, persistence
     from coordinator.node.peers.outbox import Outbox
     from coordinator.replica.raft_order import RaftOrder

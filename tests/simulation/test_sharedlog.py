@@ -22,8 +22,8 @@ def test_seed_keeps_every_promise(seed: int):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
-def test_enough_happens(capsys: pytest.CaptureFixture[str]):
-    """In some dozens of seeds as much happens as the page demands, nothing breaks, and a seed gives
-    the same run whatever the hash seed of the process is."""
+def test_enough_happens_in_seeds_and_they_are_reproducible(capsys: pytest.CaptureFixture[str]):
+    """A few dozen seeds cover as many events as the page on testing demands, nothing breaks, and a
+    seed gives the same run under any hash seed of the process."""
     assert floors(SHARED_LOG_PAGE)["snapshots"] > 0
     assert main(["--shared-log", "--seeds", "40", "--from", "1000"]) == 0, capsys.readouterr().out

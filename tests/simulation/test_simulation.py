@@ -1,4 +1,4 @@
-"""The simulation: that its seeds hold, that they are reproducible, and that enough happens."""
+"""The simulation: its seeds keep every promise, are reproducible, and cover enough events."""
 
 import os
 import subprocess
@@ -18,10 +18,9 @@ MORE_SEEDS = [seed for seed in range(1, 13) if seed not in SMOKE_SEEDS]
 )
 def test_seed_keeps_every_promise(seed: int):
     """Under crashes, torn writes, failing, full and slow disks, pauses, jumping clocks, cut, slow
-    and lossy networks, and members that come and go, every acknowledged change survives and happens
-    once, there is one leader per term, logs and states agree, locks are fair and fenced, no lease
-    ends early, watches tell the whole history, reads are linearizable, and all members come to
-    agree in the end."""
+    and lossy networks, and membership changes, every acknowledged change survives and happens once,
+    there is one leader per term, logs and states agree, locks are fair and fenced, no lease ends
+    early, watches deliver the whole history, reads are linearizable, and all members converge."""
     result = simulate(seed)
     assert result.violations == []
     # What is published in one moment is applied at once.
@@ -66,7 +65,7 @@ def test_seeds_differ():
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
-def test_enough_happens(capsys: pytest.CaptureFixture[str]):
-    """In a few dozen seeds as much happens as the page on testing demands, and nothing breaks."""
+def test_enough_happens_in_a_few_dozen_seeds(capsys: pytest.CaptureFixture[str]):
+    """A few dozen seeds cover as many events as the page on testing demands, and nothing breaks."""
     assert floors()["crashes"] > 0
     assert main(["--seeds", "40", "--from", "1000"]) == 0, capsys.readouterr().out
