@@ -10,8 +10,8 @@ from tests.drill.dashboard import Scale, dashboard
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
 
-async def test_the_drill_passes(tmp_path: Path) -> None:
-    """Changes and a killed leader show, and every load is looked at."""
+async def test_the_dashboard_drill_passes(tmp_path: Path) -> None:
+    """Changes and a killed leader are displayed, and every load is measured."""
     headless_program()
     scale = Scale(waiters=30, instances=200, messages_per_second=200, keys=1000, seconds=1.0)
     report = await dashboard(tmp_path, scale)

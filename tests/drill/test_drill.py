@@ -1,4 +1,4 @@
-"""The drills themselves: that the power really goes, and that a drill passes."""
+"""The drills themselves: simulated power cuts really lose data, and each drill passes."""
 
 import subprocess
 import sys
@@ -39,15 +39,15 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-def test_cache_dies_with_its_process(tmp_path: Path):
+def test_cached_disk_loses_unsynced_data_on_kill(tmp_path: Path):
     """What the cached disk had not synced is gone after a SIGKILL, and nothing else is."""
     target = tmp_path / "file"
     subprocess.run([sys.executable, "-c", FORGETFUL, str(target)], check=False)
     assert target.read_bytes() == b"synced "
 
 
-def test_loop_disk_forgets(tmp_path: Path):
-    """What was not synced is gone after the loop device lost power, and what was is there."""
+def test_loop_disk_loses_unsynced_data_on_power_cut(tmp_path: Path):
+    """After the loop device loses power, unsynced data is gone and synced data is there."""
     disk = open_disk(tmp_path)
     try:
         if not isinstance(disk, LoopDisk):
@@ -77,9 +77,9 @@ async def test_power_cuts_lose_nothing_acknowledged(
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(300)
-async def test_a_killed_leader_costs_nothing_but_moments(tmp_path: Path):
-    """After kills of the leader under load nothing acknowledged is lost or doubled, no watch has a
-    gap, no session ended, and writes went on after each."""
+async def test_a_killed_leader_causes_only_a_short_outage(tmp_path: Path):
+    """After kills of the leader under load nothing acknowledged is lost or duplicated, no watch has
+    a gap, no session ended, and writes resumed after each kill."""
     report = await failover(tmp_path, kills=3)
     assert report["violations"] == []
     assert report["sessions_lost"] == 0
@@ -102,7 +102,7 @@ async def test_deployments_cost_no_request(tmp_path: Path):
 @pytest.mark.timeout(300)
 async def test_a_leader_that_is_cut_off_answers_nothing(tmp_path: Path):
     """A leader cut off from the others acknowledges no write and answers no linearizable read,
-    while writes go on elsewhere; nothing acknowledged is lost."""
+    while writes continue elsewhere; nothing acknowledged is lost."""
     report = await partition(tmp_path, rounds=2)
     assert report["acknowledged_by_the_minority"] == 0
     assert report["read_from_the_minority"] == 0
@@ -113,9 +113,9 @@ async def test_a_leader_that_is_cut_off_answers_nothing(tmp_path: Path):
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(300)
-async def test_members_that_stand_still_cost_nobody_a_lock(tmp_path: Path):
-    """While leaders are stopped and go on at random nothing acknowledged is lost, and nobody who
-    holds a lock loses it."""
+async def test_paused_members_cost_no_client_its_lock(tmp_path: Path):
+    """While leaders are paused and resumed at random, nothing acknowledged is lost, and no holder
+    loses its lock."""
     report = await pauses(tmp_path, seconds=60, seed=3)
     assert report["violations"] == []
     assert report["locks_lost"] == []
@@ -138,7 +138,7 @@ async def test_the_toolbox_keeps_its_promises_among_faults(tmp_path: Path):
 @pytest.mark.timeout(300)
 async def test_messages_are_handled_once_among_faults(tmp_path: Path):
     """While members and workers are killed, stopped and cut off, groups handle every message, none
-    is acknowledged twice, and what came with it is there once, in the order of equal keys."""
+    is acknowledged twice, and each message's effects are there once, in order per key."""
     report = await workers(tmp_path, seconds=15, seed=1)
     assert report["violations"] == []
     assert report["acknowledged"] > 0
@@ -147,9 +147,9 @@ async def test_messages_are_handled_once_among_faults(tmp_path: Path):
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(120)
-async def test_nonsense_is_refused_and_costs_little(tmp_path: Path):
-    """Requests that never come whole, and frames against the rules, cost less memory than allowed,
-    bring the member into no disorder, and leave other clients served."""
+async def test_malformed_requests_are_refused_cheaply(tmp_path: Path):
+    """Incomplete requests and invalid frames stay within the memory limit, do not disturb the
+    member, and leave other clients served."""
     report = await fuzz(tmp_path, (large_bodies, large_headers, smuggling, wrong_frames, fragments))
     assert report["growth_mib"] < GROWTH_MIB_MAX
     assert report["broken"] == []
@@ -163,7 +163,8 @@ async def test_nonsense_is_refused_and_costs_little(tmp_path: Path):
 @pytest.mark.timeout(300)
 async def test_replicas_on_etcd_keep_their_promises_among_faults(tmp_path: Path):
     """While an etcd and the replicas on it are killed, stopped, cut off, wiped and filled, nothing
-    acknowledged is lost or doubled and no lock is lost; put back in time, the replicas stop."""
+    acknowledged is lost or duplicated and no lock is lost; when etcd is rolled back, the replicas
+    stop."""
     report = await etcd_engine(tmp_path, seconds=30, seed=1)
     assert report["violations"] == []
     assert report["locks_lost"] == []

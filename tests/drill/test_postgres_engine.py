@@ -13,9 +13,9 @@ from tests.drill.postgres_engine import postgres_engine
 @pytest.mark.process
 @pytest.mark.timeout(400)
 async def test_replicas_on_postgresql_lose_nothing(tmp_path: Path) -> None:
-    """After each trouble once, crash and failover of the primary among them, all that was
-    acknowledged is there once, reads were linearizable, and nobody has lost a lock or session; put
-    back in time, the replicas stop."""
+    """After one round of each fault, including a crash and a failover of the primary, everything
+    acknowledged is there once, reads were linearizable, and no lock or session was lost; when the
+    database is rolled back, the replicas stop."""
     report = await postgres_engine(tmp_path, seconds=1)
     assert report["violations"] == []
     assert report["locks_lost"] == []

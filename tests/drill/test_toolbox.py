@@ -23,7 +23,7 @@ def test_permits_above_the_limit_are_found() -> None:
 
 
 def test_a_large_request_counts_with_all_its_permits() -> None:
-    """Owners of two permits take two."""
+    """An owner of two permits counts as two."""
     begin = [(f"permits/{owner}", f"{owner} 2") for owner in range(3)]
     assert check_permits(history(*begin, *begin)) == ["6 permits of 4 were taken at revision 3"]
 

@@ -18,8 +18,8 @@ GOOD = [
 ]
 
 
-def test_messages_that_nobody_handled_are_found() -> None:
-    """A message that a group has not begun with is found; one that came again is no fault."""
+def test_unhandled_messages_are_found() -> None:
+    """A message that a group never began to handle is found; a redelivered one is no fault."""
     again = "begun in-order work.near 2"
     assert check_notes(MESSAGES, [*GOOD, again]) == []
     notes = [note for note in GOOD if note != again]
@@ -27,7 +27,7 @@ def test_messages_that_nobody_handled_are_found() -> None:
 
 
 def test_messages_that_were_acknowledged_twice_are_found() -> None:
-    """Two workers that were told that a message is acknowledged are found."""
+    """A message whose acknowledgement was confirmed to two workers is found."""
     notes = [*GOOD, "acknowledged any-order work.near 1"]
     assert check_notes(MESSAGES, notes) == ["any-order work.near 1 was acknowledged 2 times"]
 
@@ -45,7 +45,7 @@ def test_messages_that_were_acknowledged_twice_are_found() -> None:
 def test_effects_that_are_missing_doubled_or_out_of_order_are_found(
     numbers: list[int], violation: str | None
 ) -> None:
-    """What came with the messages of a customer is compared number by number."""
+    """The effects of a customer's messages are compared number by number."""
     history: list[Change] = [
         (revision, b"workers/effects/ada", b"%d" % number)
         for revision, number in enumerate(numbers, 1)
@@ -54,7 +54,9 @@ def test_effects_that_are_missing_doubled_or_out_of_order_are_found(
     assert check_order("writes", {"ada": 3}, effects(history)) == expected
 
 
-def test_a_drill_without_a_length_takes_none(capsys: pytest.CaptureFixture[str]) -> None:
+def test_seconds_is_refused_for_a_drill_without_a_duration(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     """``--seconds`` for a drill whose length is given otherwise is refused."""
     with pytest.raises(SystemExit):
         main(["fuzz", "--seconds", "5"])
