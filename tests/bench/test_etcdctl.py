@@ -1,4 +1,4 @@
-"""Loads made for etcd: what their programs print is summed up for the page."""
+"""Load generators made for etcd: their output is summarized for the page."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ requests: 60000 total, 60000 started, 60000 done, 59999 succeeded, 1 failed, 0 e
 """
 
 
-def test_the_page_has_what_was_printed() -> None:
+def test_the_page_summarizes_the_tools_output() -> None:
     """Rate and slowest request of `check perf`, and how many of h2load's puts were applied."""
     assert judged(PASSED) == "passes: 983 /s, slowest 0.13 s"
     assert judged(FAILED) == "fails: 4,471 /s, slowest 0.60 s"

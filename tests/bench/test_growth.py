@@ -1,4 +1,5 @@
-"""Curves: what bends or holds others up is named, and the picture shows every call."""
+"""Growth curves: calls that scale badly or block others are reported, and the picture shows every
+call."""
 
 from __future__ import annotations
 
@@ -30,14 +31,15 @@ def curve(
         ([0.1, 0.1, CPU_US_MIN], False),
     ],
 )
-def test_a_curve_that_bends_is_named(cpu_us: list[float], bends: bool) -> None:
-    """A call bends that costs over twice as much beside the most things as beside fewer."""
+def test_a_call_that_scales_badly_is_reported(cpu_us: list[float], bends: bool) -> None:
+    """A call is reported if it costs over twice as much at the largest size as at a smaller one."""
     found = complaints([curve("put", cpu_us), curve("put", [1.0, 1.0, 9e9], program="etcd 3")])
     assert [text.startswith("put: beside 1,000 it costs ") for text in found] == [True] * bends
 
 
-def test_a_request_that_holds_others_up_is_named() -> None:
-    """So is one beside which a put takes too long, unless the machine is busy by itself."""
+def test_a_request_that_blocks_others_is_reported() -> None:
+    """A request is reported if a concurrent put takes too long, unless the machine is busy
+    anyway."""
     slow = curve("list", [200.0] * 3, PUT_MS_MAX + 1)
     (found,) = complaints([curve(NOTHING, [0.0] * 3), slow])
     assert found == "list: a put beside it took 51 ms, the limit is 50"
@@ -45,8 +47,8 @@ def test_a_request_that_holds_others_up_is_named() -> None:
     assert found.startswith("the machine is busy")
 
 
-def test_what_is_measured_twice_counts_with_the_lower_figures() -> None:
-    """A disk that stood still for a moment makes no complaint about a request."""
+def test_a_repeated_measurement_keeps_the_lower_figures() -> None:
+    """A brief disk stall causes no complaint about a request."""
     calm, slow = curve("list", [200.0, 210.0, 230.0]), curve("list", [200.0, 190.0, 900.0], 90.0)
     first, again = (Outcome("today", 1.0, [each], {"keys": 2.0}) for each in (slow, calm))
     assert len(first.complaints()) == 3

@@ -6,8 +6,8 @@ from tests.bench.pythons import BEGIN, END, table
 from tests.bench.report import PAGE
 
 
-def test_the_quickest_is_named() -> None:
-    """Each row counts alike, however long what it measures takes."""
+def test_the_quickest_python_is_named() -> None:
+    """Every row has the same weight, however long its operation takes."""
     lines = table({"one": {"a": 10.0, "b": 900.0}, "two": {"a": 5.0, "b": 1000.0}})
     assert lines[0] == "| µs | one | two |"
     assert lines[2] == "| a | 10.0 | 5.0 |"

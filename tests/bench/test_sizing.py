@@ -1,4 +1,4 @@
-"""The model of a cluster's size: what more members help with, and where one group ends."""
+"""The sizing model: what more members help with, and where one cluster reaches its limit."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ COSTS = Costs(
 SMALL = Fleet(processes=1000, services=100, watches=10_000, changes=1, puts=100)
 
 
-def test_writes_that_come_together_cost_less() -> None:
-    """Beyond the turns that a second has, one more write costs what it costs among many."""
+def test_batched_writes_cost_less() -> None:
+    """Beyond the number of turns per second, each further write costs only its batched price."""
     assert Write(20, 200).at(100, 1000) == 100 * 200
     assert Write(20, 200).at(5000, 1000) == 1000 * 200 + 4000 * 20
 
 
 def test_more_members_carry_more_watches_but_not_more_writes() -> None:
-    """Each has fewer clients and less in memory; the leader has more to confirm."""
+    """Each member has fewer clients and uses less memory; the leader has more to confirm."""
     few, many = (load_of(COSTS, SMALL, members) for members in (3, 9))
     assert many.other < few.other
     assert many.memory_mb < few.memory_mb
@@ -48,8 +48,9 @@ def test_more_members_carry_more_watches_but_not_more_writes() -> None:
     assert load_of(COSTS, writes, 9).leader > load_of(COSTS, writes, 3).leader
 
 
-def test_what_one_group_has_no_room_for_is_shared() -> None:
-    """A small fleet needs one small group; where a leader has too much to do, there are more."""
+def test_load_beyond_one_group_is_split_across_groups() -> None:
+    """A small fleet needs one small group; when a leader would be overloaded, there are more
+    groups."""
     assert (plan_for(COSTS, SMALL).groups, plan_for(COSTS, SMALL).members) == (1, MEMBERS[0])
     for fleet in FLEETS:
         plan = plan_for(COSTS, fleet)
@@ -62,7 +63,7 @@ def test_what_one_group_has_no_room_for_is_shared() -> None:
 
 
 def test_the_page_has_a_place_for_the_figures() -> None:
-    """It has them from a measurement; a model that is far off is named."""
+    """The page's figures come from a measurement; a model that is far off is reported."""
     page = PAGE.read_text(encoding="utf-8")
     assert page.count(BEGIN) == page.count(END) == 1
     expected, measured = Load(0.2, 0, 100), Load(0.5, 0, 120)

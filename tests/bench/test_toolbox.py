@@ -1,4 +1,5 @@
-"""Costs at several sizes: what grows too fast is named, and the page has what was measured."""
+"""Costs at several sizes: steps that grow too fast are reported, and the page has the
+measurements."""
 
 from __future__ import annotations
 
@@ -11,8 +12,8 @@ def measured(cpu_ms: list[float]) -> Measured:
     return Measured((10, 20, 1000), {"wait": cost})
 
 
-def test_cost_that_grows_with_the_number_is_named() -> None:
-    """A step is named if each costs much more at the largest size, and not if it does not."""
+def test_cost_that_grows_with_size_is_reported() -> None:
+    """A step is reported if, and only if, its cost per item is much higher at the largest size."""
     assert bends([measured([0.2, 0.3, 0.25])]) == []
     (bend,) = bends([measured([0.2, 0.3, 0.4])])
     assert bend.startswith("wait: each of 1,000 costs 2.0 times what each of 10 costs")
@@ -26,7 +27,7 @@ def test_a_put_counts_for_the_step_in_which_it_ended() -> None:
 
 
 def test_one_disturbed_round_changes_nothing() -> None:
-    """What was measured several times at a size counts with its medians."""
+    """Repeated measurements at one size count with their medians."""
     cost = Cost()
     cost.add([Step(0.2, 1.0, 2.0, 4.0), Step(0.9, 1.0, 9.0, 400.0), Step(0.3, 1.0, 2.5, 5.0)])
     assert cost == Cost([0.3], [1.5], [5.0])

@@ -1,4 +1,4 @@
-"""Comparing with others: ratios, goals and the table, without any server."""
+"""Benchmarks against other systems: ratios, goals and the table, without any server."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def result(name: str, ours: float, theirs: float, contestant: str) -> dict[str, 
     }
 
 
-def test_a_ratio_is_ours_in_theirs() -> None:
-    """A ratio says how many times theirs ours is, and a peer that did nothing has none."""
+def test_a_ratio_is_ours_divided_by_theirs() -> None:
+    """A ratio is our figure divided by the peer's; a peer that did nothing has no ratio."""
     assert ratio(6.0, 2.0) == 3.0
     with pytest.raises(ValueError, match="above 0"):
         ratio(6.0, 0.0)
@@ -49,8 +49,8 @@ def test_goals_for_rates_and_for_times() -> None:
     assert [missed(value, {"max": 0.5}) for value in (0.4, 0.5, 0.6)] == [False, False, True]
 
 
-def test_missed_goals_are_told_and_others_are_not() -> None:
-    """Only what was measured and misses its goal is told."""
+def test_only_missed_goals_are_reported() -> None:
+    """Only measured results that miss their goal are reported."""
     measured = {
         "list_1000": result("list_1000", 300, 200, "redis"),
         "lock_handover": result("lock_handover", 0.5, 2.0, "etcd"),
@@ -80,7 +80,7 @@ def test_every_comparison_has_its_client() -> None:
             assert wanted in names, contestant
 
 
-def test_the_page_has_what_was_measured_and_what_was_not() -> None:
+def test_the_page_lists_measured_and_absent_peers() -> None:
     """The page has a row for each peer measured, marks a missed goal and names the absent."""
     made = report.page_part(
         {
@@ -106,8 +106,8 @@ def test_the_page_has_what_was_measured_and_what_was_not() -> None:
     assert "etcd 3.5.1" in made
 
 
-def test_the_page_names_what_is_behind() -> None:
-    """Where ours is slower stands in one sentence: a lower rate, a longer time."""
+def test_the_page_names_where_we_are_slower() -> None:
+    """One sentence lists where we are slower: a lower rate, or a longer time."""
     measured = {
         "put_c64": result("put_c64", 5_000, 10_000, "redis"),
         "get_c64": result("get_c64", 10_000, 5_000, "redis"),
