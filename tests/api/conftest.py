@@ -13,7 +13,7 @@ from tests.api.member import Running, few, running
 
 @pytest.fixture(scope="module", autouse=True)
 def _goodbyes_wait() -> Iterator[None]:
-    """No member tells of goodbyes: that is an entry seconds later, while another test counts."""
+    """Hold back client goodbyes: their entry would land seconds later, in another test's count."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(connected_clients, "GOODBYE_MS", 3_600_000)
         yield
@@ -36,7 +36,7 @@ async def strict(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def hasty(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Running]:
-    """A member with little patience."""
+    """A member with short timeouts."""
     limits = few(
         header_s=1.0, body_s=1.0, keep_alive_s=1.0, greeting_s=1.0, ping_s=0.5, silence_s=2.5
     )

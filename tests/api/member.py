@@ -108,7 +108,7 @@ class Answer:
 
 
 class Raw:
-    """A TCP connection that sends what it is told."""
+    """A TCP connection that sends raw bytes."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -177,7 +177,7 @@ class Socket:
         return result
 
     async def send(self, *bodies: msgspec.Struct, floor: int = 0) -> list[int]:
-        """Send requests in one message; give their ids."""
+        """Send requests in one message; return their ids."""
         ids = [self.next_id + number for number in range(len(bodies))]
         self.next_id += len(bodies)
         data = self.codec.encode_requests(floor, list(zip(ids, bodies, strict=True)))
@@ -193,7 +193,7 @@ class Socket:
         return self._items.pop(0)
 
     async def answers(self, ids: Sequence[int]) -> dict[int, Result | Failure]:
-        """Wait for the answers to some requests; other items must not come."""
+        """Wait for the answers to some requests; no other item may arrive."""
         found: dict[int, Result | Failure] = {}
         while len(found) < len(ids):
             item = await self.item()
@@ -203,7 +203,7 @@ class Socket:
         return found
 
     async def call(self, body: msgspec.Struct, kind: Any = None) -> Any:
-        """Send one request; give its result, or the failure."""
+        """Send one request; return its result, or the failure."""
         (id,) = await self.send(body)
         answer = (await self.answers([id]))[id]
         if isinstance(answer, Failure):
@@ -217,7 +217,7 @@ class Socket:
         return self.codec.decode_value(item.item, kind)
 
     async def closed(self) -> tuple[int | None, Closing | None]:
-        """Wait for the end; give the close code, and the notice if there was one."""
+        """Wait for the end; return the close code, and the notice if there was one."""
         notice = None
         with contextlib.suppress(Exception):
             while True:
@@ -262,13 +262,13 @@ async def running(
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Wait for the member's state to become so."""
+    """Wait until a condition on the member's state holds."""
     while not condition():  # noqa: ASYNC110 - any state may be waited for
         await asyncio.sleep(0)
 
 
 def few(**changes: Any) -> Limits:
-    """Give the default limits with some changes."""
+    """Return the default limits with some changes."""
     return replace(Limits(), **changes)
 
 

@@ -1,4 +1,4 @@
-"""A member with users, and connections of them without a network."""
+"""A member with users, and their connections without a network."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ ROOT = "root"
 
 
 def caller(member: Running, user: str, scope: str = "", client: int = 0) -> Caller:
-    """Give a user who has proved it just now."""
+    """Return a caller that has just authenticated as a user."""
     revision = member.node.machine.auth.revision
     return Caller(user, "10.0.0.9:1", client, revision if user else 0, scope)
 
 
 async def ask(member: Running, user: str, body: Struct, scope: str = "") -> Any:
-    """Perform an operation as a user; gives the result, or raises."""
+    """Perform an operation as a user; return the result, or raises."""
     return (await member.serving.dispatcher.call(body, caller(member, user, scope)))[1]
 
 
@@ -61,7 +61,7 @@ class Person(Connection):
     """A user's connection; what it is sent can be awaited.
 
     Attributes:
-        items: What came on each stream, encoded.
+        items: What arrived on each stream, encoded.
     """
 
     def __init__(self, member: Running, user: str) -> None:
@@ -84,7 +84,7 @@ class Person(Connection):
         """There is no leader, or there is one again."""
 
     def leave(self) -> None:
-        """Go."""
+        """Disconnect."""
         self._member.serving.http_streams.pop(self, None)
         self.end()
 
@@ -103,7 +103,7 @@ class Person(Connection):
         return await answer
 
     async def open(self, body: Struct) -> int:
-        """Open a stream; gives its id."""
+        """Open a stream; return its id."""
         await self.ask(body)
         return self._ids
 
@@ -116,16 +116,16 @@ class Person(Connection):
         return await self._ends[stream]
 
     def is_open(self, stream: int) -> bool:
-        """Tell whether a stream goes on."""
+        """Return whether a stream is still open."""
         return stream in self.streams
 
     def answer(self, id: int, revision: int, result: Struct | None) -> None:
-        """Take an answer."""
+        """Record a response."""
         self.opening.discard(id)
         self._answers[id].set_result(result)
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
-        """Take a refusal, or the end of a stream."""
+        """Record an error, or the end of a stream."""
         self.opening.discard(id)
         stream = self.streams.pop(id, None)
         if stream is not None:
@@ -136,6 +136,6 @@ class Person(Connection):
             self._answers[id].set_exception(error)
 
     def deliver(self, ids: Sequence[int], revision: int, batch: bytes) -> None:
-        """Take an item."""
+        """Record a stream item."""
         for id in ids:
             self.items[id].put_nowait(batch)

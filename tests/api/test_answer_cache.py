@@ -1,4 +1,4 @@
-"""Long lists that are asked for again are made once, for as long as nothing in them changes."""
+"""Long listings are cached until something in them changes."""
 
 from __future__ import annotations
 
@@ -51,10 +51,10 @@ def made(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
 
 
 @pytest.mark.parametrize("records_at_once", [500, 50], ids=["at_once", "in_turns"])
-async def test_a_list_is_made_once_until_it_changes(
+async def test_a_listing_is_cached_until_it_changes(
     member: Running, made: list[Any], records_at_once: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The same list comes again with the revision of now, and each change of it is seen at once."""
+    """A cached listing is returned with the current revision, and every change shows at once."""
     monkeypatch.setattr(reading, "RECORDS_AT_ONCE", records_at_once)
     web, session = f"web-{records_at_once}", SESSION + records_at_once
 
@@ -85,10 +85,10 @@ async def test_a_list_is_made_once_until_it_changes(
     assert [one["instance"] for one in answer.json["instances"]] == without[1:]
 
 
-async def test_what_changed_while_a_list_was_made_is_not_remembered(
+async def test_a_listing_that_changed_while_built_is_not_cached(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A list shows one revision; whoever asks again sees the present."""
+    """A listing shows one revision; the next request sees the current state."""
     monkeypatch.setattr(reading, "RECORDS_AT_ONCE", 50)
     monkeypatch.setattr(reading, "RECORDS_PER_TURN", 1)
     changes: list[Any] = []

@@ -80,10 +80,10 @@ def breaches() -> list[Any]:
 
 
 @pytest.mark.parametrize(("field", "rows"), breaches())
-async def test_every_field_of_every_operation(
+async def test_every_field_of_every_operation_is_validated(
     member: Running, field: str, rows: list[list[Any]]
 ) -> None:
-    """A field with a value of a wrong type or range fails its request alone, and is named."""
+    """A value of the wrong type or range fails only its own request, and the field is named."""
     index = member.node.status().index
     async with member.web_socket() as socket:
         before = member.node.status().index
@@ -127,7 +127,7 @@ RANGES: list[tuple[Struct, str]] = [
 
 
 @pytest.mark.parametrize(("body", "field"), RANGES)
-async def test_values_out_of_range(member: Running, body: Struct, field: str) -> None:
+async def test_values_out_of_range_are_rejected(member: Running, body: Struct, field: str) -> None:
     """A value out of range is refused before it reaches the log."""
     async with member.web_socket() as socket:
         index = member.node.status().index
@@ -137,7 +137,7 @@ async def test_values_out_of_range(member: Running, body: Struct, field: str) ->
         assert member.node.status().index == index
 
 
-async def test_numbers_beyond_64_bits(member: Running) -> None:
+async def test_numbers_beyond_64_bits_are_rejected(member: Running) -> None:
     """A number that does not fit 64 bits is refused and named."""
     async with member.web_socket() as socket:
         row = msgspec.msgpack.encode(["leases.grant", (1 << 64) - 1])
@@ -147,8 +147,8 @@ async def test_numbers_beyond_64_bits(member: Running) -> None:
         assert failure.details == {"field": "ttl_ms"}
 
 
-async def test_unknown_operations(member: Running) -> None:
-    """An unknown operation is answered so, beside those that are known."""
+async def test_unknown_operations_are_rejected(member: Running) -> None:
+    """An unknown operation is reported as unknown, while known ones beside it are answered."""
     async with member.web_socket() as socket:
         await socket.inner.send(MSGPACK_UNKNOWN)
         failure = await socket.item()
@@ -193,14 +193,14 @@ BODIES: list[tuple[bytes, str]] = [
 
 
 @pytest.mark.parametrize(("body", "field"), BODIES, ids=lambda value: repr(value)[:40])
-async def test_wrong_bodies(member: Running, body: bytes, field: str) -> None:
-    """A body that is no JSON, or not the right JSON, is a 400 that names the field."""
+async def test_an_invalid_body_gets_400(member: Running, body: bytes, field: str) -> None:
+    """A body that is not JSON, or has the wrong shape, gets a 400 that names the field."""
     answer = await member.ask("POST", "/v1/leases", body, JSON_HEADER)
     assert (answer.status, answer.error["code"]) == (400, "invalid_request")
     assert answer.error["details"] == {"field": field}
 
 
-async def test_wrong_bodies_inside(member: Running) -> None:
+async def test_an_invalid_nested_field_is_named_by_its_path(member: Running) -> None:
     """Deep inside a body, the field is named by its path."""
     body = {"success": [{"type": "put", "key": "a"}, {"type": "put", "value": "x"}]}
     answer = await member.ask("POST", "/v1/kv/txn", body)
@@ -240,22 +240,24 @@ TARGETS: list[tuple[str, str, str]] = [
 
 
 @pytest.mark.parametrize(("method", "target", "field"), TARGETS)
-async def test_wrong_targets(member: Running, method: str, target: str, field: str) -> None:
+async def test_an_invalid_path_or_query_gets_400(
+    member: Running, method: str, target: str, field: str
+) -> None:
     """A wrong path or query is a 400 that names the field."""
     answer = await member.ask(method, target)
     assert (answer.status, answer.error["code"]) == (400, "invalid_request"), answer.body
     assert answer.error["details"] == {"field": field}
 
 
-async def test_a_body_needs_its_type(member: Running) -> None:
-    """A body without the type of JSON is refused: a form of a foreign page has none."""
+async def test_a_body_needs_the_json_content_type(member: Running) -> None:
+    """A body without the JSON content type is rejected, as a cross-origin form can't set it."""
     for kind in ("text/plain", "application/x-www-form-urlencoded", "multipart/form-data"):
         answer = await member.ask("POST", "/v1/leases", b'{"ttl_ms":1}', [("content-type", kind)])
         assert answer.error["details"] == {"field": "content-type"}
 
 
-async def test_bytes_survive_as_text(member: Running) -> None:
-    """Every model that a body has can be made from its own example or defaults."""
+async def test_bytes_round_trip_through_text(member: Running) -> None:
+    """Bytes, UTF-8 or not, are unchanged after conversion to text and back."""
     assert conversion.bytes_of(*conversion.text_of(b"\xff\x00")) == b"\xff\x00"
     assert conversion.bytes_of(*conversion.text_of("ü\x00".encode())) == "ü\x00".encode()
     assert MSGPACK.binary

@@ -1,4 +1,4 @@
-"""A stream that can't be told what has happened ends; the member and all others go on."""
+"""A stream whose delivery fails ends; the member and all other streams continue."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def breaks_at_poison(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureF
 async def test_a_broken_watch_ends_alone(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A watch over the WebSocket ends with an error; another on the same connection goes on."""
+    """A WebSocket watch ends with an error; another on the same connection continues."""
     breaks_at_poison(monkeypatch, caplog)
     async with running(tmp_path) as member, Client(f"http://127.0.0.1:{member.port}") as client:
         async with client.kv.watch(POISON) as broken, client.kv.watch("fine") as other:
@@ -53,10 +53,10 @@ async def test_a_broken_watch_ends_alone(
             assert (await anext(other)).kv.value == b"2"
 
 
-async def test_a_watch_of_etcd(
+async def test_a_broken_grpc_watch_ends_with_a_status(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A stream of watches over gRPC ends with a status; the connection goes on."""
+    """A gRPC watch stream ends with a status; the connection stays open."""
     breaks_at_poison(monkeypatch, caplog)
     async with running(tmp_path) as member, connected(member.port) as grpc:
         talk = grpc.talk("/etcdserverpb.Watch/Watch")
@@ -71,7 +71,7 @@ async def test_a_watch_of_etcd(
 async def test_broken_streams_of_domains_end_with_an_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """An observer of an election and a waiter for a lock are told that their stream has ended."""
+    """An election observer and a lock waiter are notified that their stream has ended."""
 
     def breaking(*_: Any) -> Any:
         raise ZeroDivisionError
@@ -97,8 +97,8 @@ async def test_broken_streams_of_domains_end_with_an_error(
         await client.kv.put("k", b"1")
 
 
-async def test_work_for_a_client_that_is_gone_never_begins() -> None:
-    """What a read has made ready for a connection that ended meanwhile is let go of."""
+async def test_work_for_a_closed_connection_never_starts() -> None:
+    """Coroutines spawned for a connection that has ended are closed without running."""
     begun: list[int] = []
 
     async def work(number: int) -> None:

@@ -1,4 +1,4 @@
-"""The check of a request's fields: what one field holds changes nothing for the others."""
+"""Request validation checks each field independently of the others."""
 
 import pytest
 

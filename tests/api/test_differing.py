@@ -1,4 +1,4 @@
-"""A member whose state is wrong serves nobody, over any face, and says why."""
+"""A member whose state has diverged serves no request on any protocol, and reports why."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ async def spoiled(member: Running) -> None:
     await until(lambda: member.node.refusal is not None)
 
 
-async def test_a_differing_member_reports_corruption(tmp_path: Path) -> None:
-    """Readiness, health, status and alarms name the entry; it is alive all the same."""
+async def test_a_diverged_member_reports_corruption(tmp_path: Path) -> None:
+    """Readiness, health, status and alarms name the entry; liveness still passes."""
     async with running(tmp_path) as member, asyncio.timeout(30):
         assert b"[+]corruption ok\n" in (await member.ask("GET", "/readyz?verbose")).body
         await spoiled(member)
@@ -45,7 +45,7 @@ async def test_a_differing_member_reports_corruption(tmp_path: Path) -> None:
         )
 
 
-async def test_a_differing_member_serves_no_requests(tmp_path: Path) -> None:
+async def test_a_diverged_member_serves_no_requests(tmp_path: Path) -> None:
     """Open streams end, and no read, write, watch or backup gets anything of its state."""
     async with running(tmp_path) as member, asyncio.timeout(30):
         assert (await member.ask("PUT", "/v1/kv/a", b"1")).status == 200
@@ -66,7 +66,7 @@ async def test_a_differing_member_serves_no_requests(tmp_path: Path) -> None:
         assert (await member.ask("GET", "/v1/maintenance/snapshot")).status >= 400
 
 
-async def test_etcds_clients_are_told(tmp_path: Path) -> None:
+async def test_a_diverged_member_rejects_etcd_clients(tmp_path: Path) -> None:
     """A watch of an etcd client ends as retryable, and neither reads nor watches are served."""
     async with running(tmp_path) as member, connected(member.port) as grpc, asyncio.timeout(30):
         talk = grpc.talk(WATCH)
@@ -84,9 +84,9 @@ async def test_etcds_clients_are_told(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-async def test_clients_of_a_differing_member_move_on(tmp_path: Path) -> None:
-    """A client of a member that turns out to differ goes on at another one: no call fails, and the
-    member is rebuilt and ready again."""
+async def test_clients_of_a_diverged_member_fail_over(tmp_path: Path) -> None:
+    """A client of a diverged member continues at another one without a failed call, and the member
+    is rebuilt and ready again."""
     async with together(tmp_path) as cluster, asyncio.timeout(50):
         await until(lambda: bool(cluster.leader()))
         name = cluster.follower()

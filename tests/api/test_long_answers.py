@@ -1,4 +1,4 @@
-"""A long list is encoded in turns, and is the same to the byte as one that was encoded whole."""
+"""A long list is encoded in slices, with the same bytes as if it were encoded at once."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ SESSIONS = [SessionInfo(number, 1000, host="ä") for number in range(1, COUNT + 
     ],
     ids=lambda answer: type(answer).__name__,
 )
-async def test_both_codecs_write_it_as_ever(codec: Any, answer: Any) -> None:
-    """Ids, tags and the fields beside the list stand where they stand in a short answer."""
+async def test_sliced_encoding_keeps_the_layout_in_both_codecs(codec: Any, answer: Any) -> None:
+    """Ids, tags and the fields beside the list are placed as in a short response."""
     node: Any = Small().node
     encoded = await encoded_in_turns(node, codec, answer)
     assert codec.encode_result(1, 9, encoded) == codec.encode_result(1, 9, answer)
@@ -38,8 +38,8 @@ async def test_both_codecs_write_it_as_ever(codec: Any, answer: Any) -> None:
         assert b'"next"]' in codec.encode_result(1, 9, encoded)
 
 
-async def test_http_has_all_of_it() -> None:
-    """Over HTTP a long list is whole, in order, and like a page of it."""
+async def test_a_long_list_is_complete_over_http() -> None:
+    """Over HTTP a long list is complete, in order, and shaped like a page of it."""
     small = Small()
     for number in range(COUNT):
         small.node.execute(TopicPublish("default", f"t{number:04}", b"x"))

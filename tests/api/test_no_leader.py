@@ -1,4 +1,4 @@
-"""Clients of a member that has lost the others are sent to them."""
+"""A member that is cut off from its peers redirects its clients to them."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from tests.api.together import NAMES, together
 
 @pytest.mark.parametrize("leads", [True, False])
 async def test_clients_are_sent_to_other_members(tmp_path: Path, leads: bool):
-    """A member without a leader closes its WebSockets, names the others, and a client of the SDK
-    gets the outcome of what it had asked for from another member."""
+    """A member without a leader closes its WebSockets and names the other members; an SDK client
+    gets the outcome of its pending request from one of them."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.leader() if leads else cluster.follower()
         member = cluster.members[name]
@@ -43,8 +43,8 @@ async def test_clients_are_sent_to_other_members(tmp_path: Path, leads: bool):
             await until(lambda: not member.serving.websockets)
 
 
-async def test_a_greeting_that_was_lost_goes_again(tmp_path: Path):
-    """A client is greeted although its registration was on its way to a leader that is lost."""
+async def test_a_client_registration_is_retried_after_leader_loss(tmp_path: Path):
+    """A client is greeted although its registration was in flight to a leader that was lost."""
     async with running(tmp_path) as member:
         propose, lost = member.node.propose, list[Any]()
 
@@ -61,9 +61,9 @@ async def test_a_greeting_that_was_lost_goes_again(tmp_path: Path):
         assert isinstance(lost[0], ClientRegister)
 
 
-async def test_a_member_without_a_leader(tmp_path: Path):
-    """It refuses greetings, changes and linearizable reads at once, and answers serializable
-    reads; once it has a leader again it serves as ever."""
+async def test_a_leaderless_member_serves_only_serializable_reads(tmp_path: Path):
+    """A leaderless member rejects greetings, changes and linearizable reads at once and answers
+    serializable reads; with a leader it serves everything again."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
@@ -90,8 +90,8 @@ async def test_a_member_without_a_leader(tmp_path: Path):
 
 
 async def test_max_staleness_is_enforced(tmp_path: Path):
-    """A member that has lost the others answers serializable reads with an age only as long as it
-    can know that its state is no older."""
+    """A member that is cut off answers a serializable read with a staleness bound only while it
+    knows that its state is within the bound."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
@@ -112,9 +112,9 @@ async def test_max_staleness_is_enforced(tmp_path: Path):
             assert {type(one) for one in answer} <= {Failure, Closing}
 
 
-async def test_a_stream_over_http_stands_still(tmp_path: Path):
-    """A stream over HTTP stays open without a leader and says so; it goes on once there is one, and
-    has missed nothing. Answers tell how old they may be."""
+async def test_an_http_stream_pauses_without_a_leader(tmp_path: Path):
+    """An HTTP stream stays open without a leader and reports it, then resumes without a gap.
+    Responses report how stale they may be."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]

@@ -1,4 +1,4 @@
-"""What is too large for one message reaches its readers, and disturbs nobody."""
+"""Responses that are too large for one message are sent in parts, and block no other request."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.api.member import running
 SIZE, COUNT = 900_000, 12
 
 
-async def test_a_large_revision_and_a_large_answer_arrive(tmp_path: Path) -> None:
+async def test_a_large_revision_and_response_arrive_in_parts(tmp_path: Path) -> None:
     """A range and a deletion of 10 MB arrive whole and in order over one connection, whose small
     requests are answered meanwhile."""
     async with running(tmp_path) as member, asyncio.timeout(60):
@@ -44,8 +44,8 @@ async def test_a_large_revision_and_a_large_answer_arrive(tmp_path: Path) -> Non
 async def test_old_clients_get_an_error_for_large_answers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A client that can't join parts gets an error for what is too large, and keeps everything else
-    of its connection."""
+    """A client that can't join parts gets an error for an oversized response; the rest of its
+    connection is unaffected."""
     monkeypatch.setattr(parts, "MESSAGE_BYTES_MAX", 2_000_000)
     async with running(tmp_path) as member, member.web_socket(greet=False) as socket:
         await socket.greet(features=[ALONE])

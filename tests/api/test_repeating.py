@@ -1,4 +1,5 @@
-"""What a client sends again after a broken connection, against what the server does with it."""
+"""The requests that a client resends after a disconnect, checked against the server's
+operations."""
 
 from __future__ import annotations
 
@@ -31,8 +32,8 @@ def sent_again(kind: type[Any]) -> bool:
     return second is not None and body in [sent for _, sent in second[1]]
 
 
-async def test_no_change_is_sent_to_a_cluster_that_may_have_applied_it(member: Running) -> None:
-    """Of all requests, exactly those that become no command are sent again by themselves."""
+async def test_only_requests_that_change_nothing_are_resent(member: Running) -> None:
+    """Exactly the requests that do not become commands are resent automatically."""
     operations = dict(member.serving.dispatcher.operations)
     for api in apis():
         operations.update(api.operations)

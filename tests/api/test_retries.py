@@ -1,4 +1,4 @@
-"""What a change is told that may have been sent before, and one that was sent long ago."""
+"""Responses to retried changes and to stale ones."""
 
 from __future__ import annotations
 
@@ -61,14 +61,14 @@ def nothing(member: Running, patch: pytest.MonkeyPatch) -> None:
         pytest.param(Put(b"", b"v"), nothing, id="check"),
     ],
 )
-async def test_a_refusal_says_nothing_of_the_first_try(
+async def test_a_rejected_retry_reports_an_unknown_outcome(
     member: Running,
     monkeypatch: pytest.MonkeyPatch,
     body: Any,
     hinder: Callable[[Running, pytest.MonkeyPatch], None],
 ) -> None:
-    """Whatever refuses a retry before the log leaves it open what became of the first try, and a
-    new request is told that it was not applied."""
+    """A retry that is rejected before the log gets an unknown outcome, while a new request gets a
+    definite error."""
     async with member.web_socket() as socket:
         await socket.call(LeaseGrant(60_000, 7), LeaseGrantResult)
     async with member.web_socket(greet=False) as socket:
@@ -86,7 +86,8 @@ async def test_a_refusal_says_nothing_of_the_first_try(
 async def test_a_retry_gets_the_outcome_of_its_first_try(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A retry of what was applied is told so, though by now the disk is full or a limit reached."""
+    """A retry of an applied change gets its result, even if the disk is now full or a limit
+    reached."""
     async with member.web_socket(greet=False) as socket:
         first = await socket.greet()
         put = await ask(socket, FIRST, Put(b"k", b"v"))
@@ -102,7 +103,7 @@ async def test_a_retry_gets_the_outcome_of_its_first_try(
 
 
 async def test_a_stale_change_is_refused(member: Running) -> None:
-    """A change that lay in a connection for too long is refused: it may have been given up."""
+    """A change that sat in a connection too long is rejected: the client may have abandoned it."""
     async with member.web_socket() as socket:
         assert socket.header is not None
         clock_ms = socket.header.clock_ms

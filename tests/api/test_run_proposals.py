@@ -1,4 +1,4 @@
-"""Plain changes that a frame brings are served as if each had come alone."""
+"""Plain changes that are batched in one frame behave as if each were sent alone."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ async def test_answers_do_not_wait_for_the_whole_frame(
     assert applied == revisions[ANSWERED_TOGETHER - 1 :: ANSWERED_TOGETHER]
 
 
-async def test_what_is_wrong_with_one_is_its_own_affair(member: Running) -> None:
+async def test_a_rejected_put_does_not_fail_its_frame(member: Running) -> None:
     """A put that is refused gets its error, and the others of its frame are applied."""
     guard = Guard("locks", "default", "nobody", 1, 1, "me")
     async with member.web_socket() as socket:
@@ -111,8 +111,8 @@ async def test_what_is_wrong_with_one_is_its_own_affair(member: Running) -> None
     assert last == first + 1
 
 
-async def test_a_frame_that_comes_again_changes_nothing(member: Running) -> None:
-    """Puts that come a second time under their ids get the answers of the first time."""
+async def test_a_resent_frame_is_not_applied_twice(member: Running) -> None:
+    """Puts that are resent with the same ids get their original responses."""
     async with member.web_socket() as socket:
         puts = [Put(b"again/%d" % number) for number in range(5)]
         first = socket.next_id
@@ -121,8 +121,8 @@ async def test_a_frame_that_comes_again_changes_nothing(member: Running) -> None
         assert await _ask(socket, *puts, Put(b"again/5")) == [*revisions, revisions[-1] + 1]
 
 
-async def test_a_frame_needs_the_rights_for_each_key(tmp_path: Path) -> None:
-    """Each put of a frame is refused or applied by the rights of its user."""
+async def test_each_put_of_a_frame_is_authorized(tmp_path: Path) -> None:
+    """Each put of a frame is denied or applied according to its user's permissions."""
     async with guarded(tmp_path) as made:
         await made.add_user("ana", _HALF)
         await made.add_user("all", KEYS)
@@ -136,8 +136,8 @@ async def test_a_frame_needs_the_rights_for_each_key(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("codec", [MSGPACK, JSON])
 async def test_each_message_has_its_sequence(publishing: Running, codec: Codec) -> None:
-    """Messages of a frame, with others among them, have sequences in the order of the frame, and a
-    subscriber gets each once."""
+    """The messages of a mixed frame get sequences in frame order, and a subscriber gets each
+    once."""
     topic = f"frames.{codec.name}"
     message = partial(TopicPublish, "default", topic)
     async with publishing.web_socket(codec) as socket, publishing.web_socket() as other:

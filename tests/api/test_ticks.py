@@ -1,4 +1,4 @@
-"""What a member does by itself, several times a second, costs the same beside very many."""
+"""The cost of a member's periodic tick does not grow with the number of records and streams."""
 
 from __future__ import annotations
 
@@ -48,10 +48,10 @@ def costliest_tick(member: Running, monkeypatch: pytest.MonkeyPatch) -> int:
     return max(steps_of(member.node._tick) for _ in range(TICKS))
 
 
-async def test_a_tick_costs_the_same_beside_very_many(
+async def test_tick_cost_does_not_grow_with_load(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """However many watch, subscribe, hold, wait, plan and are registered, no tick looks at all."""
+    """No tick scans all watchers, subscribers, holders, waiters, plans or instances."""
     async with running(tmp_path, domains=apis()) as member:
         node = member.node
         ticker = node._loop._ticker

@@ -1,4 +1,4 @@
-"""Nobody waits for somebody else's large question: every request that reads, on a large store."""
+"""On a large store, no read request blocks the event loop for other clients."""
 
 from __future__ import annotations
 
@@ -220,7 +220,7 @@ async def answered(connection: TestedConnection, body: Struct) -> int:
     return id
 
 
-async def test_nobody_waits_for_a_large_question(large: Small) -> None:
+async def test_large_reads_yield_to_other_requests(large: Small) -> None:
     """No request reads more than a few thousand records before others get their turn."""
     dispatcher = large.app().state.dispatcher
     slow: dict[str, int] = {}
@@ -248,8 +248,8 @@ async def test_nobody_waits_for_a_large_question(large: Small) -> None:
     assert sum(length >= COUNT for length in listed.values()) >= len(listed) - 1, listed
 
 
-async def test_many_who_catch_up_take_turns(large: Small) -> None:
-    """Those who subscribe to everything at once read no more together than one of them alone."""
+async def test_catching_up_subscribers_share_one_read_budget(large: Small) -> None:
+    """Many simultaneous subscribers to everything read no more per turn than one of them alone."""
     connection = TestedConnection(large.node, large.app().state.dispatcher.table)
     stalls = Stalls()
     for _ in range(8):
@@ -260,7 +260,7 @@ async def test_many_who_catch_up_take_turns(large: Small) -> None:
     await turns()  # What waits for its turn belongs to this event loop.
 
 
-async def test_nothing_follows_the_end_of_a_stream(large: Small) -> None:
+async def test_a_cancelled_stream_sends_no_more_items(large: Small) -> None:
     """A client that cancels a stream gets none of its items any more, however long they are."""
     connection = TestedConnection(large.node, large.app().state.dispatcher.table)
     began = 0
@@ -275,8 +275,8 @@ async def test_nothing_follows_the_end_of_a_stream(large: Small) -> None:
     assert 0 < began < 10
 
 
-async def test_pages_make_up_the_list(large: Small) -> None:
-    """Every list comes in pages of the size that is asked for, which together are the whole."""
+async def test_the_pages_of_a_listing_add_up_to_all_of_it(large: Small) -> None:
+    """Every listing returns pages of the requested size, which together are the full list."""
     dispatcher = large.app().state.dispatcher
     connection = TestedConnection(large.node, dispatcher.table)
     for body in requests(dispatcher.operations):
@@ -299,7 +299,7 @@ async def test_pages_make_up_the_list(large: Small) -> None:
 
 
 async def test_long_reads_take_turns() -> None:
-    """However many there are, one goes on in each turn of the loop, and few are under way."""
+    """Of any number of long reads, one advances per loop turn and few are in progress."""
     shared, steps = Turns(), list[tuple[int, int]]()
     clock = 0
 
@@ -335,8 +335,8 @@ def changes(operations: Mapping[type[Any], Operation]) -> Iterator[Struct]:
                 )
 
 
-async def test_no_change_looks_at_very_much(large: Small) -> None:
-    """Whatever is asked for, an entry is applied after a look at a few thousand records at most."""
+async def test_applying_an_entry_reads_a_bounded_number_of_records(large: Small) -> None:
+    """Applying any entry reads at most a few thousand records."""
     most: dict[str, int] = {}
     refusals = 0
     for body in changes(large.app().state.dispatcher.operations):

@@ -1,4 +1,4 @@
-"""Long reads give what they were asked for, whatever happens while they wait for their turns."""
+"""Long reads stay correct whatever happens while they wait for their turns."""
 
 from __future__ import annotations
 
@@ -64,8 +64,8 @@ async def begun(node: SmallNode, op: Range) -> asyncio.Task[RangeResult]:
     return task
 
 
-async def test_a_read_that_waits_keeps_to_its_revision(node: SmallNode) -> None:
-    """Who asks for the newest revision by its number gets that one, though others write."""
+async def test_a_queued_read_keeps_its_revision(node: SmallNode) -> None:
+    """A read of the newest revision by number returns that revision despite concurrent writes."""
     async with busy(node):
         task = await begun(node, Range(b"k", b"l", revision=node.revision))
         node.execute(Put(b"k00000", b"new"))
@@ -75,10 +75,10 @@ async def test_a_read_that_waits_keeps_to_its_revision(node: SmallNode) -> None:
     assert {kv.value for kv in result.kvs} == {b"old"}
 
 
-async def test_a_read_of_the_past_ends_however_much_is_added(
+async def test_a_historical_read_ends_despite_concurrent_puts(
     node: SmallNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who adds keys as quickly as others read them does not keep them reading."""
+    """A read ends even if keys are added as quickly as it reads them."""
     monkeypatch.setattr(ranges, "CHUNK_KEYS", 200)
     task = asyncio.create_task(read_range(node, Range(b"k", b"l", revision=2)))  # type: ignore[arg-type]
     for frame in range(20):
@@ -89,8 +89,8 @@ async def test_a_read_of_the_past_ends_however_much_is_added(
     assert (await task).count == KEYS
 
 
-async def test_a_read_that_waits_tells_of_compaction(node: SmallNode) -> None:
-    """What is compacted before a read of the past begins is not passed over in silence."""
+async def test_a_queued_read_reports_compaction(node: SmallNode) -> None:
+    """A historical read whose revision is compacted before it starts reports the compaction."""
     revision = node.revision
     for number in range(KEYS // 2):
         node.execute(Delete(b"k%05d" % number))
@@ -103,8 +103,8 @@ async def test_a_read_that_waits_tells_of_compaction(node: SmallNode) -> None:
         await task
 
 
-async def test_a_read_that_waits_asks_for_permission_again() -> None:
-    """Who has lost a permission gets nothing that was written after that."""
+async def test_a_queued_read_is_authorized_again() -> None:
+    """A user who lost a permission gets nothing that was written afterwards."""
     small = Small()
     node = small.node
     node.execute(Txn(success=[Put(b"k%05d" % number, b"old") for number in range(KEYS)]))
@@ -124,9 +124,11 @@ async def test_a_read_that_waits_asks_for_permission_again() -> None:
     assert isinstance(connection.failures[id], NotApplied)
 
 
-async def test_a_long_state_is_followed_by_every_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What is added while the state is read holds nobody up, and is told after it, though it is
-    compacted by then."""
+async def test_changes_during_a_long_initial_state_are_delivered(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Changes made while a stream's initial state is read block nothing and are delivered after it,
+    even if they are compacted by then."""
     for name in ("CHUNK_RECORDS", "RECORDS_AT_ONCE", "RECORDS_PER_TURN"):
         monkeypatch.setattr(reading, name, 1)
     small = Small()
@@ -149,7 +151,7 @@ async def test_a_long_state_is_followed_by_every_change(monkeypatch: pytest.Monk
 
 
 async def test_a_watch_names_the_revision_after_which_it_starts() -> None:
-    """Also one that is opened while a large revision is told of, slice by slice."""
+    """This holds also for a watch opened while a large revision is being published in slices."""
     small = Small()
     node, connection = small.node, small.connect()
     txn = node.keyspace.begin()
@@ -169,7 +171,7 @@ async def test_a_watch_names_the_revision_after_which_it_starts() -> None:
 async def test_blame_names_each_change_once(
     node: SmallNode, monkeypatch: pytest.MonkeyPatch, changes_per_turn: int
 ) -> None:
-    """Changes and compaction between its turns neither double nor hide a change of a key."""
+    """Changes and compaction between blame's turns neither duplicate nor hide a change of a key."""
     monkeypatch.setattr(audit, "CHANGES_PER_TURN", changes_per_turn)
     begin = node.revision
     for _ in range(8):

@@ -105,8 +105,8 @@ def close_code(data: bytes) -> int | None:
 
 
 @both
-async def test_writes_and_reads(member: Running, codec: Codec) -> None:
-    """Both subprotocols write and read, and every frame says who answers and where it stood."""
+async def test_both_subprotocols_write_and_read(member: Running, codec: Codec) -> None:
+    """Both subprotocols write and read, and every frame names the member and its position."""
     key = b"both/" + codec.name.encode()
     async with member.web_socket(codec) as socket:
         written = await socket.call(Put(key, b"\xff\x00"), PutResult)
@@ -118,7 +118,7 @@ async def test_writes_and_reads(member: Running, codec: Codec) -> None:
         assert read.kvs == [KeyValue(key, written.revision, written.revision, 1, 0, b"\xff\x00")]
 
 
-async def test_one_turn_one_frame(member: Running) -> None:
+async def test_responses_of_one_loop_turn_share_a_frame(member: Running) -> None:
     """All answers of one turn of the loop leave in one message."""
     async with member.web_socket() as socket:
         await socket.send(*(Ping() for _ in range(50)))
@@ -142,8 +142,8 @@ async def test_a_long_frame_is_served_in_turns(member: Running) -> None:
     assert max(after - before for before, after in pairwise(served)) == REQUESTS_PER_TURN
 
 
-async def test_requests_overlap(member: Running) -> None:
-    """Requests of one message are answered each by its id, wrong ones apart from right ones."""
+async def test_batched_requests_are_answered_independently(member: Running) -> None:
+    """Each request of a message is answered by its id, and invalid ones fail separately."""
     async with member.web_socket() as socket:
         ids = await socket.send(Put(b"a", b"1"), Put(b"", b"2"), LeaseRevoke(77), Ping())
         answers = await socket.answers(ids)
@@ -158,8 +158,8 @@ async def test_requests_overlap(member: Running) -> None:
 # ---------------------------------------------------------------- the greeting
 
 
-async def test_greeting_gives_an_id_once(member: Running) -> None:
-    """A new client is given an id by the log; one that comes back is known by it."""
+async def test_the_greeting_assigns_a_client_id_once(member: Running) -> None:
+    """The log assigns a new client its id; a reconnecting client is recognized by it."""
     async with member.web_socket(greet=False) as socket:
         first = await socket.greet()
         assert first.client > 0
@@ -171,7 +171,7 @@ async def test_greeting_gives_an_id_once(member: Running) -> None:
 
 
 async def test_greeting_comes_first(member: Running) -> None:
-    """What comes before the greeting is refused; what comes behind it in one message waits."""
+    """A request before the greeting is rejected; one after it in the same message waits."""
     async with member.web_socket(greet=False) as socket:
         refused = await socket.call(Ping())
         assert isinstance(refused, Failure)
@@ -214,8 +214,8 @@ async def test_retry_is_applied_once(member: Running) -> None:
 # ---------------------------------------------------------------- operations
 
 
-async def test_transactions(member: Running) -> None:
-    """A transaction compares and writes; one that only reads takes no place in the log."""
+async def test_transactions_write_and_read_only_ones_skip_the_log(member: Running) -> None:
+    """A transaction compares and writes; a read-only one adds no log entry."""
     async with member.web_socket() as socket:
         op = Txn([Compare(0, 0, b"txn")], [Put(b"txn", b"1")], [Range(b"txn")])
         first = await socket.call(op, TxnResult)
@@ -227,7 +227,7 @@ async def test_transactions(member: Running) -> None:
         assert member.node.status().index == index
 
 
-async def test_history(member: Running) -> None:
+async def test_history_is_readable_back_to_the_compact_revision(member: Running) -> None:
     """The past can be read back to the compact revision, and no further."""
     async with member.web_socket() as socket:
         first = await socket.call(Put(b"past", b"1"), PutResult)
@@ -244,7 +244,7 @@ async def test_history(member: Running) -> None:
 async def test_writing_transactions_read_the_past(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A transaction that writes reads the past as well, wherever its values lie."""
+    """A writing transaction can also read past revisions, wherever their values are stored."""
     log = member.node.keyspace.log
     async with member.web_socket() as socket:
         first = await socket.call(Put(b"older", b"1"), PutResult)
@@ -305,7 +305,7 @@ async def test_large_ranges_are_read_in_slices(member: Running) -> None:
 async def test_answers_in_json_are_bounded(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In JSON an answer has so many keys at most, and tells that there are more."""
+    """A JSON response has a limited number of keys, and reports that there are more."""
     monkeypatch.setattr(keyspace, "JSON_KEYS_MAX", 3)
     async with member.web_socket(JSON) as browser:
         for number in range(5):
@@ -316,8 +316,8 @@ async def test_answers_in_json_are_bounded(
         assert (len(listed["kvs"]), listed["more"]) == (3, True)
 
 
-async def test_leases(member: Running) -> None:
-    """A lease is granted, renewed, looked at, listed and revoked with its keys."""
+async def test_lease_lifecycle(member: Running) -> None:
+    """A lease is granted, renewed, inspected, listed and revoked with its keys."""
     async with member.web_socket() as socket:
         lease = (await socket.call(LeaseGrant(60_000), LeaseGrantResult)).lease
         await socket.call(Put(b"leased", b"1", lease), PutResult)
@@ -334,8 +334,8 @@ async def test_leases(member: Running) -> None:
         assert gone.remaining_ms == -1
 
 
-async def test_sessions(member: Running) -> None:
-    """A session is opened, read, listed and closed, and is no lease to the lease calls."""
+async def test_session_lifecycle(member: Running) -> None:
+    """A session is opened, read, listed and closed; the lease calls do not treat it as a lease."""
     async with member.web_socket() as socket:
         opened = await socket.call(
             SessionOpen(60_000, application="app", host="h", pid=7, metadata={"a": "b"}),
@@ -353,8 +353,8 @@ async def test_sessions(member: Running) -> None:
         assert gone.code == "session_not_found"
 
 
-async def test_cluster(member: Running) -> None:
-    """A member tells how it stands, and who the members are."""
+async def test_status_and_member_list(member: Running) -> None:
+    """A member reports its status and lists the members."""
     async with member.web_socket() as socket:
         status = await socket.call(ClusterStatus(), ClusterStatusResult)
         assert status.leader == status.member == member.node.member_id
@@ -367,8 +367,8 @@ async def test_cluster(member: Running) -> None:
 
 
 @both
-async def test_watch(member: Running, codec: Codec) -> None:
-    """A watch is confirmed, then tells every change of its range, from a past revision too."""
+async def test_a_watch_delivers_every_change_of_its_range(member: Running, codec: Codec) -> None:
+    """A watch is confirmed, then delivers every change of its range, also from a past revision."""
     prefix = b"w" + codec.name.encode() + b"/"
     async with member.web_socket(codec) as socket:
         start = (await socket.call(Put(prefix + b"1", b"x"), PutResult)).revision
@@ -393,7 +393,7 @@ async def test_watch_from_the_first_revision(member: Running) -> None:
 
 
 async def test_credit_holds_a_watch_back(member: Running) -> None:
-    """A watch with credit sends so many events and goes on when it is given more."""
+    """A watch sends only as many events as it has credit for, and resumes when it gets more."""
     async with member.web_socket() as socket:
         (stream,) = await socket.send(Watch(b"credit", credit=1))
         await socket.answers([stream])
@@ -408,8 +408,8 @@ async def test_credit_holds_a_watch_back(member: Running) -> None:
         assert [event.kv.value for event in second.events] == [b"2"]
 
 
-async def test_progress_and_cancel(member: Running) -> None:
-    """A watch tells its position when asked, and ends when cancelled."""
+async def test_a_watch_reports_progress_and_can_be_cancelled(member: Running) -> None:
+    """A watch reports its position on request, and ends when cancelled."""
     async with member.web_socket() as socket:
         (stream,) = await socket.send(Watch(b"progress"))
         await socket.answers([stream])
@@ -423,7 +423,7 @@ async def test_progress_and_cancel(member: Running) -> None:
 
 
 async def test_watch_of_compacted_history_is_refused(member: Running) -> None:
-    """A watch that begins below the compact revision is refused, and told where history begins."""
+    """A watch that starts below the compact revision is rejected with where history begins."""
     async with member.web_socket() as socket:
         for value in (b"1", b"2", b"3"):
             last = (await socket.call(Put(b"compacted", value), PutResult)).revision
@@ -433,7 +433,7 @@ async def test_watch_of_compacted_history_is_refused(member: Running) -> None:
 
 
 async def test_streams_end_with_their_connection(member: Running) -> None:
-    """When a connection goes, its watches go."""
+    """Closing a connection ends its watches."""
     before = len(member.node.hub)
     async with member.web_socket() as socket:
         await socket.call(Watch(b"gone"))
@@ -441,8 +441,8 @@ async def test_streams_end_with_their_connection(member: Running) -> None:
     await until(lambda: len(member.node.hub) == before)
 
 
-async def test_streams_have_a_number(strict: Running) -> None:
-    """A connection has so many streams, and no id twice."""
+async def test_streams_are_limited_and_have_unique_ids(strict: Running) -> None:
+    """A connection has a limited number of streams, and no id twice."""
     async with strict.web_socket() as socket:
         for _ in range(3):
             await socket.call(Watch(b"s"))
@@ -457,7 +457,7 @@ async def test_streams_have_a_number(strict: Running) -> None:
 
 
 async def test_no_stream_outlives_its_id(member: Running) -> None:
-    """A stream whose id is used again by a request that fails has ended, and leaves nothing."""
+    """A stream whose id is reused by a failing request ends and leaks nothing."""
     before = len(member.node.hub)
     async with member.web_socket() as socket:
         for again in (Watch(b"twice"), Put(b"")):
@@ -479,7 +479,7 @@ async def test_many_requests_wait_their_turn(strict: Running) -> None:
         assert all(isinstance(answer, Result) for answer in answers.values())
 
 
-async def test_largest_request(member: Running) -> None:
+async def test_the_request_size_limit_is_exact(member: Running) -> None:
     """A request of the largest size passes, one byte more is refused, and the next is served."""
     async with member.web_socket() as socket:
         overhead = len(MSGPACK.encode_value(Put(b"large", b"x" * 70_000))) - 70_000
@@ -492,7 +492,7 @@ async def test_largest_request(member: Running) -> None:
         await socket.call(Put(b"large", b""), PutResult)
 
 
-async def test_largest_message(member: Running) -> None:
+async def test_an_oversized_message_closes_with_1009(member: Running) -> None:
     """A message beyond the limit closes the connection with 1009, before it is read."""
     async with member.web_socket() as socket:
         with contextlib.suppress(ConnectionClosed):
@@ -500,8 +500,8 @@ async def test_largest_message(member: Running) -> None:
         assert (await socket.closed())[0] == 1009
 
 
-async def test_client_that_does_not_read(member: Running) -> None:
-    """A client that does not read holds up itself only: it is not read from any more."""
+async def test_a_client_that_never_reads_is_paused(member: Running) -> None:
+    """A client that does not read stalls only itself: the member stops reading from it."""
     async with member.web_socket() as writer:
         await writer.call(Put(b"unread", b"x" * 1_000_000), PutResult)
         async with member.web_socket(max_queue=1) as socket:
@@ -564,8 +564,8 @@ ATTACKS = {
 
 
 @pytest.mark.parametrize("name", ATTACKS)
-async def test_wrong_frames(strict: Running, name: str) -> None:
-    """Frames against the rules close their connection with the right code, and nothing else."""
+async def test_invalid_frames_close_only_their_connection(strict: Running, name: str) -> None:
+    """An invalid frame closes its own connection with the right code, and nothing else."""
     attack, code = ATTACKS[name]
     async with strict.web_socket() as bystander, upgraded(strict) as raw:
         raw.send(HELLO + attack)
@@ -573,7 +573,7 @@ async def test_wrong_frames(strict: Running, name: str) -> None:
         await bystander.call(Ping())
 
 
-async def test_frames_in_pieces(strict: Running) -> None:
+async def test_fragmented_messages_are_reassembled(strict: Running) -> None:
     """Messages arrive byte by byte, and in fragments with pings between, and are served."""
     async with upgraded(strict) as raw:
         for byte in HELLO:
@@ -610,7 +610,7 @@ async def test_text_must_be_utf8(strict: Running) -> None:
         ((b"dGhlIHNhbXBsZSBub25jZQ==", b"short"), 400),
     ],
 )
-async def test_handshake_is_refused(
+async def test_an_invalid_handshake_gets_an_http_error(
     member: Running, change: tuple[bytes, bytes], status: int
 ) -> None:
     """A wrong path, host, origin, subprotocol or version is refused as HTTP."""
@@ -631,8 +631,8 @@ async def test_without_subprotocol_it_is_json(member: Running) -> None:
         await socket.call(Ping())
 
 
-async def test_no_compression(member: Running) -> None:
-    """Compression is not agreed to."""
+async def test_compression_is_not_negotiated(member: Running) -> None:
+    """The member declines compression."""
     async with member.raw() as raw:
         raw.send(UPGRADE[:-2] + b"Sec-WebSocket-Extensions: permessage-deflate\r\n\r\n")
         answer = await raw.answer("HEAD")
@@ -640,7 +640,7 @@ async def test_no_compression(member: Running) -> None:
         assert "sec-websocket-extensions" not in answer.headers
 
 
-async def test_refusal_reaches_ordinary_clients(member: Running) -> None:
+async def test_clients_can_read_why_a_handshake_was_rejected(member: Running) -> None:
     """The reason of a refused handshake can be read."""
     with pytest.raises(InvalidStatus) as refused:
         async with member.web_socket(subprotocols=["nothing.v1"]):
@@ -648,10 +648,11 @@ async def test_refusal_reaches_ordinary_clients(member: Running) -> None:
     assert b"coordinator.v1.msgpack" in refused.value.response.body
 
 
-async def test_a_broken_answer_harms_nobody(
+async def test_an_unencodable_response_fails_only_its_request(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An answer that cannot be written is an internal error of its request; the member goes on."""
+    """A response that can't be encoded is an internal error of its request; the member
+    continues."""
     async with member.web_socket(greet=False) as socket, member.web_socket() as other:
         client = (await socket.greet()).client
         served = next(one for one in member.serving.websockets if one.caller.client == client)
@@ -670,7 +671,7 @@ async def test_a_broken_answer_harms_nobody(
 
 
 async def test_thousands_of_leases_are_renewed_at_once(member: Running) -> None:
-    """One request may name ten thousand; beyond, the limit is told."""
+    """One request may renew ten thousand leases; beyond that, the error states the limit."""
     async with member.web_socket() as socket:
         renewed = await socket.call(LeaseKeepAlive(list(range(1, 10_001))), LeaseKeepAliveResult)
         assert len(renewed.ttls_ms) == 10_000

@@ -25,14 +25,14 @@ CLUSTER = ",".join(f"{name}=http://{name}:2380" for name in NAMES)
 
 
 class Machine(SystemEnvironment):
-    """This machine, but for its way to the other members."""
+    """The real machine, except for its network to the other members."""
 
     def __init__(self, switchboard: MemorySwitchboard) -> None:
         super().__init__()
         self._switchboard = switchboard
 
     def open_network(self, config: Config) -> MemoryNetwork:
-        """Give the network between members."""
+        """Return the network between members."""
         return self._switchboard.open(config.name, config.initial_advertise_peer_urls)
 
 
@@ -41,7 +41,7 @@ class Together:
 
     Attributes:
         members: By name.
-        switchboard: What lies between them.
+        switchboard: The network between them.
     """
 
     def __init__(self, switchboard: MemorySwitchboard, members: dict[str, Running]) -> None:
@@ -49,12 +49,12 @@ class Together:
         self.members = members
 
     def leader(self) -> str:
-        """Give the name of the member that leads, empty if there is none."""
+        """Return the name of the member that leads, empty if there is none."""
         leading = [n for n, one in self.members.items() if one.node.replica.is_leader]
         return leading[0] if len(leading) == 1 else ""
 
     def follower(self) -> str:
-        """Give the name of a member that does not lead."""
+        """Return the name of a member that does not lead."""
         return next(name for name in NAMES if name != self.leader())
 
     def cut_off(self, name: str) -> None:
@@ -65,7 +65,7 @@ class Together:
                 self.switchboard.cut(other, name)
 
     def url(self, name: str) -> str:
-        """Give the client URL of a member."""
+        """Return the client URL of a member."""
         return f"http://127.0.0.1:{self.members[name].port}"
 
 

@@ -16,7 +16,7 @@ PASSWORD = "correct horse battery staple"
 
 
 class Guarded:
-    """A member, and whoever is logged in there.
+    """A member with authentication on, and root's login.
 
     Attributes:
         member: The member.
@@ -45,7 +45,7 @@ class Guarded:
             assert (await self.ask("POST", f"/v1/roles/{user}/grant", right)).status == 200
 
     async def token(self, user: str, password: str = PASSWORD) -> str:
-        """Log in; gives the token."""
+        """Log in; return the token."""
         answer = await self.login(user, password)
         assert answer.status == 200, answer.body
         found: str = answer.json["token"]

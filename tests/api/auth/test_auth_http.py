@@ -25,7 +25,7 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 
 async def test_a_role_is_created_changed_and_read(member: Running) -> None:
-    """A role is made, given rights of both kinds, read, and loses them again."""
+    """A role is created, granted permissions of both kinds, read, and has them revoked."""
     assert (await member.ask("POST", "/v1/roles", {"role": "deploying"})).status == 201
     key = {"access": "readwrite", "key": "app/", "range_end": "app0"}
     domain = {"action": "lock:acquire", "name": "jobs/*"}
@@ -53,15 +53,17 @@ async def test_a_role_is_created_changed_and_read(member: Running) -> None:
         ({"key": {"access": "readwrite", "key": "b", "range_end": "a"}}, "key.range_end"),
     ],
 )
-async def test_a_wrong_right_is_refused(member: Running, right: dict[str, object], field: str):
-    """A right that can't be one is refused, and the field is named."""
+async def test_an_invalid_permission_is_rejected(
+    member: Running, right: dict[str, object], field: str
+):
+    """An invalid permission is rejected with the name of the field."""
     await member.ask("POST", "/v1/roles", {"role": "wrong"})
     refused = await member.ask("POST", "/v1/roles/wrong/grant", right)
     assert (refused.status, refused.error["details"]["field"]) == (400, field)
 
 
 async def test_a_user_is_created_read_and_deleted(member: Running) -> None:
-    """A user is made, gets a role, is read and listed, and goes; hashes can't be brought along."""
+    """A user is created, granted a role, read, listed and deleted; supplied hashes are rejected."""
     await member.ask("POST", "/v1/roles", {"role": "r"})
     created = await member.ask("POST", "/v1/users", {"user": "u", "no_password": True})
     assert created.status == 201, created.body
@@ -84,7 +86,7 @@ async def test_a_user_is_created_read_and_deleted(member: Running) -> None:
 
 
 async def test_authentication_is_off_at_first(member: Running) -> None:
-    """It is off until there is a root to turn it on."""
+    """Authentication is off until a root user exists to enable it."""
     assert (await member.ask("GET", "/v1/auth/status")).json["enabled"] is False
     refused = await member.ask("POST", "/v1/auth/enable")
     assert (refused.status, refused.error["message"]) == (409, auth.ROOT_USER_MISSING)
@@ -92,8 +94,8 @@ async def test_authentication_is_off_at_first(member: Running) -> None:
     assert (await member.ask("GET", "/v1/api-keys")).json == {"keys": []}
 
 
-async def test_nobody_is_locked_out(member: Running) -> None:
-    """While nobody can log in, authentication can't be turned on, and the answer says why."""
+async def test_enabling_auth_fails_while_no_user_can_log_in(member: Running) -> None:
+    """While no user can log in, authentication can't be enabled, and the error says why."""
     body = {"user": "root", "no_password": True}
     assert (await member.ask("POST", "/v1/users", body)).status in (200, 201)
     assert (await member.ask("POST", "/v1/roles", {"role": "root"})).status in (200, 201)
@@ -106,7 +108,7 @@ async def test_nobody_is_locked_out(member: Running) -> None:
 
 
 async def test_blame_names_the_author_of_a_change(member: Running) -> None:
-    """Who changed a key, over HTTP: the address of the client, the operation, the time."""
+    """Blame over HTTP reports the client address, operation and time of a key's change."""
     written = await member.ask("PUT", "/v1/kv/blamed", b"1")
     found = (await member.ask("GET", "/v1/cluster/blame?key=blamed")).json
     [line] = found["lines"]
@@ -119,7 +121,7 @@ async def test_blame_names_the_author_of_a_change(member: Running) -> None:
 async def test_enabling_authentication_ends_anonymous_streams(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """Streams of whoever has proved nothing end, on the WebSocket and over HTTP, and say why."""
+    """Unauthenticated streams end with the reason, on the WebSocket and over HTTP."""
     async with running(tmp_path_factory.mktemp("turned")) as turned:
         async with turned.web_socket() as socket, turned.raw() as raw:
             (stream,) = await socket.send(Watch(b"k"))
@@ -151,9 +153,9 @@ async def test_enabling_authentication_ends_anonymous_streams(
         assert turned.node.status().index <= index + 1
 
 
-async def test_names_stay_on_their_line(member: Running) -> None:
-    """Users and roles have no control characters in their names: no line of a log, a table or a
-    terminal can be made up by one."""
+async def test_user_and_role_names_reject_control_characters(member: Running) -> None:
+    """User and role names have no control characters, so they can't forge a line in a log, a table
+    or a terminal."""
     for name in ("a\nb", "a\tb", "a\0b", "a\x1b[2J", "a\x85b"):
         for target, body in (
             ("/v1/users", {"user": name, "no_password": True}),

@@ -1,4 +1,4 @@
-"""The boundary of browsers: the cookie of the dashboard, and pages of others."""
+"""Browser security: the dashboard's cookie and cross-origin requests."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Page:
 
 
 async def test_a_browser_login_sets_a_protected_cookie(house: Guarded) -> None:
-    """A login for a page gives a cookie that no script reads and no other site sends."""
+    """A browser login sets a cookie that scripts can't read and other sites can't send."""
     page = Page(house)
     answer = await page.login()
     assert answer.status == 200
@@ -79,8 +79,8 @@ async def test_a_browser_login_sets_a_protected_cookie(house: Guarded) -> None:
     assert "Max-Age=0" in out.headers["set-cookie"]
 
 
-async def test_a_wrong_password_gives_no_cookie(house: Guarded) -> None:
-    """A login that is refused sets nothing."""
+async def test_a_wrong_password_sets_no_cookie(house: Guarded) -> None:
+    """A rejected login sets no cookie."""
     answer = await Page(house).login("wrong")
     assert (answer.status, "set-cookie" in answer.headers) == (401, False)
 
@@ -102,8 +102,8 @@ async def test_a_change_by_cookie_needs_a_header_and_our_origin(house: Guarded) 
     "origin",
     ["http://evil.example", "null", "http://127.0.0.1:1", "http://127.0.0.1.evil.example", "file:"],
 )
-async def test_pages_of_other_origins_are_refused(house: Guarded, origin: str) -> None:
-    """A page of another origin changes nothing with the cookie, nor opens a WebSocket with it."""
+async def test_cross_origin_use_of_the_cookie_is_rejected(house: Guarded, origin: str) -> None:
+    """A page of another origin can neither write nor open a WebSocket with the cookie."""
     page = Page(house)
     await page.login()
     page.origin = origin
@@ -124,8 +124,8 @@ async def upgraded(page: Page, headers: list[tuple[str, str]]) -> auth.Identity:
         return found
 
 
-async def test_a_websocket_with_the_cookie(house: Guarded) -> None:
-    """The dashboard's WebSocket is its user's by the cookie, if its origin is the member's own."""
+async def test_the_cookie_authenticates_a_same_origin_websocket(house: Guarded) -> None:
+    """The cookie authenticates the dashboard's WebSocket if its origin is the member's own."""
     page = Page(house)
     await page.login()
     assert (await upgraded(page, page.headers())).user == "root"
@@ -134,10 +134,10 @@ async def test_a_websocket_with_the_cookie(house: Guarded) -> None:
     assert refused.value.response.status_code == 403
 
 
-async def test_an_allowed_origin_is_not_the_same(
+async def test_an_allowed_origin_may_use_tokens_but_not_the_cookie(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """Pages of an origin that is allowed may use tokens, not the cookie of the dashboard."""
+    """Pages of an allowed origin may use tokens, but not the dashboard's cookie."""
     folder = tmp_path_factory.mktemp("allowed")
     async with guarded(folder, allowed_origins=("https://tools.example",)) as house:
         page = Page(house)
@@ -149,15 +149,15 @@ async def test_an_allowed_origin_is_not_the_same(
 
 
 async def test_a_rebound_host_name_is_refused(house: Guarded) -> None:
-    """A name that was made to resolve to this member (DNS rebinding) is refused, but for probes."""
+    """A foreign name that resolves to this member (DNS rebinding) is rejected, except by probes."""
     for target in ("/", "/v1/auth/whoami", "/v1/auth/login", "/v1/kv", "/openapi.json", "/v1/ws"):
         for host in ("evil.example", "evil.example:2379", "localhost.evil.example"):
             answer = await house.member.ask("GET", target, b"", [("host", host)])
             assert answer.status == 403, (target, host)
 
 
-async def test_a_token_comes_before_the_cookie(house: Guarded) -> None:
-    """A wrong token is refused although a good cookie lies beside it; two tokens are refused."""
+async def test_a_token_takes_precedence_over_the_cookie(house: Guarded) -> None:
+    """An invalid token is rejected even beside a valid cookie; so is a request with two tokens."""
     page = Page(house)
     await page.login()
     headers = [*page.headers(), ("authorization", "Bearer wrong")]
@@ -167,8 +167,8 @@ async def test_a_token_comes_before_the_cookie(house: Guarded) -> None:
     assert (await house.member.ask("GET", "/v1/users", b"", [good])).status == 200
 
 
-async def test_answers_are_no_pages(house: Guarded) -> None:
-    """A hostile name comes back as JSON, with its type told, and never as part of a page."""
+async def test_a_hostile_name_is_returned_as_json_never_as_html(house: Guarded) -> None:
+    """A hostile name is returned as JSON with its content type, never as part of a page."""
     name = "%3Cscript%3Ealert(1)%3C%2Fscript%3E"
     for target in (f"/v1/users/{name}", f"/v1/kv/{name}", f"/{name}"):
         answer = await house.ask("GET", target)
@@ -177,10 +177,10 @@ async def test_answers_are_no_pages(house: Guarded) -> None:
         assert answer.headers["x-content-type-options"] == "nosniff"
 
 
-async def test_behind_a_proxy_that_ends_tls(
+async def test_an_origin_behind_a_tls_proxy_must_be_allowed(
     house: Guarded, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    """A page by another scheme than the connection's is refused, unless its origin is allowed."""
+    """An origin whose scheme differs from the connection's is rejected unless it is allowed."""
     page = Page(house)
     await page.login()
     page.origin = f"https://{page.host}"

@@ -53,8 +53,8 @@ class Client:
         )
 
 
-async def test_a_certificate_is_a_user(tmp_path: Path) -> None:
-    """A certificate's name is a user over HTTP and on the WebSocket; a token comes before it."""
+async def test_a_client_certificate_authenticates_a_user(tmp_path: Path) -> None:
+    """A certificate's name is the user over HTTP and the WebSocket; a token takes precedence."""
     authority = Authority(tmp_path)
     cert, key = authority.issue("server")
     settings: dict[str, Any] = {

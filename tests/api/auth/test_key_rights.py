@@ -1,4 +1,4 @@
-"""Who may make an API key void."""
+"""Who may revoke an API key."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ async def _key(made: Guarded, user: str, role: str = "") -> tuple[str, str]:
     return answer.json["key"], answer.json["secret"]
 
 
-async def test_who_may_revoke_a_key(tmp_path: Path) -> None:
-    """A limited key may be used to void itself and no other of its user's; who administers users
-    voids everybody's keys but those of root."""
+async def test_permissions_for_revoking_an_api_key(tmp_path: Path) -> None:
+    """A limited key may revoke itself but no other key of its user; a user administrator may revoke
+    all keys except root's."""
     async with guarded(tmp_path) as made:
         await made.add_user("ana", KEYS)
         await made.add_user("eve", _ADMIN)

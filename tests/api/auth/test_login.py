@@ -34,8 +34,8 @@ async def house(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guard
 # ---------------------------------------------------------------- passwords
 
 
-async def test_a_password_gives_a_token(house: Guarded) -> None:
-    """A login gives a token and when it expires; it is shown as Bearer or bare."""
+async def test_a_login_returns_a_token(house: Guarded) -> None:
+    """A login returns a token and its expiry; the token is accepted with or without Bearer."""
     answer = await house.login("ana")
     assert answer.status == 200
     result = answer.json
@@ -52,7 +52,7 @@ async def test_a_password_gives_a_token(house: Guarded) -> None:
     assert (await house.ask("PUT", "/v1/kv/other", b"1", token=result["token"])).status == 403
 
 
-async def test_nobody_learns_whether_a_user_exists(house: Guarded) -> None:
+async def test_a_failed_login_hides_whether_the_user_exists(house: Guarded) -> None:
     """An unknown user, one without a password, and a wrong password get the same answer."""
     await house.add_user("silent", password="", no_password=True)
     answers = [
@@ -66,8 +66,8 @@ async def test_nobody_learns_whether_a_user_exists(house: Guarded) -> None:
     assert answers[0].error["message"] == auth.AUTH_FAILED
 
 
-async def test_a_new_password_ends_what_the_old_one_gave(house: Guarded) -> None:
-    """When a password changes, its tokens are void at once; the new one works, the old one not."""
+async def test_a_password_change_invalidates_tokens(house: Guarded) -> None:
+    """A password change invalidates its tokens at once, and only the new password works."""
     await house.add_user("changing", KEYS)
     token = await house.token("changing")
     assert (await house.ask("GET", "/v1/kv/app/a", token=token)).status in (200, 404)
@@ -81,14 +81,14 @@ async def test_a_new_password_ends_what_the_old_one_gave(house: Guarded) -> None
 
 
 @pytest.mark.parametrize("password", ["", "x" * 1025], ids=["empty", "long"])
-async def test_a_password_that_nobody_can_have(house: Guarded, password: str) -> None:
-    """An empty password, or one that is too long, is refused when a user is made."""
+async def test_an_empty_or_overlong_password_is_rejected(house: Guarded, password: str) -> None:
+    """An empty or overlong password is rejected when a user is created."""
     created = await house.ask("POST", "/v1/users", {"user": "odd", "password": password})
     assert (created.status, created.error["details"]["field"]) == (400, "password")
 
 
-async def test_each_login_has_a_line(house: Guarded, caplog: pytest.LogCaptureFixture) -> None:
-    """Each login is noted with user, address and result; a name that nobody has is not quoted."""
+async def test_each_login_is_logged(house: Guarded, caplog: pytest.LogCaptureFixture) -> None:
+    """Each login is logged with user, address and result; an unknown user name is not quoted."""
     with caplog.at_level(logging.INFO, "coordinator.audit"):
         await house.login("ana")
         await house.login("ana", "wrong")
@@ -105,7 +105,7 @@ async def test_each_login_has_a_line(house: Guarded, caplog: pytest.LogCaptureFi
 
 
 async def test_a_websocket_logs_in(house: Guarded) -> None:
-    """A login before the greeting makes the connection that user's; later ones another's."""
+    """A login before the greeting sets the connection's user; a later one switches it."""
     async with house.member.web_socket(greet=False) as socket:
         login = await socket.call(Login("ana", PASSWORD), LoginResult)
         assert isinstance(login, LoginResult)
@@ -120,8 +120,8 @@ async def test_a_websocket_logs_in(house: Guarded) -> None:
         assert (await socket.call(auth.WhoAmI(), auth.Identity)).user == "root"
 
 
-async def test_before_the_greeting(house: Guarded) -> None:
-    """Before the greeting, logins that can't be right are refused like any other request."""
+async def test_invalid_logins_before_the_greeting_are_rejected(house: Guarded) -> None:
+    """Before the greeting, invalid logins are rejected like any other request."""
     async with house.member.web_socket(greet=False) as socket:
         for body in (Reauthenticate("x" * 5000), Login("u" * 5000, "p"), Login("ana", "p", True)):
             refused = await socket.call(body)
@@ -131,8 +131,8 @@ async def test_before_the_greeting(house: Guarded) -> None:
         assert (await socket.greet()).client
 
 
-async def test_a_header_at_the_upgrade(house: Guarded) -> None:
-    """A token at the upgrade is taken; a wrong one is refused with 401."""
+async def test_a_token_is_checked_at_the_websocket_upgrade(house: Guarded) -> None:
+    """A valid token at the upgrade is accepted; an invalid one is rejected with 401."""
     token = await house.token("ana")
     options: dict[str, Any] = {"additional_headers": {"Authorization": f"Bearer {token}"}}
     async with house.member.web_socket(**options) as socket:
@@ -146,8 +146,8 @@ async def test_a_header_at_the_upgrade(house: Guarded) -> None:
     assert refused.value.response.status_code == 401
 
 
-async def test_a_wrong_login_changes_nothing(house: Guarded) -> None:
-    """A connection whose login or token is refused goes on as it was."""
+async def test_a_failed_login_keeps_the_connections_user(house: Guarded) -> None:
+    """A connection whose login or token is rejected keeps its previous user."""
     async with house.socket("ana") as socket:
         for body in (Login("root", "wrong"), Reauthenticate("a.b.c"), Reauthenticate("")):
             refused = await socket.call(body)
@@ -157,8 +157,8 @@ async def test_a_wrong_login_changes_nothing(house: Guarded) -> None:
         assert await socket.call(Range(b"app/w")) is None
 
 
-async def test_streams_go_on_over_another_token(house: Guarded) -> None:
-    """Who shows another token keeps its streams, those that the new user may have."""
+async def test_reauthentication_keeps_permitted_streams(house: Guarded) -> None:
+    """A client that presents another token keeps the streams that the new user may have."""
     async with house.socket("ana") as socket:
         (watch,) = await socket.send(Watch(b"app/s"))
         await socket.answers([watch])
@@ -201,8 +201,8 @@ async def test_an_api_key_works_until_it_is_revoked(house: Guarded) -> None:
     assert (await house.ask("GET", "/v1/auth/whoami", token=text)).status == 401
 
 
-async def test_a_retry_makes_the_same_key(house: Guarded) -> None:
-    """A client that chose the secret may ask again and gets the same key, made once."""
+async def test_a_retried_api_key_creation_returns_the_same_key(house: Guarded) -> None:
+    """A client that chose the secret may retry and gets the same key, created once."""
     await house.add_user("twice")
     request = auth.ApiKeyCreate("twice", secret="s" * 43)
     async with house.socket() as socket:
@@ -221,16 +221,16 @@ async def test_a_retry_makes_the_same_key(house: Guarded) -> None:
         assert created[0].secret.endswith("s" * 43)
 
 
-async def test_a_retry_of_a_password_is_the_same_change(house: Guarded) -> None:
-    """A client that adds a user twice under one id is told that it was added once."""
+async def test_a_retried_user_add_is_applied_once(house: Guarded) -> None:
+    """Adding a user twice under one request id is reported as one successful change."""
     async with house.socket() as socket:
         for _ in range(2):
             socket.next_id = 77
             assert not isinstance(await socket.call(auth.UserAdd("once", "pw")), Failure)
 
 
-async def test_an_expired_api_key(house: Guarded) -> None:
-    """A key that has expired is refused."""
+async def test_an_expired_api_key_is_rejected(house: Guarded) -> None:
+    """An expired API key is rejected."""
     await house.add_user("brief")
     wanted = {"user": "brief", "expires_ms": int(time.time() * 1000) - 1}
     text = (await house.ask("POST", "/v1/api-keys", wanted)).json["secret"]
@@ -238,8 +238,8 @@ async def test_an_expired_api_key(house: Guarded) -> None:
 
 
 @pytest.mark.parametrize("secret", ["short", "x" * 42, "x" * 42 + "/", "x" * 129])
-async def test_a_secret_that_can_be_guessed(house: Guarded, secret: str) -> None:
-    """A secret that a client chooses must be long, and of the characters of keys."""
+async def test_a_guessable_api_key_secret_is_rejected(house: Guarded, secret: str) -> None:
+    """A secret that a client chooses must be long and use the alphabet of API keys."""
     api_key = await house.ask("POST", "/v1/api-keys", {"user": "ana", "secret": secret})
     assert (api_key.status, api_key.error["details"]["field"]) == (400, "secret")
 
@@ -248,7 +248,7 @@ async def test_a_secret_that_can_be_guessed(house: Guarded, secret: str) -> None
 
 
 async def test_auth_init_works_once(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """`auth.init` makes root and turns authentication on in one step; nobody can do it again."""
+    """`auth.init` creates root and enables authentication in one step, and can't be repeated."""
     async with guarded(tmp_path_factory.mktemp("first")) as made:
         assert made.member.node.machine.auth.enabled
         again = await made.member.ask("POST", "/v1/auth/init", {"password": "mine now"})
@@ -262,8 +262,10 @@ async def test_auth_init_works_once(tmp_path_factory: pytest.TempPathFactory) ->
         assert (who["user"], who["enabled"]) == ("", False)
 
 
-async def test_disabling_and_enabling(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Authentication that is turned on again knows its users; a token from before is good still."""
+async def test_reenabling_authentication_keeps_users_and_tokens(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    """Users and earlier tokens are still valid after authentication is disabled and enabled."""
     async with guarded(tmp_path_factory.mktemp("again")) as made:
         assert (await made.ask("POST", "/v1/auth/disable")).status == 200
         assert (await made.ask("GET", "/v1/users", token="")).status == 200
@@ -276,11 +278,11 @@ async def test_disabling_and_enabling(tmp_path_factory: pytest.TempPathFactory) 
 # ---------------------------------------------------------------- too often, and from elsewhere
 
 
-async def test_an_address_that_fails_too_often_has_to_wait(
+async def test_failed_logins_are_throttled_by_address(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """An address that fails too often is told to wait, whomever it tries then; but whoever has
-    logged in from there before is let in, and tokens still do. All of it is counted."""
+    """An address that fails too often is throttled for any user name, but users who logged in from
+    it before and tokens are still accepted. All of it is counted."""
     async with guarded(tmp_path_factory.mktemp("often")) as made:
         # Time, which gives tries back, stands still.
         made.member.serving.authenticator._limiter._clock = lambda: 1e9
@@ -304,8 +306,11 @@ async def test_an_address_that_fails_too_often_has_to_wait(
         assert f'coordinator_logins_total{{result="too many failures"}} {waiting}' in answer
 
 
-async def test_a_user_of_an_outside_issuer(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """A token of an outside issuer is shown like any other; its user has the roles given here."""
+async def test_an_outside_issuers_user_has_its_local_roles(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    """An outside issuer's token is presented like any other; its user has the roles granted
+    here."""
     public = private_key(private_pem(rsa_key()), "RS256").public
     assert public is not None
     keys = tmp_path_factory.mktemp("keys")

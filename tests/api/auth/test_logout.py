@@ -1,4 +1,4 @@
-"""Logging out, and sessions of the dashboard that live on."""
+"""Logging out, and renewal of dashboard sessions."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ async def _cookie(made: Guarded, user: str) -> str:
 
 
 @pytest.mark.parametrize("setting", ["jwt", "simple"])
-async def test_logging_out_voids_the_token(tmp_path: Path, setting: str) -> None:
-    """A token that its user has logged out with is refused, however it is written, and only it."""
+async def test_logging_out_revokes_the_token(tmp_path: Path, setting: str) -> None:
+    """A logged-out token is rejected however it is written; other tokens stay valid."""
     async with guarded(tmp_path, auth_token=setting) as made:
         await made.add_user("ana", KEYS)
         one, other = await made.token("ana"), await made.token("ana")
@@ -69,7 +69,7 @@ async def test_logging_out_voids_the_token(tmp_path: Path, setting: str) -> None
 
 
 async def test_logging_out_ends_streams(tmp_path: Path) -> None:
-    """Whoever is connected with a token that is logged out loses its streams."""
+    """A connection whose token is logged out loses its streams."""
     async with guarded(tmp_path) as made:
         await made.add_user("ana", KEYS)
         token = await made.token("ana")
@@ -83,8 +83,8 @@ async def test_logging_out_ends_streams(tmp_path: Path) -> None:
             assert ended.code == "permission_denied"
 
 
-async def test_nobody_else_is_logged_out(tmp_path: Path) -> None:
-    """A page of another origin can't log anybody out by the cookie."""
+async def test_a_cross_origin_page_cannot_log_a_user_out(tmp_path: Path) -> None:
+    """A page of another origin can't use the cookie to log a user out."""
     async with guarded(tmp_path) as made:
         await made.add_user("ana", KEYS)
         cookie = await _cookie(made, "ana")
@@ -93,9 +93,11 @@ async def test_nobody_else_is_logged_out(tmp_path: Path) -> None:
         assert (await made.ask("GET", "/v1/kv/app/a", token=cookie)).status == 401
 
 
-async def test_a_session_lives_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A cookie is renewed for its own page while it is good, up to some hours after the login; a
-    change of the password ends it, and nothing but a cookie is renewed."""
+async def test_a_session_cookie_is_renewed_up_to_a_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A valid cookie is renewed for its own page, up to some hours after the login; a password
+    change ends it, and only cookies are renewed."""
     async with guarded(tmp_path) as made:
         await made.add_user("ana", KEYS)
         cookie = await _cookie(made, "ana")
@@ -117,8 +119,8 @@ async def test_a_session_lives_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         assert (await _post(made, "/v1/auth/renew", following, _PAGE)).status == 401
 
 
-async def test_a_simple_session_lives_on(tmp_path: Path) -> None:
-    """With simple tokens, which live on while they are used, the cookie does so too."""
+async def test_a_simple_token_cookie_stays_valid_while_used(tmp_path: Path) -> None:
+    """A simple token stays valid while it is used, and so does its cookie."""
     async with guarded(tmp_path, auth_token="simple") as made:
         cookie = await _cookie(made, "root")
         renewed = await _post(made, "/v1/auth/renew", cookie, _PAGE)
@@ -126,8 +128,8 @@ async def test_a_simple_session_lives_on(tmp_path: Path) -> None:
         assert f"coordinator_session={cookie};" in renewed.headers["set-cookie"]
 
 
-async def test_a_token_that_is_too_long(tmp_path: Path) -> None:
-    """What is too long to be a token proves nothing, in the words for any wrong one."""
+async def test_an_overlong_token_is_rejected_as_invalid(tmp_path: Path) -> None:
+    """An overlong token is rejected with the same message as any invalid one."""
     async with guarded(tmp_path) as made, made.member.web_socket(greet=False) as socket:
         for length in (10, 4096, 4097, 100_000):
             refused = await socket.call(Reauthenticate("x" * length))
@@ -137,8 +139,8 @@ async def test_a_token_that_is_too_long(tmp_path: Path) -> None:
             )
 
 
-async def test_whoami_tells_that_a_member_is_open(tmp_path: Path) -> None:
-    """Whoever asks a member who it is learns whether the member serves everybody openly."""
+async def test_whoami_reports_insecure_open(tmp_path: Path) -> None:
+    """`whoami` reports whether the member runs with --insecure-open."""
     for is_open in (False, True):
         async with guarded(tmp_path / str(is_open), insecure_open=is_open) as made:
             assert (await made.ask("GET", "/v1/auth/whoami")).json["insecure_open"] is is_open

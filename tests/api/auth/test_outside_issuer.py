@@ -1,4 +1,4 @@
-"""Tokens of an outside issuer, as large organisations make them, and keys that it changes."""
+"""Tokens of an outside issuer, as large organisations issue them, and its key rotation."""
 
 from __future__ import annotations
 
@@ -88,8 +88,8 @@ async def house(tmp_path_factory: pytest.TempPathFactory, issuer: Issuer) -> Asy
         yield made
 
 
-async def test_a_person_in_many_groups(house: Guarded, issuer: Issuer) -> None:
-    """A token with 200 groups is taken over every face."""
+async def test_a_token_with_many_groups_is_accepted(house: Guarded, issuer: Issuer) -> None:
+    """A token with 200 groups is accepted over every protocol."""
     kid = issuer.published[0]["kid"]
     text = issuer.token("first", {"kid": kid}, groups=GROUPS)
     assert 10_000 < len(text) < TOKEN_BYTES_MAX
@@ -104,18 +104,18 @@ async def test_a_person_in_many_groups(house: Guarded, issuer: Issuer) -> None:
             assert (await grpc.call("/etcdserverpb.KV/Range", (name, text), key=b"app/a")).kvs
 
 
-async def test_a_token_that_is_too_long(house: Guarded) -> None:
-    """The answer to a token beyond the limit tells the limit."""
+async def test_the_error_for_an_overlong_token_names_the_limit(house: Guarded) -> None:
+    """The error for a token beyond the size limit states the limit."""
     answer = await house.ask("GET", "/v1/kv/app/a", token="x" * (TOKEN_BYTES_MAX + 1))
     assert answer.status == 401
     assert answer.error["details"]["reason"] == f"longer than {TOKEN_BYTES_MAX} bytes"
 
 
-async def test_a_new_key_counts_at_once(
+async def test_a_new_signing_key_is_accepted_at_once(
     house: Guarded, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The first token that is signed with a new key is believed; names of keys that somebody makes
-    up have the issuer asked no more than once in a while."""
+    """The first token signed with a new key is accepted; made-up key ids trigger only an occasional
+    request to the issuer."""
     monkeypatch.setattr(key_ring, "RETRY_MS", 3_600_000)  # A while.
     house.member.serving.authenticator.credentials.keys._retry_ms = 0
     text = issuer.token("second", {"kid": issuer.publish("second")})
@@ -128,8 +128,10 @@ async def test_a_new_key_counts_at_once(
 
 
 @pytest.mark.parametrize("face", ["WebSocket", "gRPC", "gRPC stream"])
-async def test_every_face_waits_for_a_new_key(house: Guarded, issuer: Issuer, face: str) -> None:
-    """The first call with a new key succeeds, whatever it speaks."""
+async def test_every_protocol_waits_for_a_new_signing_key(
+    house: Guarded, issuer: Issuer, face: str
+) -> None:
+    """The first call with a new key succeeds over any protocol."""
     house.member.serving.authenticator.credentials.keys._retry_ms = 0
     text = issuer.token(face, {"kid": issuer.publish(face)})
     if face == "WebSocket":
@@ -147,15 +149,15 @@ async def test_every_face_waits_for_a_new_key(house: Guarded, issuer: Issuer, fa
         assert (answer.created, answer.canceled) == (True, False)
 
 
-async def test_how_the_issuer_is_asked(house: Guarded, issuer: Issuer) -> None:
-    """The member names itself and says what it takes."""
+async def test_requests_to_the_issuer_identify_the_member(house: Guarded, issuer: Issuer) -> None:
+    """The member identifies itself to the issuer and states what it accepts."""
     for asked in issuer.asked:
         assert asked["user-agent"].startswith("coordinator/")
         assert "application/json" in asked["accept"]
 
 
 async def test_every_401_has_a_challenge(house: Guarded) -> None:
-    """An answer of 401 has a challenge, over every face that speaks HTTP."""
+    """A 401 response has a challenge on every HTTP-based interface."""
     upgrade = [("connection", "Upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13")]
     upgrade.append(("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="))
     wrong = ("authorization", "Bearer x")

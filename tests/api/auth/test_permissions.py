@@ -1,4 +1,4 @@
-"""What is read is judged like what is written: queries, streams, listings, the past."""
+"""Reads are authorized like writes: queries, streams, listings and history."""
 
 from __future__ import annotations
 
@@ -115,8 +115,9 @@ WHOLE = [kind for kind in REQUESTS if str(kind.__struct_config__.tag) not in ANY
 
 
 @pytest.mark.parametrize("kind", WHOLE, ids=lambda kind: kind.__struct_config__.tag)
-async def test_every_operation_has_a_door(member: Running, kind: type[Any]) -> None:
-    """Nobody is asked who it is; a user without a role is denied; neither learns more."""
+async def test_every_operation_requires_authorization(member: Running, kind: type[Any]) -> None:
+    """An anonymous caller is unauthenticated, a user without rights is denied; neither error has
+    details."""
     with pytest.raises(Unauthenticated) as unknown:
         await ask(member, "", body_of(kind))
     assert (unknown.value.message, unknown.value.details) == (auth.USER_EMPTY, {})
@@ -128,14 +129,14 @@ async def test_every_operation_has_a_door(member: Running, kind: type[Any]) -> N
 
 
 async def test_anonymous_callers_may_use_the_open_operations(member: Running) -> None:
-    """Who has proved nothing may steer its own connection, and ask who it is."""
+    """An anonymous caller may control its own connection and ask who it is."""
     assert (await ask(member, "", auth.WhoAmI())).user == ""
     found = await ask(member, "nothing", auth.WhoAmI())
     assert (found.user, found.roles) == ("nothing", ["nothing"])
 
 
 async def test_anonymous_http_requests_get_401(member: Running) -> None:
-    """Routes, streams and the backup included, answer 401 to nobody."""
+    """Routes, including streams and the backup, return 401 to anonymous callers."""
     for method, target in (
         ("GET", "/v1/kv/plain/a"),
         ("GET", "/v1/locks"),
@@ -151,7 +152,7 @@ async def test_anonymous_http_requests_get_401(member: Running) -> None:
 
 
 async def test_authorize_decides_alike_for_every_protocol(member: Running) -> None:
-    """`authorize` tells whoever speaks another protocol the same."""
+    """`authorize` returns the same decisions for callers of other protocols."""
     await allow(member, "face", KeyPermission(0, b"face"))
     authorize(member.node, caller(member, "face"), Range(b"face"))
     with pytest.raises(PermissionDenied):
@@ -166,8 +167,8 @@ async def test_authorize_decides_alike_for_every_protocol(member: Running) -> No
 # ---------------------------------------------------------------- keys
 
 
-async def test_ranges_are_whole_or_denied(member: Running) -> None:
-    """A range, its count and its keys alone need the right on all of it, however fresh."""
+async def test_a_range_needs_permission_on_all_of_it(member: Running) -> None:
+    """A range, also count-only or keys-only, needs permission on all of it at any consistency."""
     await allow(member, "reader", KeyPermission(0, b"r/", b"r0"), KeyPermission(1, b"w"))
     for key in (b"r/1", b"r/2", b"s"):
         await ask(member, ROOT, Put(key, b"v"))
@@ -182,8 +183,8 @@ async def test_ranges_are_whole_or_denied(member: Running) -> None:
         await ask(member, "reader", Range(b"s", revision=2))
 
 
-async def test_transactions_that_read(member: Running) -> None:
-    """A transaction that only reads is judged too, its compares and both branches."""
+async def test_read_only_transactions_are_authorized(member: Running) -> None:
+    """A read-only transaction is authorized too: its compares and both branches."""
     await allow(member, "reader", KeyPermission(0, b"r/", b"r0"))
     assert (await ask(member, "reader", Txn([], [Range(b"r/1")]))).succeeded
     for txn in (
@@ -197,7 +198,7 @@ async def test_transactions_that_read(member: Running) -> None:
 
 
 async def test_system_keys_are_for_operators(member: Running) -> None:
-    """The inspection of what domains keep needs the right to administer the cluster."""
+    """Inspecting the system keys of domains needs permission to administer the cluster."""
     await allow(member, "everything", KeyPermission(2, b"", b"\0"))
     await allow(member, "operator", "cluster:admin")
     for body in (Range(b"\0", b"\0", space=1), Watch(b"\0", b"\0", space=1)):
@@ -210,8 +211,8 @@ async def test_system_keys_are_for_operators(member: Running) -> None:
         await ask(member, "operator", Range(b"\0", b"\0"))
 
 
-async def test_leases_show_no_foreign_keys(member: Running) -> None:
-    """A lease with keys that the asker may not read is not listed, and its keys are not shown."""
+async def test_leases_with_unreadable_keys_are_hidden(member: Running) -> None:
+    """A lease with keys that the caller may not read is not listed, and its keys are not shown."""
     await allow(member, "la", KeyPermission(2, b"la", b"lb"))
     await allow(member, "lb", KeyPermission(2, b"lb", b"lc"))
     await ask(member, "la", LeaseGrant(60_000, 71))
@@ -229,8 +230,8 @@ async def test_leases_show_no_foreign_keys(member: Running) -> None:
 # ---------------------------------------------------------------- domains
 
 
-async def test_listings_show_what_may_be_seen(member: Running) -> None:
-    """Lists leave out, and do not count, what the asker may not read; past ones alike."""
+async def test_listings_omit_unreadable_records(member: Running) -> None:
+    """Listings, also of past revisions, neither show nor count what the caller may not read."""
     await ask(member, ROOT, SessionOpen(60_000, 500, "app"))
     for name in ("mine/1", "other"):
         await ask(member, ROOT, LockAcquire("default", name, 500, "o", f"t-{name}"))
@@ -262,7 +263,7 @@ async def test_listings_show_what_may_be_seen(member: Running) -> None:
             await ask(member, "lister", refused)
 
 
-async def test_sessions_show_their_own(member: Running) -> None:
+async def test_a_user_sees_only_own_or_readable_sessions(member: Running) -> None:
     """A user sees its own sessions, and those of applications it may read."""
     await allow(member, "sa", "session:open")
     await allow(member, "sr", DomainPermission("session:read", "*", "web"))
@@ -292,8 +293,8 @@ async def test_a_session_is_kept_alive_by_its_user(member: Running) -> None:
         await ask(member, "kb", LeaseKeepAlive([610]))
 
 
-async def test_holding_retention_concerns_publishers(member: Running) -> None:
-    """Whoever may read topics can share their messages, and needs more to have them kept."""
+async def test_holding_retention_needs_more_than_subscribe(member: Running) -> None:
+    """A subscriber may create a consumer group, but needs `topic:operate` to hold retention."""
     await allow(member, "auditor", DomainPermission("topic:subscribe", "default", "audited.*"))
     group = ConsumerGroupSet("default", "audit", "audited.>")
     holding = ConsumerGroupSet("default", "audit", "audited.>", hold=True)
@@ -309,8 +310,8 @@ async def test_holding_retention_concerns_publishers(member: Running) -> None:
             await ask(member, "listener", ConsumerGroupSet("default", "audit", **more))
 
 
-async def test_patterns_are_subscribed_to_as_a_whole(member: Running) -> None:
-    """A subscription needs the right on every topic that its pattern may ever match."""
+async def test_a_pattern_needs_permission_on_all_its_topics(member: Running) -> None:
+    """A subscription needs permission on every topic that its pattern could ever match."""
     await allow(member, "sub", DomainPermission("topic:subscribe", "default", "orders.*"))
     person = Person(member, "sub")
     for pattern in ("orders.>", "orders.*", "orders.eu", "orders.eu.>"):
@@ -324,8 +325,8 @@ async def test_patterns_are_subscribed_to_as_a_whole(member: Running) -> None:
 # ---------------------------------------------------------------- users, roles and members
 
 
-async def test_nobody_else_makes_a_leader_step_down(member: Running) -> None:
-    """A change of the members is judged before the leader does anything about it."""
+async def test_a_denied_member_change_does_not_unseat_the_leader(member: Running) -> None:
+    """A membership change is authorized before the leader acts on it."""
     own = member.node.member_id
     with pytest.raises(PermissionDenied):
         await ask(member, "nothing", MemberRemove(own))
@@ -337,7 +338,7 @@ async def test_nobody_else_makes_a_leader_step_down(member: Running) -> None:
 
 
 async def test_users_and_roles_are_read_by_themselves_and_administrators(member: Running) -> None:
-    """A user may read itself and its roles; hashes are shown to nobody."""
+    """A user may read itself and its roles; hashes are never shown."""
     await allow(member, "ua", "lock:read")
     await allow(member, "admin", "auth:admin")
     assert (await ask(member, "ua", auth.UserGet("ua"))).roles == ["ua"]
@@ -353,8 +354,8 @@ async def test_users_and_roles_are_read_by_themselves_and_administrators(member:
         await ask(member, "ua", auth.ApiKeyList())
 
 
-async def test_hashes_are_taken_from_nobody(member: Running) -> None:
-    """A request that brings the hash of a password or secret along is refused at the edge."""
+async def test_client_supplied_hashes_are_rejected(member: Running) -> None:
+    """A request that supplies the hash of a password or secret is rejected at the edge."""
     for body in (
         auth.UserAdd("x", password_hash="h"),
         auth.UserChangePassword("root", password_hash="h"),
@@ -365,8 +366,8 @@ async def test_hashes_are_taken_from_nobody(member: Running) -> None:
             await ask(member, ROOT, body)
 
 
-async def test_several_locks_need_the_right_to_each(member: Running) -> None:
-    """Nobody gets a lock that is not its own by taking it together with one that is."""
+async def test_a_set_of_locks_needs_permission_on_each(member: Running) -> None:
+    """A user can't acquire a forbidden lock by requesting it together with a permitted one."""
     right = DomainPermission("lock:acquire", "default", "my/*")
     await allow(member, "taker", "session:open", right)
     await ask(member, "taker", SessionOpen(60_000, 800, "app"))
@@ -380,8 +381,8 @@ async def test_several_locks_need_the_right_to_each(member: Running) -> None:
 # ---------------------------------------------------------------- streams
 
 
-async def test_streams_end_with_the_right_to_them(member: Running) -> None:
-    """A revocation ends every stream that it forbids, of that user alone, and says so."""
+async def test_revoking_a_permission_ends_its_streams(member: Running) -> None:
+    """A revocation ends every stream that it forbids, with the reason, and only for that user."""
     await ask(member, ROOT, SessionOpen(600_000, 700, "app"))
     await ask(member, ROOT, LockAcquire("default", "st", 700, "o", "st-1"))
     rights = (
@@ -427,7 +428,8 @@ async def test_streams_end_with_the_right_to_them(member: Running) -> None:
 
 
 async def test_streams_end_when_the_password_changes(member: Running) -> None:
-    """Who proved it by the former password loses its streams; a new proof goes on with them."""
+    """A connection authenticated by the old password loses its streams; a reauthenticated one keeps
+    them."""
     await allow(member, "pw", KeyPermission(0, b"pw"))
     stays, goes = Person(member, "pw"), Person(member, "pw")
     kept, lost = await stays.open(Watch(b"pw")), await goes.open(Watch(b"pw"))
@@ -440,8 +442,8 @@ async def test_streams_end_when_the_password_changes(member: Running) -> None:
         person.leave()
 
 
-async def test_watches_are_judged_when_opened(member: Running) -> None:
-    """A watch that reaches beyond what may be read is refused, with previous values or not."""
+async def test_watches_are_authorized_when_opened(member: Running) -> None:
+    """A watch that exceeds the readable range is denied, with or without previous values."""
     await allow(member, "wa", KeyPermission(0, b"wa/", b"wa0"), KeyPermission(1, b"ww"))
     person = Person(member, "wa")
     assert await person.open(Watch(b"wa/", b"wa0", prev_kv=True))
@@ -454,8 +456,8 @@ async def test_watches_are_judged_when_opened(member: Running) -> None:
 # ---------------------------------------------------------------- blame
 
 
-async def test_events_are_shown_to_readers_of_what_they_are_about(member: Running) -> None:
-    """Of a lost lock hears who may read that lock; of the cluster who may read the cluster."""
+async def test_events_need_read_permission_on_their_subject(member: Running) -> None:
+    """A lost lock's event needs permission to read the lock; a cluster event, the cluster."""
     await allow(member, "ev", DomainPermission("lock:read", "default", "seen*"))
     await allow(member, "evc", "cluster:read")
     log = member.app.state.monitor.events
@@ -482,8 +484,8 @@ async def test_events_are_shown_to_readers_of_what_they_are_about(member: Runnin
         await ask(member, "", ClusterEvents())
 
 
-async def test_blame_tells_who_did_it(member: Running) -> None:
-    """Of a key and of a lock: who, from where, with what, the newest first, page by page."""
+async def test_blame_reports_the_authors_of_changes(member: Running) -> None:
+    """Blame of a key or a lock reports user, address and operation, newest first, in pages."""
     await allow(member, "bl", KeyPermission(2, b"bl"), "cluster:read", "lock:acquire")
     await allow(member, "bm", KeyPermission(2, b"bl"), "session:open")
     await ask(member, "bl", Put(b"bl", b"1"))
@@ -514,8 +516,8 @@ async def test_blame_tells_who_did_it(member: Running) -> None:
         await ask(member, ROOT, Blame())
 
 
-async def test_a_search_finds_what_may_be_listed(member: Running) -> None:
-    """Names come by the rule of the list that has them, keys by the right to read them."""
+async def test_a_search_returns_only_permitted_results(member: Running) -> None:
+    """A search filters names by the rule of their listing, and keys by read permission."""
     await allow(
         member,
         "se",
@@ -540,8 +542,8 @@ async def test_a_search_finds_what_may_be_listed(member: Running) -> None:
     assert (await ask(member, "sn", NameSearch("sought"))).names == []
 
 
-async def test_blame_tells_who_changed_users(member: Running) -> None:
-    """Who granted what to whom, for administrators only, by user or role, page by page."""
+async def test_blame_reports_changes_to_users_and_roles(member: Running) -> None:
+    """Only administrators see who granted what to whom, by user or role, in pages."""
     await allow(member, "bu", "lock:read")
     await allow(member, "ba", "auth:admin")
     found = await ask(member, "ba", Blame(domain="auth", name="bu"))
@@ -562,8 +564,8 @@ async def test_blame_tells_who_changed_users(member: Running) -> None:
         await ask(member, "bc", Blame(domain="auth"))
 
 
-async def test_operators_need_the_right(member: Running) -> None:
-    """How a member stands is for those who may read the cluster."""
+async def test_member_status_needs_cluster_read_permission(member: Running) -> None:
+    """A member's status needs permission to read the cluster."""
     await allow(member, "op", "cluster:read")
     assert (await ask(member, "op", ClusterStatus())).member == member.node.member_id
 
@@ -585,8 +587,9 @@ class _Spy(Rights):
         return self.may(action, namespace, prefix or "all")
 
 
-async def test_permissions_that_allow_nothing_are_told(member: Running) -> None:
-    """Such a one has a namespace or a name that no request for its action has. It is granted."""
+async def test_useless_permissions_are_reported(member: Running) -> None:
+    """A permission with a namespace or name that no request for its action has is reported as
+    useless, but still granted."""
     await ask(member, ROOT, SessionOpen(60_000, 1, "app"))
     spy, machine = _Spy(), member.node.machine
     requester = Requester("nobody", "", spy, machine.auth, machine.keyspace)

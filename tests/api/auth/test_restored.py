@@ -1,4 +1,4 @@
-"""What proves who somebody is, after a backup was restored."""
+"""Credentials after a restore from a backup."""
 
 from __future__ import annotations
 
@@ -23,8 +23,9 @@ from tests.credentials.keys import private_pem, rsa_key, written
 
 
 @pytest.mark.parametrize("signed_by", ["the cluster", "a key of the settings"])
-async def test_logins_end_with_a_restore(tmp_path: Path, signed_by: str) -> None:
-    """Tokens from before are void, whoever signed them; passwords, roles and API keys hold."""
+async def test_a_restore_invalidates_tokens(tmp_path: Path, signed_by: str) -> None:
+    """A restore invalidates tokens, whichever key signed them; passwords, roles and API keys stay
+    valid."""
     settings: dict[str, Any] = {"jwt_audience": "ours", "password_cost": COST, "limits": few()}
     if signed_by != "the cluster":
         (tmp_path / "keys").mkdir()
@@ -49,9 +50,9 @@ async def test_logins_end_with_a_restore(tmp_path: Path, signed_by: str) -> None
         assert (await new.ask("GET", "/v1/kv/app/a", token=key)).status == 200
 
 
-async def test_a_login_counts_in_one_life_alone(tmp_path: Path) -> None:
-    """With one key for all of them, no life of a cluster believes a login of another, be it of
-    before or of later, be the other one alive or not."""
+async def test_a_token_is_valid_in_only_one_cluster_life(tmp_path: Path) -> None:
+    """Even with a shared signing key, no life of a cluster accepts a token of another life, earlier
+    or later, running or not."""
     (tmp_path / "keys").mkdir()
     file = written(tmp_path / "keys", "key.pem", private_pem(rsa_key()))
     settings: dict[str, Any] = {"jwt_audience": "ours", "password_cost": COST, "limits": few()}
@@ -77,9 +78,9 @@ def agree(nodes: list[Node]) -> bool:
 
 
 @pytest.mark.slow
-async def test_members_that_restore_for_themselves_begin_one_life(tmp_path: Path) -> None:
-    """Three members, each restored from the same file, are equal, and give out tokens above all of
-    another such cluster, also if that one was restored under the same names and token."""
+async def test_separately_restored_members_share_one_life(tmp_path: Path) -> None:
+    """Three members restored from the same file agree, and issue fencing tokens above those of an
+    earlier such cluster, even one restored with the same names and cluster token."""
     async with running(tmp_path / "old") as old:
         await old.node.execute(Put(b"k", b"1"))
         await old.node.save_backup(tmp_path / "backup.db")

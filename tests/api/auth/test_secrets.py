@@ -1,4 +1,4 @@
-"""Planted secrets: what is secret is found nowhere but where it belongs."""
+"""Planted secrets appear only where they belong."""
 
 from __future__ import annotations
 
@@ -96,12 +96,12 @@ def quiet_database() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("quiet_database")
-async def test_planted_secrets(
+async def test_planted_secrets_do_not_leak(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """A secret stands in no log, answer, error, metric, file of the data directory or process list.
+    """A secret appears in no log, response, error, metric, data file or process list.
 
-    The exceptions: the answer that hands it out, and the shared secret in the replicated state.
+    The exceptions: the response that issues it, and the shared secret in the replicated state.
     """
     caplog.set_level(logging.DEBUG)
     folder = tmp_path / "data"
@@ -124,10 +124,10 @@ async def test_planted_secrets(
 
 
 @pytest.mark.usefixtures("quiet_database")
-async def test_a_key_in_a_file(
+async def test_the_signing_key_does_not_leak(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """The private key that signs tokens stays in its file: it is in no log and no answer."""
+    """The private key that signs tokens appears in no log and no response."""
     caplog.set_level(logging.DEBUG)
     pem = private_pem(rsa_key())
     file = written(tmp_path, "key.pem", pem)
@@ -146,7 +146,7 @@ async def test_a_key_in_a_file(
 
 
 async def test_data_files_are_private(tmp_path: Path) -> None:
-    """Every file of the data directory is the owner's alone: 0600, its folders 0700."""
+    """Only the owner can access the data directory: files are 0600, folders 0700."""
     folder = tmp_path / "data"
     async with guarded(folder) as house:
         await house.add_user("ana", KEYS)
@@ -172,14 +172,14 @@ async def test_data_files_are_private(tmp_path: Path) -> None:
     ],
     ids=lambda body: type(body).__name__,
 )
-def test_structs_show_nothing(body: Any) -> None:
-    """The repr and str of whatever carries a secret show that it is there, and not what it is."""
+def test_struct_reprs_redact_secrets(body: Any) -> None:
+    """The repr and str of a struct show that it has a secret, but not its value."""
     assert PLANTED not in f"{body!r} {body} {[body]} { ({'a': body}) }"
     assert "***" in repr(body)
 
 
-def test_settings_show_nothing() -> None:
-    """A setting that is secret is hidden in the repr of the settings and where they are shown."""
+def test_secret_settings_are_redacted() -> None:
+    """A secret setting is hidden in the repr of the settings and wherever they are displayed."""
     flags = {"initial-cluster-token": PLANTED}
     config = resolve(flags, {})
     assert PLANTED not in repr(config)
@@ -191,7 +191,7 @@ def test_settings_show_nothing() -> None:
 
 
 async def test_no_password_stays_in_memory(tmp_path: Path) -> None:
-    """Once a user is made and has logged in, no string of this process is its password."""
+    """After a user is created and has logged in, no string in this process is its password."""
     password = "".join(("planted-", "in-memory-", "4d2a"))
     async with guarded(tmp_path / "data") as house:
         await house.add_user("ana", KEYS, password=password)
@@ -208,8 +208,8 @@ async def test_no_password_stays_in_memory(tmp_path: Path) -> None:
         assert held == []
 
 
-def test_a_wrong_setting_is_not_quoted() -> None:
-    """Who puts a key where its file belongs does not find it in the log."""
+def test_a_key_passed_instead_of_its_path_is_not_logged() -> None:
+    """A key that is passed in place of its file's path does not appear in the log."""
     from coordinator.config import ConfigError
 
     with pytest.raises(ConfigError) as refused:

@@ -1,4 +1,4 @@
-"""TLS on the client port: https beside http, and certificates of clients."""
+"""TLS on the client port: https beside http, and client certificates."""
 
 from __future__ import annotations
 
@@ -110,8 +110,8 @@ async def test_https_beside_http(tmp_path: Path) -> None:
             await socket.call(Ping())
 
 
-async def test_certificates_of_clients(tmp_path: Path) -> None:
-    """Where clients must show a certificate, one without it is refused."""
+async def test_a_required_client_certificate_is_enforced(tmp_path: Path) -> None:
+    """Where client certificates are required, a client without one is rejected."""
     authority = Authority(tmp_path)
     certificate, key = authority.issue("member")
     async with running(
@@ -130,8 +130,8 @@ async def test_certificates_of_clients(tmp_path: Path) -> None:
         assert await get_health(member.port, context) == 200
 
 
-async def test_certificate_without_its_key(tmp_path: Path) -> None:
-    """A certificate and a key that do not belong together are refused before anything starts."""
+async def test_a_mismatched_certificate_and_key_are_rejected(tmp_path: Path) -> None:
+    """A certificate and a key that do not match are rejected before anything starts."""
     authority = Authority(tmp_path)
     certificate, _ = authority.issue("member")
     _, key = authority.issue("other")
@@ -142,8 +142,8 @@ async def test_certificate_without_its_key(tmp_path: Path) -> None:
         listen(config)
 
 
-async def test_plain_http_where_tls_is_spoken(tmp_path: Path) -> None:
-    """Plain HTTP on an https address, and TLS on an http address, get an answer that says so."""
+async def test_the_wrong_scheme_gets_an_explanation(tmp_path: Path) -> None:
+    """Plain HTTP on an https address, and TLS on an http address, get a response that says so."""
     authority = Authority(tmp_path)
     certificate, key = authority.issue("member")
     async with running(
@@ -168,8 +168,8 @@ async def test_plain_http_where_tls_is_spoken(tmp_path: Path) -> None:
         writer.close()
 
 
-async def test_pages_by_another_scheme(tmp_path: Path) -> None:
-    """A page of this very host, but of another scheme than the connection, is foreign."""
+async def test_an_origin_with_another_scheme_is_foreign(tmp_path: Path) -> None:
+    """A page on the same host is cross-origin if its scheme differs from the connection's."""
     authority = Authority(tmp_path)
     certificate, key = authority.issue("member")
     async with running(

@@ -1,4 +1,4 @@
-"""Tokens in use: who loses what when they expire, are revoked, or were issued elsewhere."""
+"""Tokens in use: the effects of expiry, revocation and issuance by another member."""
 
 from __future__ import annotations
 
@@ -44,10 +44,10 @@ async def watching(folder: Path) -> AsyncIterator[tuple[Guarded, Socket, Connect
             yield house, socket, connection, watch
 
 
-async def test_time_ends_authority_and_streams(
+async def test_token_expiry_denies_requests_and_ends_streams(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who shows no other token in time may do nothing more, and its streams end soon after."""
+    """A client that does not reauthenticate in time is denied, and its streams end soon after."""
     monkeypatch.setattr(reauthorization, "EXPIRY_GRACE_SECONDS", 0.0)
     async with watching(tmp_path_factory.mktemp("time")) as (house, socket, connection, watch):
         assert connection._expiry is not None
@@ -67,10 +67,10 @@ async def test_time_ends_authority_and_streams(
         assert await socket.call(Put(b"app/a", b"1")) is None
 
 
-async def test_another_token_in_time(
+async def test_reauthenticating_in_time_keeps_all_streams(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who shows another token before the streams are ended loses none of them."""
+    """A client that presents another token before its streams are ended loses none of them."""
     monkeypatch.setattr(
         reauthorization, "EXPIRY_GRACE_SECONDS", 60.0
     )  # A login may take long here.
@@ -87,7 +87,7 @@ async def test_another_token_in_time(
             pass
 
 
-async def test_authentication_is_off_for_a_moment(
+async def test_expired_streams_end_though_auth_was_briefly_off(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Streams of an expired token end even if authentication was off while they waited."""
@@ -104,10 +104,11 @@ async def test_authentication_is_off_for_a_moment(
         assert watch not in connection.streams
 
 
-async def test_who_is_refused_without_authentication(
+async def test_require_auth_ends_expired_streams_when_auth_is_off(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """With --require-auth, turning it off ends a connection that awaits another token, too."""
+    """With --require-auth, disabling authentication also ends the streams of a connection that
+    awaits a new token."""
     monkeypatch.setattr(reauthorization, "EXPIRY_GRACE_SECONDS", 60.0)
     async with watching(tmp_path_factory.mktemp("required")) as (house, _, connection, _):
         later(house.member, HOUR_MS)
@@ -119,10 +120,10 @@ async def test_who_is_refused_without_authentication(
         assert not connection.streams
 
 
-async def test_a_stream_over_http(
+async def test_an_http_stream_ends_when_its_token_expires(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A stream over HTTP ends with its token: there is no way to show another one."""
+    """An HTTP stream ends with its token, because it has no way to present another one."""
     monkeypatch.setattr(reauthorization, "EXPIRY_GRACE_SECONDS", 0.0)
     async with guarded(tmp_path_factory.mktemp("stream")) as house:
         async with house.member.raw() as raw:
@@ -147,7 +148,7 @@ async def test_a_stream_over_http(
 async def test_streams_end_within_five_seconds_of_expiry(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """By the clock: the streams of a token of some seconds end within five of its expiry."""
+    """In real time, the streams of a short-lived token end within five seconds of its expiry."""
     async with guarded(tmp_path_factory.mktemp("five"), auth_token="jwt,ttl=5s") as house:
         async with house.member.web_socket(greet=False) as socket:
             login = await socket.call(Login("root", PASSWORD), LoginResult)
@@ -183,10 +184,10 @@ async def test_revocation_ends_streams(tmp_path_factory: pytest.TempPathFactory)
                 assert ended.id == watch
 
 
-async def test_any_member_believes_what_any_issued(
+async def test_every_member_accepts_credentials_of_the_others(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """Of three members, each believes the tokens and API keys of each, at once."""
+    """Each of three members immediately accepts the tokens and API keys that any of them issued."""
     async with together(tmp_path_factory.mktemp("three")) as cluster:
         members = list(cluster.members.values())
         first = cluster.members[cluster.follower()]
@@ -206,7 +207,7 @@ async def test_any_member_believes_what_any_issued(
                     assert (await member.ask("GET", "/v1/users", b"", shown)).status == 200
 
 
-async def test_before_authentication_is_on(
+async def test_require_auth_rejects_remote_clients_until_enabled(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With `--require-auth`, other machines are refused until authentication is on."""

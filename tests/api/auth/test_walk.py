@@ -1,7 +1,7 @@
-"""The walk: every route and every operation, without proof, with a wrong role, expired, forged.
+"""Every route and operation, with no credential, a wrong role, an expired or a forged token.
 
-What is served without proof is `OPEN`, one table; everything else answers 401 or 403 and nothing
-else, and no answer is a 5xx.
+The table `OPEN` lists what is served without a credential; everything else returns exactly 401 or
+403, and no response is a 5xx.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ def guarded_routes(walk: Walk) -> list[tuple[Any, ...]]:
 
 
 async def test_only_the_listed_routes_are_open(house: Guarded, walk: Walk) -> None:
-    """Without proof every route answers 401, but for those in the table, which serve."""
+    """Without a credential every route returns 401, except those in the table, which are served."""
     wrong = []
     for route in walk.routes:
         status, message = await asked(house, route, "")
@@ -181,7 +181,7 @@ async def test_only_the_listed_routes_are_open(house: Guarded, walk: Walk) -> No
 
 
 async def test_a_role_without_rights_is_denied_everywhere(house: Guarded, walk: Walk) -> None:
-    """A user whose roles allow nothing is denied by every route, in the same words."""
+    """A user whose roles allow nothing is denied by every route, with the same message."""
     token = await house.token("nothing")
     wrong = []
     for route in guarded_routes(walk):
@@ -191,16 +191,16 @@ async def test_a_role_without_rights_is_denied_everywhere(house: Guarded, walk: 
     assert wrong == []
 
 
-async def test_an_expired_token(house: Guarded, walk: Walk) -> None:
-    """A token whose time is up is refused by every route."""
+async def test_every_route_rejects_an_expired_token(house: Guarded, walk: Walk) -> None:
+    """An expired token is rejected by every route."""
     expired = forgeries(house.root, rsa_key())["expired"]
     for route in guarded_routes(walk):
         assert await asked(house, route, expired) == (401, INVALID_TOKEN), route
 
 
-async def test_forged_tokens(house: Guarded, walk: Walk) -> None:
-    """Each forged token is refused with 401: all of them by some routes, some of them by all;
-    all by all where there is time."""
+async def test_a_sample_of_forged_tokens_and_routes_gets_401(house: Guarded, walk: Walk) -> None:
+    """Some routes reject every forged token with 401, and every route rejects some; the next test
+    tries all pairs."""
     forged = forgeries(house.root, rsa_key())
     assert len(forged) >= 15
     routes = guarded_routes(walk)
@@ -214,7 +214,7 @@ async def test_forged_tokens(house: Guarded, walk: Walk) -> None:
 
 
 @pytest.mark.slow
-async def test_every_forged_token_by_every_route(house: Guarded, walk: Walk) -> None:
+async def test_every_route_rejects_every_forged_token(house: Guarded, walk: Walk) -> None:
     """Each forged token is refused with 401 by each route, and quoted by none."""
     for name, text in forgeries(house.root, rsa_key()).items():
         for route in guarded_routes(walk):
@@ -223,8 +223,8 @@ async def test_every_forged_token_by_every_route(house: Guarded, walk: Walk) -> 
             assert text not in message
 
 
-async def test_tokens_in_a_url(house: Guarded) -> None:
-    """A token in a URL counts for nothing, under any name."""
+async def test_a_token_in_the_url_is_not_accepted(house: Guarded) -> None:
+    """A token in a URL does not authenticate, under any parameter name."""
     for name in ("token", "access_token", "authorization", "api_key"):
         for target in (f"/v1/users?{name}={house.root}", f"/v1/watch?key=a&{name}={house.root}"):
             answer = await house.member.ask("GET", target)
@@ -237,13 +237,13 @@ async def test_tokens_in_a_url(house: Guarded) -> None:
 OPERATIONS = [kind for kind in REQUESTS if str(kind.__struct_config__.tag) not in OPEN_OPERATIONS]
 
 
-async def test_the_table_of_operations() -> None:
-    """The operations for everybody are those whose rule says so."""
+async def test_the_open_operations_match_their_rules() -> None:
+    """The operations that are open to everybody are those whose rule says so."""
     assert {tag for tag in ANYBODY if not tag.startswith("_")} == OPEN_OPERATIONS
 
 
-async def test_operations_without_proof(house: Guarded) -> None:
-    """On a WebSocket that nobody has logged in on, the greeting and every operation are refused."""
+async def test_an_anonymous_websocket_is_denied_every_operation(house: Guarded) -> None:
+    """On a WebSocket without a login, the greeting and every operation are rejected."""
     async with house.member.web_socket(greet=False) as socket:
         for kind in (auth.WhoAmI, auth.UserList):
             early = await socket.call(kind())
@@ -260,7 +260,7 @@ async def test_operations_without_proof(house: Guarded) -> None:
             assert (refused.code, refused.message) == ("unauthenticated", USER_EMPTY), kind
 
 
-async def test_operations_with_a_wrong_role(house: Guarded) -> None:
+async def test_a_role_without_rights_is_denied_every_operation(house: Guarded) -> None:
     """On a WebSocket of a user whose roles allow nothing, every operation is denied."""
     async with house.socket("nothing") as socket:
         for kind in OPERATIONS:
@@ -272,8 +272,8 @@ async def test_operations_with_a_wrong_role(house: Guarded) -> None:
             assert (refused.code, refused.message) == ("permission_denied", PERMISSION_DENIED), tag
 
 
-async def test_operations_with_an_expired_token(house: Guarded) -> None:
-    """Once its user's time is up, a WebSocket goes on as nobody: every operation is refused."""
+async def test_an_expired_token_is_denied_every_operation(house: Guarded) -> None:
+    """After its token expires, a WebSocket stays open as anonymous: every operation is rejected."""
 
     def expired() -> Caller:
         raise Unauthenticated(INVALID_TOKEN)
@@ -288,7 +288,7 @@ async def test_operations_with_an_expired_token(house: Guarded) -> None:
             assert refused.code == "unauthenticated", kind
 
 
-async def test_forged_tokens_on_a_websocket(house: Guarded) -> None:
+async def test_a_websocket_rejects_forged_tokens(house: Guarded) -> None:
     """Each forged token is refused in band, and at the upgrade."""
     forged = forgeries(house.root, rsa_key())
     async with house.socket("nothing") as socket:

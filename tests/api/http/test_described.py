@@ -1,4 +1,4 @@
-"""The API describes itself: in a document, and on a page that tries it out."""
+"""The OpenAPI document and the API explorer page."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
         yield made
 
 
-async def test_what_applications_use_comes_first(member: Running) -> None:
-    """Domains stand before the groups that are for operators, and none is left out."""
+async def test_the_document_lists_domains_before_operator_groups(member: Running) -> None:
+    """Domains are listed before the groups for operators, and none is missing."""
     described = (await member.ask("GET", "/openapi.json")).json
     tags = [tag["name"] for tag in described["tags"]]
     used = {one["tags"][0] for path in described["paths"].values() for one in path.values()}
@@ -32,7 +32,7 @@ async def test_what_applications_use_comes_first(member: Running) -> None:
 
 
 async def test_the_document_says_what_needs_a_credential(member: Running) -> None:
-    """Operations take a bearer token, but for those that tell how to get one, and probes."""
+    """Operations take a bearer token, except probes and those for obtaining one."""
     described = (await member.ask("GET", "/openapi.json")).json
     assert described["components"]["securitySchemes"]["bearer"]["scheme"] == "bearer"
     paths = described["paths"]

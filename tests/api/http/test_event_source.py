@@ -1,4 +1,4 @@
-"""Streams for browsers, whose connections break and begin again with the last id that was seen."""
+"""Server-sent events: browsers that reconnect with the last event id they saw."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def publish(member: Running, topic: str, *payloads: int) -> None:
         ("start=revision&position={revision}", 3),
     ],
 )
-async def test_a_topic_goes_on_behind_the_last_message(
+async def test_a_subscription_resumes_after_the_last_message(
     member: Running, start: str, first: int
 ) -> None:
     """Wherever a subscription began, and whenever its connection breaks, a browser gets every
@@ -87,8 +87,8 @@ async def test_a_topic_goes_on_behind_the_last_message(
     assert seen == list(range(first, last + 1))
 
 
-async def test_keys_go_on_behind_the_last_change(member: Running) -> None:
-    """A watch of keys goes on behind the last revision that was seen."""
+async def test_a_watch_resumes_after_the_last_revision(member: Running) -> None:
+    """A key watch resumes after the last revision that was seen."""
     browser = Browser(member, "/v1/watch?key=state")
     seen = []
     for number in range(4):
@@ -101,9 +101,9 @@ async def test_keys_go_on_behind_the_last_change(member: Running) -> None:
     assert seen == ["1", "2", "3"]
 
 
-async def test_states_go_on_or_begin_anew(member: Running) -> None:
-    """Streams of services and elections go on with what changed during a break; if that history is
-    gone, they begin anew with the present state."""
+async def test_service_and_election_streams_resume_or_resync(member: Running) -> None:
+    """Service and election streams resume with the changes they missed, or restart with the current
+    state if that history is compacted."""
     session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
     services = Browser(member, "/v1/services/watch?service=web")
     election = Browser(member, "/v1/elections/boss/observe")
@@ -123,8 +123,8 @@ async def test_states_go_on_or_begin_anew(member: Running) -> None:
     assert [one["leader"]["owner"] for one in await election.read(1)] == ["me"]
 
 
-async def test_an_id_means_that_the_stream_can_go_on(member: Running) -> None:
-    """What always begins anew gives its events no id."""
+async def test_a_stream_that_cannot_resume_has_no_event_ids(member: Running) -> None:
+    """A stream that always restarts sends its events without ids."""
     browser = Browser(member, "/v1/cluster/watch")
     await browser.read(1)
     assert browser.last == ""

@@ -1,4 +1,4 @@
-"""What probes are told, as etcd's are."""
+"""Health probes, compatible with etcd's."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ async def _status(member: Running, target: str) -> int:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_alarms_can_be_left_out(member: Running) -> None:
+async def test_a_probe_can_exclude_alarms(member: Running) -> None:
     """An alarm that the probe excludes does not count; any other does."""
     for alarm, other in (("NOSPACE", "CORRUPT"), ("CORRUPT", "NOSPACE")):
         await member.node.execute(AlarmSet(member.node.member_id, alarm, True))
@@ -32,8 +32,8 @@ async def test_alarms_can_be_left_out(member: Running) -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_checks_by_name(member: Running) -> None:
-    """Each check can be asked for by its own name and by etcd's, under any host name."""
+async def test_each_health_check_is_served_by_name(member: Running) -> None:
+    """Each check can be requested by its own name and by etcd's, under any host name."""
     for path in ("livez/running", "livez/serializable_read", "readyz/leader", "readyz/non_learner"):
         answer = await member.ask("GET", f"/{path}", b"", [("host", "etcd.somewhere")])
         assert (answer.status, answer.body) == (200, b"ok\n"), path
@@ -52,9 +52,8 @@ async def test_checks_by_name(member: Running) -> None:
         await member.node.execute(AlarmSet(own, "CORRUPT", False))
 
 
-async def test_an_address_for_probes(tmp_path: Path) -> None:
-    """An address of its own tells probes and Prometheus how the member is, and nothing else; it
-    speaks no gRPC."""
+async def test_the_probe_address_serves_only_health_and_metrics(tmp_path: Path) -> None:
+    """The separate address serves probes and Prometheus and nothing else, not even gRPC."""
     urls = ("http://127.0.0.1:0",)
     async with running(tmp_path, listen_metrics_urls=urls) as member:
         member.port = member.ports[1]
@@ -73,8 +72,8 @@ async def test_an_address_for_probes(tmp_path: Path) -> None:
             await grpc.closed.wait()
 
 
-async def test_alive_without_a_leader(tmp_path: Path) -> None:
-    """A member that has lost the others is not ready, and alive for every probe of liveness."""
+async def test_a_leaderless_member_is_live_but_not_ready(tmp_path: Path) -> None:
+    """A member that is cut off from its peers is not ready, but passes every liveness probe."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
@@ -105,10 +104,10 @@ async def test_an_alarm_is_listed_for_the_member_that_has_it(member: Running) ->
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_metrics_tell_what_keeps_the_log(
+async def test_metrics_report_the_log_engine(
     member: Running, request: pytest.FixtureRequest
 ) -> None:
-    """They name the engine, who can be reached, and how much of the log is not applied yet."""
+    """Metrics report the engine, reachability, and how much of the log is not applied yet."""
     text = (await member.ask("GET", "/metrics")).body.decode()
     engine = request.config.getoption("engine").partition("-")[0]
     for line in (

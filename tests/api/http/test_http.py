@@ -1,4 +1,4 @@
-"""The HTTP face: plain keys, every operation, streams, health, pages, documentation."""
+"""The HTTP API: plain keys, every operation, streams, health, pages, documentation."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ ONLY_WEB_SOCKET = {
 
 
 async def test_a_value_is_written_and_read(member: Running) -> None:
-    """PUT writes the body as it is; GET gives it as JSON, or raw."""
+    """PUT stores the body unchanged; GET returns it as JSON or raw."""
     written = await member.ask("PUT", "/v1/kv/plain/a", b"hello")
     assert written.status == 200
     revision = written.json["revision"]
@@ -47,8 +47,8 @@ async def test_a_value_is_written_and_read(member: Running) -> None:
     assert raw.headers["coordinator-mod-revision"] == str(revision)
 
 
-async def test_answers_say_who_and_where(member: Running) -> None:
-    """Every answer's headers name cluster, member, term and revision."""
+async def test_response_headers_name_member_term_and_revision(member: Running) -> None:
+    """The headers of every response name cluster, member, term and revision."""
     answer = await member.ask("GET", "/v1/kv?prefix=nothing")
     assert answer.headers["coordinator-cluster"] == f"{member.node.cluster_id:016x}"
     assert answer.headers["coordinator-member"] == f"{member.node.member_id:016x}"
@@ -60,7 +60,7 @@ async def test_answers_say_who_and_where(member: Running) -> None:
     "key", [b"\x00", b"\xff\xfe", b"a b/../c", b"%", "ü€\u202e".encode(), b"a/"]
 )
 async def test_any_bytes_are_a_key(member: Running, key: bytes) -> None:
-    """A key is any bytes, percent-encoded; what is not UTF-8 comes back as base64."""
+    """A key is any bytes, percent-encoded; non-UTF-8 bytes are returned as base64."""
     target = "/v1/kv/" + "".join(f"%{byte:02x}" for byte in key)
     assert (await member.ask("PUT", target, key)).status == 200
     record = (await member.ask("GET", target)).json
@@ -88,8 +88,8 @@ async def test_a_prefix_is_listed_and_deleted(member: Running) -> None:
     assert (await member.ask("GET", "/v1/kv/listed/1")).status == 404
 
 
-async def test_the_past_over_http(member: Running) -> None:
-    """A revision in the query reads the past; a future one is refused."""
+async def test_a_past_revision_is_read_over_http(member: Running) -> None:
+    """A revision in the query reads history; a future revision is rejected."""
     first = (await member.ask("PUT", "/v1/kv/then", b"1")).json["revision"]
     await member.ask("PUT", "/v1/kv/then", b"2")
     assert (await member.ask("GET", f"/v1/kv/then?revision={first}")).json["value"] == "1"
@@ -97,8 +97,8 @@ async def test_the_past_over_http(member: Running) -> None:
     assert (future.status, future.error["code"]) == (400, "future_revision")
 
 
-async def test_a_key_on_a_lease(member: Running) -> None:
-    """A key is written on a lease, which is granted, looked at, renewed and revoked as JSON."""
+async def test_lease_operations_as_json(member: Running) -> None:
+    """A key is attached to a lease, which is granted, inspected, renewed and revoked as JSON."""
     granted = await member.ask("POST", "/v1/leases", {"ttl_ms": 60_000})
     assert granted.status == 201
     lease = granted.json["lease"]
@@ -114,7 +114,7 @@ async def test_a_key_on_a_lease(member: Running) -> None:
 
 
 async def test_a_transaction_as_json(member: Running) -> None:
-    """A transaction is written with words and types, and answered alike."""
+    """A transaction and its response are written as JSON with named fields and types."""
     body = {
         "compare": [{"key": "job", "target": "version", "result": "equal", "number": 0}],
         "success": [{"type": "put", "key": "job", "value": "/w==", "encoding": "base64"}],
@@ -144,15 +144,15 @@ async def test_sessions_as_json(member: Running) -> None:
     assert (gone.status, gone.error["code"]) == (404, "session_not_found")
 
 
-async def test_cluster_as_json(member: Running) -> None:
-    """Status and members are there as JSON."""
+async def test_status_and_members_as_json(member: Running) -> None:
+    """Status and members are returned as JSON."""
     status = (await member.ask("GET", "/v1/cluster/status")).json
     assert status["member"] == status["leader"] == f"{member.node.member_id:016x}"
     members = (await member.ask("GET", "/v1/cluster/members")).json["members"]
     assert members[0]["client_urls"] == ["http://127.0.0.1:0"]
 
 
-async def test_connections_are_kept(member: Running) -> None:
+async def test_keep_alive_and_pipelining_are_supported(member: Running) -> None:
     """A connection serves one request after the other, pipelined ones in order."""
     async with member.raw() as raw:
         assert (await raw.ask("PUT", "/v1/kv/kept", b"1")).status == 200
@@ -163,8 +163,8 @@ async def test_connections_are_kept(member: Running) -> None:
 # ---------------------------------------------------------------- streams
 
 
-async def test_changes_as_events(member: Running) -> None:
-    """A watch over HTTP streams events that say their revision and kind."""
+async def test_a_watch_streams_server_sent_events(member: Running) -> None:
+    """A watch over HTTP streams events with their revision and kind."""
     async with member.raw() as raw:
         raw.send(b"GET /v1/watch?prefix=sse/ HTTP/1.1\r\nhost: localhost\r\n\r\n")
         answer = await raw.answer("HEAD")
@@ -177,7 +177,7 @@ async def test_changes_as_events(member: Running) -> None:
         assert data["events"][0]["kv"]["value"] == "1"
 
 
-async def test_changes_as_lines(member: Running) -> None:
+async def test_a_watch_streams_json_lines(member: Running) -> None:
     """With the right Accept the stream is one object per line, from a past revision too."""
     revision = (await member.ask("PUT", "/v1/kv/lines", b"1")).json["revision"]
     async with member.raw() as raw:
@@ -191,8 +191,8 @@ async def test_changes_as_lines(member: Running) -> None:
         assert (line["type"], line["revision"]) == ("events", revision)
 
 
-async def test_a_watch_of_the_lost_past_is_refused(member: Running) -> None:
-    """A watch that begins in compacted history is answered 410, not with a stream."""
+async def test_a_watch_of_compacted_history_gets_410(member: Running) -> None:
+    """A watch that starts in compacted history gets 410, not a stream."""
     for value in (b"1", b"2"):
         revision = (await member.ask("PUT", "/v1/kv/lost", value)).json["revision"]
     assert (await member.ask("POST", "/v1/kv/compact", {"revision": revision})).status == 200
@@ -203,7 +203,7 @@ async def test_a_watch_of_the_lost_past_is_refused(member: Running) -> None:
 # ---------------------------------------------------------------- health, version, metrics
 
 
-async def test_health(member: Running) -> None:
+async def test_health_and_version_have_the_expected_shape(member: Running) -> None:
     """Health, liveness, readiness and version answer in the shape that tools expect."""
     assert (await member.ask("GET", "/health")).json == {"health": "true"}
     assert (await member.ask("GET", "/livez")).body == b"ok\n"
@@ -214,7 +214,7 @@ async def test_health(member: Running) -> None:
     assert set(version) == {"etcdserver", "etcdcluster"}
 
 
-async def test_metrics(member: Running) -> None:
+async def test_metrics_use_the_text_format_and_etcds_names(member: Running) -> None:
     """Metrics are in the text format, with etcd's names where they mean the same."""
     answer = await member.ask("GET", "/metrics")
     assert answer.headers["content-type"].startswith("text/plain; version=0.0.4")
@@ -229,8 +229,8 @@ async def test_metrics(member: Running) -> None:
 # ---------------------------------------------------------------- pages
 
 
-async def test_pages_are_guarded(member: Running) -> None:
-    """The page may run only its own scripts, is not framed, and is fetched once."""
+async def test_the_page_has_security_and_cache_headers(member: Running) -> None:
+    """The page may run only its own scripts, can't be framed, and is cached by ETag."""
     page = await member.ask("GET", "/")
     assert page.status == 200
     policy = page.headers["content-security-policy"]
@@ -248,7 +248,7 @@ async def test_pages_are_guarded(member: Running) -> None:
     "target",
     ["/../pyproject.toml", "/%2e%2e/pyproject.toml", "/..%2fpyproject.toml", "//etc/passwd"],
 )
-async def test_no_way_out_of_the_folder(member: Running, target: str) -> None:
+async def test_path_traversal_is_rejected(member: Running, target: str) -> None:
     """Nothing outside the folder of the page is served."""
     assert (await member.ask("GET", target)).status == 404
 
@@ -257,7 +257,7 @@ async def test_no_way_out_of_the_folder(member: Running, target: str) -> None:
 
 
 async def test_every_operation_has_a_route(member: Running) -> None:
-    """Every operation that this member serves is documented as a route, but for steering."""
+    """Every operation that the member serves is a documented route, except connection control."""
     described = (await member.ask("GET", "/openapi.json")).json
     names = {one["operationId"] for path in described["paths"].values() for one in path.values()}
     tags = {str(kind.__struct_config__.tag) for kind in member.serving.dispatcher.operations}
@@ -269,8 +269,8 @@ async def test_every_operation_has_a_route(member: Running) -> None:
     assert {tag for tag in known if tag.split(".")[0] in core} == tags
 
 
-async def test_documentation_is_whole(member: Running) -> None:
-    """Every route has a tag, a summary, its answers and errors; every reference leads somewhere."""
+async def test_the_openapi_document_is_complete(member: Running) -> None:
+    """Every route has a tag, a summary, responses and errors; every reference resolves."""
     described = (await member.ask("GET", "/openapi.json")).json
     operations = [one for path in described["paths"].values() for one in path.values()]
     ids = [one["operationId"] for one in operations]

@@ -1,4 +1,4 @@
-"""Routes are described to FastAPI when somebody needs them, and nobody can tell the difference."""
+"""Routes are registered with FastAPI on first use, with no visible difference."""
 
 from __future__ import annotations
 
@@ -58,8 +58,8 @@ def described(router: LazyRouter) -> list[str | None]:
     return [endpoint.route.operation_id for endpoint in endpoints if endpoint.is_described]
 
 
-async def test_a_request_describes_its_route_alone(member: Running, router: LazyRouter) -> None:
-    """Neither a wrong method nor a path that nearly fits describes a route; a request does."""
+async def test_a_request_registers_only_its_own_route(member: Running, router: LazyRouter) -> None:
+    """A request registers its route; a wrong method or a nearly matching path does not."""
     refused = await member.ask("DELETE", "/v1/lazy/a")
     assert (refused.status, refused.headers["allow"]) == (405, "GET, HEAD, PUT")
     assert (await member.ask("GET", "/v1/lazy/a/b/c")).status == 404
@@ -71,10 +71,10 @@ async def test_a_request_describes_its_route_alone(member: Running, router: Lazy
     assert described(router) == ["lazy_get", "lazy_part"]
 
 
-async def test_others_are_served_while_the_document_is_written(
+async def test_building_the_openapi_document_blocks_no_request(
     member: Running, router: LazyRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who asks for the document gets all routes, needed or not, and keeps nobody else waiting."""
+    """The document has all routes, used or not, and building it delays no other client."""
     began, may_end = threading.Event(), threading.Event()
 
     def write(**options: Any) -> dict[str, Any]:
@@ -93,8 +93,8 @@ async def test_others_are_served_while_the_document_is_written(
     assert set(answers[0].json["paths"]["/v1/lazy/{name}"]) == {"get", "put"}
 
 
-async def test_one_route_is_described_in_a_turn() -> None:
-    """Between two routes that nobody has needed before, others have their turn."""
+async def test_one_route_is_registered_per_loop_turn() -> None:
+    """Other tasks run between the registrations of two new routes."""
     steps: list[str] = []
 
     async def others() -> None:
@@ -128,8 +128,8 @@ class Outer(Struct):
     inner: Inner
 
 
-async def test_an_example_is_kept_whoever_comes_first() -> None:
-    """A body is documented with its example, also if another that holds it was needed before."""
+async def test_a_body_keeps_its_example_in_any_build_order() -> None:
+    """A body is documented with its example even if a model that contains it was built first."""
     models.body_model(Outer)
     described_body = models.body_model(Inner, example={"size": 3}).model_json_schema()
     assert described_body["examples"] == [{"size": 3}]

@@ -1,4 +1,4 @@
-"""Where clients connect."""
+"""The addresses on which a member listens for clients."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def speaks_ipv6() -> bool:
 
 
 @pytest.mark.skipif(not speaks_ipv6(), reason="this machine has no IPv6")
-def test_every_address_of_the_machine() -> None:
-    """[::] takes clients by IPv6 and by IPv4, and leaves IPv4 alone where the list names it."""
+def test_the_ipv6_wildcard_also_listens_on_ipv4() -> None:
+    """[::] accepts IPv6 and IPv4 clients, but leaves IPv4 to an IPv4 address in the same list."""
     port = free_port()
     both = f"http://[::]:{port},http://127.0.0.1:{port}"
     for urls, hosts in ((f"http://[::]:{port}", {"::", "0.0.0.0"}), (both, {"::", "127.0.0.1"})):
@@ -39,8 +39,8 @@ def test_every_address_of_the_machine() -> None:
             one.close()
 
 
-def test_every_address_where_there_is_no_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a machine without IPv6, [::] is every address of IPv4."""
+def test_the_ipv6_wildcard_falls_back_to_ipv4(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a machine without IPv6, [::] listens on every IPv4 address."""
     real = socket.socket
 
     def ipv4_alone(family: int, kind: int) -> socket.socket:

@@ -1,4 +1,4 @@
-"""Requests that offer to go on with another protocol, as clients of HTTP/2 do on a plain port."""
+"""Requests that offer a protocol upgrade, as HTTP/2 clients do on a plain port."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def stored(member: Running, key: str) -> bytes | None:
 
 
 @pytest.mark.parametrize("chunked", [False, True])
-async def test_an_offer_of_http2_keeps_the_body(member: Running, chunked: bool) -> None:
+async def test_an_http2_upgrade_offer_keeps_the_body(member: Running, chunked: bool) -> None:
     """A request that offers HTTP/2 is served with its whole body, in one packet or many."""
     for size in (10_000, 40, 1):
         key = f"offered/{chunked}/{size}"
@@ -51,7 +51,7 @@ async def test_an_offer_of_http2_keeps_the_body(member: Running, chunked: bool) 
     assert await stored(member, "smuggled") is None
 
 
-async def test_requests_behind_each_other(member: Running) -> None:
+async def test_pipelined_upgrade_offers_are_answered_in_order(member: Running) -> None:
     """Pipelined offers, with and without bodies, are answered one by one, in their order."""
     plain = b"host: localhost\r\n"
     asked = [
@@ -71,8 +71,8 @@ async def test_requests_behind_each_other(member: Running) -> None:
     assert await stored(member, "smuggled") is None
 
 
-async def test_thousands_of_offers_at_once(member: Running) -> None:
-    """Many offers in one packet are no deeper a call than one."""
+async def test_thousands_of_upgrade_offers_do_not_recurse(member: Running) -> None:
+    """Many upgrade offers in one packet need no deeper a call stack than one."""
     count = 2_000
     request = b"GET /livez HTTP/1.1\r\nhost: localhost\r\nupgrade: x\r\nconnection: upgrade\r\n\r\n"
     async with member.raw() as raw:
@@ -81,8 +81,8 @@ async def test_thousands_of_offers_at_once(member: Running) -> None:
             assert (await raw.answer()).status == 200
 
 
-async def test_a_websocket_begins_with_get(member: Running) -> None:
-    """Any other request that offers a WebSocket is served as it is, too."""
+async def test_only_get_upgrades_to_a_websocket(member: Running) -> None:
+    """A request with another method that offers a WebSocket is served as plain HTTP."""
     head = b"host: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n"
     async with member.raw() as raw:
         raw.send(put("socket", INNER, head=head))
@@ -91,7 +91,7 @@ async def test_a_websocket_begins_with_get(member: Running) -> None:
 
 
 async def test_data_behind_a_refused_tunnel_is_dropped(member: Running) -> None:
-    """A tunnel is refused with the end of the connection: what was meant for it is dropped."""
+    """Rejecting a tunnel closes the connection and drops the data that was meant for it."""
     async with member.raw() as raw:
         raw.send(b"CONNECT localhost:80 HTTP/1.1\r\nhost: localhost\r\n\r\n" + INNER)
         assert (await raw.answer()).status == 400

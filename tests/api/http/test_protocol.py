@@ -29,13 +29,13 @@ async def refused(raw: Raw) -> tuple[int, dict[str, str]]:
 
 
 async def test_silent_connection_is_closed(hasty: Running) -> None:
-    """A connection on which nothing comes is closed without a word."""
+    """A connection that sends nothing is closed without a response."""
     async with hasty.raw() as raw:
         assert await raw.rest() == b""
 
 
-async def test_slow_headers(hasty: Running) -> None:
-    """Headers that do not arrive in time are refused, however busily they trickle."""
+async def test_slow_headers_time_out(hasty: Running) -> None:
+    """Headers that do not arrive in time are rejected, even if bytes keep trickling in."""
     async with hasty.raw() as raw:
         raw.send(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n")
         trickle = asyncio.ensure_future(trickling(raw, b"x: y\r\n"))
@@ -50,15 +50,15 @@ async def trickling(raw: Raw, piece: bytes) -> None:
         await asyncio.sleep(0.02)
 
 
-async def test_slow_headers_of_a_second_request(hasty: Running) -> None:
-    """The time for headers counts for every request of a connection."""
+async def test_slow_headers_of_a_second_request_time_out(hasty: Running) -> None:
+    """The header timeout applies to every request of a connection."""
     async with hasty.raw() as raw:
         assert (await raw.ask("GET", "/livez")).status == 200
         raw.send(b"G")
         assert await refused(raw) == (408, {"field": "headers"})
 
 
-async def test_slow_body(hasty: Running) -> None:
+async def test_a_slow_body_times_out(hasty: Running) -> None:
     """A body that does not arrive in time is refused."""
     async with hasty.raw() as raw:
         raw.send(b"PUT /v1/kv/slow HTTP/1.1\r\nhost: localhost\r\ncontent-length: 10\r\n\r\nx")
@@ -72,8 +72,8 @@ async def test_idle_connection_is_closed(hasty: Running) -> None:
         assert await raw.rest() == b""
 
 
-async def test_client_that_does_not_read_an_answer(hasty: Running) -> None:
-    """A client that does not read its answer is cut off."""
+async def test_a_client_that_never_reads_is_disconnected(hasty: Running) -> None:
+    """A client that does not read its response is disconnected."""
     value = b"x" * 1_000_000
     for number in range(20):
         await hasty.ask("PUT", f"/v1/kv/big/{number}", value)
@@ -96,7 +96,7 @@ def stalled(member: Running) -> list[HttpProtocol]:
 # ---------------------------------------------------------------- large
 
 
-async def test_too_many_headers(member: Running) -> None:
+async def test_too_many_headers_get_431(member: Running) -> None:
     """More than a hundred headers are refused with 431."""
     async with member.raw() as raw:
         raw.send(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n" + b"a: b\r\n" * 101)
@@ -112,14 +112,14 @@ async def test_too_many_headers(member: Running) -> None:
         b"GET /livez HTTP/1.1\r\nhost: localhost\r\n" + b"x" * 40_000,
     ],
 )
-async def test_large_headers(member: Running, head: bytes) -> None:
+async def test_oversized_headers_get_431(member: Running, head: bytes) -> None:
     """Headers of more than 32 KiB are refused with 431, whether they end or not."""
     async with member.raw() as raw:
         raw.send(head)
         assert await refused(raw) == (431, {"field": "headers"})
 
 
-async def test_many_headers_that_are_just_allowed(member: Running) -> None:
+async def test_headers_up_to_the_limits_are_accepted(member: Running) -> None:
     """Headers up to the limits pass."""
     headers = [("a", "x" * 300)] * 95
     assert (await member.ask("GET", "/livez", headers=headers)).status == 200
@@ -133,7 +133,7 @@ async def test_many_headers_that_are_just_allowed(member: Running) -> None:
         b"transfer-encoding: chunked\r\n\r\n" + b"80000\r\n" + b"x" * 0x80000 + b"\r\n",
     ],
 )
-async def test_large_bodies(member: Running, framing: bytes) -> None:
+async def test_an_oversized_body_gets_413(member: Running, framing: bytes) -> None:
     """A body that is declared too large, or turns out so, is refused with 413 and not kept."""
     async with member.raw() as raw:
         raw.send(b"PUT /v1/kv/large HTTP/1.1\r\nhost: localhost\r\n" + framing)
@@ -146,8 +146,8 @@ async def test_large_bodies(member: Running, framing: bytes) -> None:
         assert (status, details["field"]) == (413, "body")
 
 
-async def test_a_value_beyond_the_limit(member: Running) -> None:
-    """A body that fits, but makes too large a request, is refused in etcd's words."""
+async def test_an_oversized_value_gets_etcds_error(member: Running) -> None:
+    """A body that fits but results in an oversized request is rejected with etcd's message."""
     answer = await member.ask("PUT", "/v1/kv/large", b"x" * 1_600_000)
     assert (answer.status, answer.error["code"]) == (413, "request_too_large")
     assert answer.error["message"] == "etcdserver: request is too large"
@@ -180,8 +180,8 @@ MALFORMED = {
 
 
 @pytest.mark.parametrize("name", MALFORMED)
-async def test_malformed_requests(member: Running, name: str) -> None:
-    """What is not HTTP, or can be read in two ways, is refused with 400 and the end."""
+async def test_malformed_requests_get_400(member: Running, name: str) -> None:
+    """A request that is not HTTP or is ambiguous gets 400, and the connection is closed."""
     async with member.raw() as raw:
         raw.send(MALFORMED[name])
         status, _ = await refused(raw)
@@ -197,7 +197,7 @@ async def test_http_1_0_without_host(member: Running) -> None:
 
 
 async def test_other_upgrades_are_ignored(member: Running) -> None:
-    """An upgrade to something else is served as if it was not asked for."""
+    """A request to upgrade to another protocol is served without the upgrade."""
     answer = await member.ask(
         "GET", "/livez", headers=[("connection", "upgrade"), ("upgrade", "h2c")]
     )
@@ -223,7 +223,8 @@ async def test_other_upgrades_are_ignored(member: Running) -> None:
     ],
 )
 async def test_host_must_be_known(member: Running, host: str, status: int) -> None:
-    """A host is an address or a known name: a foreign name that leads here is refused."""
+    """The host must be an address or a known name; a foreign name that resolves here is
+    rejected."""
     answer = await member.ask("GET", "/v1/kv", headers=[("host", host)])
     assert answer.status == status
 
@@ -240,10 +241,10 @@ async def test_host_must_be_known(member: Running, host: str, status: int) -> No
         ("GET", "http://evil.example", 200),
     ],
 )
-async def test_foreign_pages_change_nothing(
+async def test_cross_origin_writes_are_rejected(
     member: Running, method: str, origin: str, status: int
 ) -> None:
-    """A request that changes something and comes from a foreign page is refused."""
+    """A modifying request from a page of another origin is rejected."""
     await member.ask("PUT", "/v1/kv/page", b"1")
     answer = await member.ask(method, "/v1/kv/page", b"", [("origin", origin)])
     assert answer.status == status
@@ -251,14 +252,14 @@ async def test_foreign_pages_change_nothing(
         assert answer.error["details"] == {"field": "origin"}
 
 
-async def test_no_page_may_read_across(member: Running) -> None:
-    """No answer allows another origin to read it."""
+async def test_no_response_allows_cross_origin_reads(member: Running) -> None:
+    """No response allows another origin to read it."""
     answer = await member.ask("GET", "/v1/kv/page", headers=[("origin", "http://evil.example")])
     assert not [name for name in answer.headers if name.startswith("access-control")]
 
 
-async def test_allowed_names_and_pages(tmp_path: Path) -> None:
-    """More names and more pages can be allowed."""
+async def test_more_hosts_and_origins_can_be_allowed(tmp_path: Path) -> None:
+    """Further host names and origins can be allowed."""
     async with running(
         tmp_path, allowed_hosts=("db.example",), allowed_origins=("https://ui.example",)
     ) as named:
@@ -266,8 +267,8 @@ async def test_allowed_names_and_pages(tmp_path: Path) -> None:
         assert (await named.ask("PUT", "/v1/kv/a", b"1", headers)).status == 200
 
 
-async def test_a_member_behind_a_proxy_is_known_by_the_url_it_tells(tmp_path: Path) -> None:
-    """A page of the URL that a member advertises may use it, though a proxy ends TLS there."""
+async def test_the_advertised_url_is_an_allowed_origin(tmp_path: Path) -> None:
+    """A page at a member's advertised URL may use the member, even if a proxy terminates TLS."""
     async with running(tmp_path, advertise_client_urls=("https://db.example:443",)) as behind:
         headers = [("host", "db.example"), ("origin", "https://db.example")]
         assert (await behind.ask("PUT", "/v1/kv/a", b"1", headers)).status == 200
@@ -275,7 +276,7 @@ async def test_a_member_behind_a_proxy_is_known_by_the_url_it_tells(tmp_path: Pa
         assert (await behind.ask("PUT", "/v1/kv/a", b"1", headers)).status == 403
 
 
-async def test_a_domain_is_allowed_with_all_its_names(tmp_path: Path) -> None:
+async def test_a_wildcard_allows_only_subdomains(tmp_path: Path) -> None:
     """`*.` allows every name below a domain; not the domain itself, nor one that ends like it."""
     async with running(tmp_path, allowed_hosts=("*.Db.example", "https://ui.example:443")) as named:
         for host, status in {
@@ -289,9 +290,9 @@ async def test_a_domain_is_allowed_with_all_its_names(tmp_path: Path) -> None:
             assert answer.status == status, host
 
 
-async def test_probes_may_use_any_name(member: Running) -> None:
-    """What tells how a member is, and nothing stored, is read by any name; all else names the
-    flag."""
+async def test_probes_accept_any_host_name(member: Running) -> None:
+    """Routes that report health and no stored data accept any host name; the others name the flag
+    in their error."""
     headers = [("host", "coordinator.default.svc:2379")]
     for path in ("/health", "/livez", "/metrics", "/readyz?verbose", "/version"):
         assert (await member.ask("GET", path, headers=headers)).status == 200, path
@@ -309,8 +310,8 @@ async def test_probes_may_use_any_name(member: Running) -> None:
 # ---------------------------------------------------------------- too many
 
 
-async def test_connections_are_counted(tmp_path: Path) -> None:
-    """Beyond the cap connections are refused with 429; when others go, there is room again."""
+async def test_connections_beyond_the_cap_get_429(tmp_path: Path) -> None:
+    """Connections beyond the cap get 429 until others close."""
     async with running(tmp_path, limits=few(connections=1, connections_reserve=1)) as narrow:
         async with narrow.raw() as first, narrow.raw():
             assert (await first.ask("GET", "/livez")).status == 200
@@ -329,8 +330,8 @@ async def test_connections_are_counted(tmp_path: Path) -> None:
 # ---------------------------------------------------------------- stopping
 
 
-async def test_clients_are_told_to_go(tmp_path: Path) -> None:
-    """A member that stops tells its clients: a notice and 1012, streams end, all within time."""
+async def test_shutdown_notifies_clients_and_ends_streams(tmp_path: Path) -> None:
+    """A stopping member sends a notice and 1012 to its clients and ends their streams, in time."""
     async with running(tmp_path) as stopping, contextlib.AsyncExitStack() as stack:
         sockets = [await stack.enter_async_context(stopping.web_socket()) for _ in range(3)]
         events = await stack.enter_async_context(stopping.raw())
@@ -348,8 +349,8 @@ async def test_clients_are_told_to_go(tmp_path: Path) -> None:
         await stopping.task
 
 
-async def test_stopping_does_not_wait_for_the_stubborn(tmp_path: Path) -> None:
-    """A client that ignores the close does not hold up the end."""
+async def test_shutdown_does_not_wait_for_unresponsive_clients(tmp_path: Path) -> None:
+    """A client that ignores the close does not delay the shutdown."""
     async with running(tmp_path) as stopping, stopping.raw() as raw:
         raw.send(
             b"GET /v1/ws HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\n"
@@ -362,7 +363,7 @@ async def test_stopping_does_not_wait_for_the_stubborn(tmp_path: Path) -> None:
         assert stopping.serving.websockets == {} or b"\x03\xf4" in await raw.rest()
 
 
-async def test_requests_after_the_end_are_refused(member: Running) -> None:
+async def test_requests_during_shutdown_are_rejected_as_retryable(member: Running) -> None:
     """While a member stops, requests are refused as retryable."""
     member.node.refusal = Stopping("the member is shutting down")
     try:

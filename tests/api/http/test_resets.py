@@ -1,4 +1,4 @@
-"""Connections that are reset before they are accepted: nobody knows whose they were."""
+"""Connections that are reset before they are accepted, so that their peer address is unknown."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ def _connect(member: Running) -> socket.socket:
 
 
 async def test_a_request_of_a_reset_connection_is_not_served(tmp_path: Path) -> None:
-    """What comes on a connection that was reset before it was accepted is not served: it passes
-    for nobody, and so not for this machine, which alone may turn authentication on."""
+    """A request on a connection that was reset before accept is not served: it has no address and
+    must not pass for the local machine, which alone may enable authentication."""
     async with running(tmp_path, require_auth=True, password_cost=10) as member:
         for _ in range(3):
             one = _connect(member)
@@ -49,8 +49,8 @@ async def test_a_request_of_a_reset_connection_is_not_served(tmp_path: Path) -> 
         await until(lambda: not member.serving.connection_slots.connections)
 
 
-async def test_a_reset_leaves_no_connection_behind(tmp_path: Path) -> None:
-    """A connection that is reset amid becoming a WebSocket or HTTP/2 is counted no more."""
+async def test_a_reset_during_an_upgrade_leaks_no_connection(tmp_path: Path) -> None:
+    """A connection that is reset while it switches to WebSocket or HTTP/2 is no longer counted."""
     async with guarded(tmp_path) as one:
         connection_slots = one.member.serving.connection_slots
         for first in (_UPGRADE, _PREFACE, _UPGRADE[:-2], _PREFACE[:10]):

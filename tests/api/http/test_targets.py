@@ -1,4 +1,4 @@
-"""Names in paths, and parameters in queries, whatever they are called."""
+"""Arbitrary names in paths, and parameters in queries."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ async def ask(member: Running, method: str, target: str, body: Any = b"") -> Any
 
 
 @pytest.mark.parametrize("name", WORDS)
-async def test_any_name_can_be_read(member: Running, name: str) -> None:
-    """What has a name that contains a word of a route is made, read and removed over HTTP, with its
-    slashes quoted: locks, elections, services and their instances, topics, users and roles."""
+async def test_names_that_contain_route_words_work(member: Running, name: str) -> None:
+    """Names that contain a word of a route are created, read and removed over HTTP, with slashes
+    quoted: locks, elections, services and their instances, topics, users and roles."""
     quoted = quote(name, safe="")
     session = (await ask(member, "POST", "sessions", {"ttl_ms": 60_000}))["session"]
     holder = {"session": session, "owner": "me"}
@@ -73,8 +73,8 @@ async def test_any_name_can_be_read(member: Running, name: str) -> None:
     assert (await ask(member, "GET", f"roles/{quoted}"))["role"] == name
 
 
-async def test_names_with_plain_slashes(member: Running) -> None:
-    """Slashes need not be quoted where nothing else can be meant."""
+async def test_unambiguous_slashes_need_no_quoting(member: Running) -> None:
+    """Slashes in a name need no quoting where the path is unambiguous."""
     session = (await ask(member, "POST", "sessions", {"ttl_ms": 60_000}))["session"]
     body = {"session": session, "owner": "me"}
     ticket = await ask(member, "POST", "locks/shop/orders/acquire", body)
@@ -98,8 +98,10 @@ async def test_names_with_plain_slashes(member: Running) -> None:
         ("GET", "ws?token=x", ""),
     ],
 )
-async def test_unknown_parameters(member: Running, method: str, target: str, words: str) -> None:
-    """A parameter that a route does not know is refused by name, with what may have been meant."""
+async def test_an_unknown_parameter_is_rejected_with_a_suggestion(
+    member: Running, method: str, target: str, words: str
+) -> None:
+    """An unknown query parameter is rejected by name, with a suggestion."""
     upgrade = [("connection", "Upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13")]
     upgrade.append(("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="))
     headers = upgrade if target.startswith("ws") else []
@@ -110,8 +112,8 @@ async def test_unknown_parameters(member: Running, method: str, target: str, wor
         assert answer.error["details"]["field"] in target
 
 
-async def test_every_route_refuses_them(member: Running) -> None:
-    """No route of the document passes over a parameter, and each takes those beginning with _."""
+async def test_every_route_rejects_unknown_parameters(member: Running) -> None:
+    """No documented route ignores an unknown parameter, except those that begin with _."""
     document = (await member.ask("GET", "/openapi.json")).json
     paths = {path: found for path, found in document["paths"].items() if path.startswith("/v1/")}
     assert len(paths) > 50

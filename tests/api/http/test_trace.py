@@ -1,4 +1,4 @@
-"""Requests that belong to a trace: in the log, and in what tells who changed something."""
+"""Traced requests in the log and in blame."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ class Lines(logging.Handler):
         ("x" * 100_000, ""),
     ],
 )
-def test_a_trace_parent_is_read(header: str, parent: str) -> None:
-    """A trace parent counts if it is one by the standard, also one of a later version."""
+def test_a_valid_traceparent_is_parsed(header: str, parent: str) -> None:
+    """A trace parent is used if it conforms to the standard, also in a later version."""
     assert trace_parent(header) == parent
 
 
@@ -63,9 +63,9 @@ def test_a_trace_is_sampled_by_its_flag() -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_a_traced_request_is_logged_and_remembered(member: Running) -> None:
-    """A request of a recorded trace has a line with its ids, without the key; and whoever asks who
-    changed the key learns the trace. Others have no line."""
+async def test_a_sampled_trace_appears_in_the_log_and_in_blame(member: Running) -> None:
+    """A request of a sampled trace is logged with its ids but not the key, and blame of the key
+    reports the trace. Other requests are not logged."""
     lines, logger = Lines(), logging.getLogger("coordinator.api")
     level = logger.level
     logger.addHandler(lines)

@@ -1,4 +1,4 @@
-"""However many connections there are, this machine and root still get one."""
+"""Connection caps always leave room for the local machine and for root."""
 
 from __future__ import annotations
 
@@ -60,8 +60,8 @@ def admit(made: ConnectionSlots, address: str = "192.0.2.1") -> ConnectionSlot:
     return slot
 
 
-def test_caps_by_address() -> None:
-    """One other machine gets its share only; this machine has a reserve."""
+def test_connections_are_capped_by_address() -> None:
+    """A remote machine gets only its share; the local machine has a reserve."""
     slots = connection_slots(
         enabled=False, connections=4, connections_reserve=1, connections_per_address=2
     )
@@ -82,8 +82,8 @@ def test_caps_by_address() -> None:
     assert (slots.connections, slots.refused) == (4, 3)
 
 
-def test_one_machine_has_many_addresses() -> None:
-    """Of IPv6 a /64 counts as one address: whoever has one has all of its addresses."""
+def test_an_ipv6_64_prefix_counts_as_one_address() -> None:
+    """An IPv6 /64 counts as one address, because one host may hold all of it."""
     slots = connection_slots(enabled=False, connections=9, connections_per_address=2)
     found = [slots.admit(f"2001:db8::{number}", Line()) for number in range(4)]
     assert [one is not None for one in found] == [True, True, False, False]
@@ -97,7 +97,7 @@ def test_one_machine_has_many_addresses() -> None:
 
 
 def test_root_gets_in_beyond_the_cap() -> None:
-    """Beyond the cap, whoever proves to be root stays, and nobody else gets anything."""
+    """Beyond the cap, a connection that authenticates as root stays; no other is served."""
     slots = connection_slots(connections=1, connections_reserve=0, connections_for_root=2)
     admit(slots).take(USER)
     late = admit(slots)
@@ -114,8 +114,9 @@ def test_root_gets_in_beyond_the_cap() -> None:
     assert (slots.connections, slots.refused) == (3, 1)
 
 
-def test_connections_that_may_be_roots_replace_each_other() -> None:
-    """Silent connections cannot keep root out: the oldest of them makes way, first its own."""
+def test_unauthenticated_connections_in_roots_slots_are_evicted() -> None:
+    """Silent connections can't keep root out: the oldest is evicted, from the newcomer's own
+    address first."""
     slots = connection_slots(connections=0, connections_reserve=0, connections_for_root=3)
     first, second, other = admit(slots), admit(slots), admit(slots, "192.0.2.2")
     admit(slots, "192.0.2.2")
@@ -130,7 +131,8 @@ def test_connections_that_may_be_roots_replace_each_other() -> None:
     st.lists(st.tuples(st.integers(0, 2), st.integers(0, 9), st.sampled_from("alr")), max_size=60)
 )
 def test_connection_counts_return_to_zero(history: list[tuple[int, int, str]]) -> None:
-    """Whoever comes, proves and goes: the caps hold, and the counts are zero in the end."""
+    """In any order of connects, logins and disconnects, the caps hold and the counts end at
+    zero."""
     slots = connection_slots(
         connections=4, connections_reserve=1, connections_for_root=2, connections_per_address=3
     )
@@ -182,8 +184,8 @@ async def crowded(folder: Path, *users: str) -> Any:
 
 
 @pytest.mark.usefixtures("from_afar")
-async def test_refused_connections_stay_to_read_the_error(tmp_path: Path) -> None:
-    """Of those who are refused only some may take their time: each keeps a file open meanwhile."""
+async def test_few_rejected_connections_linger_to_read_the_error(tmp_path: Path) -> None:
+    """Only some rejected connections may linger, because each holds a file descriptor."""
     async with running(tmp_path, limits=few(connections=0, refusals=2)) as member:
         connection_slots = member.serving.connection_slots
         async with member.raw() as first, member.raw() as second:
@@ -199,8 +201,8 @@ async def test_refused_connections_stay_to_read_the_error(tmp_path: Path) -> Non
 
 
 @pytest.mark.usefixtures("from_afar")
-async def test_root_over_http(tmp_path: Path) -> None:
-    """With all connections taken, root is served over HTTP, and what all may ask; users are not."""
+async def test_root_is_served_over_http_at_the_cap(tmp_path: Path) -> None:
+    """At the connection cap, HTTP serves root and the open routes, but not other users."""
     async with crowded(tmp_path, "user") as (house, tokens):
         refused = await house.ask("GET", "/v1/kv/app/a", token=tokens["user"])
         assert (refused.status, refused.error["details"]) == (429, {"limit": "connections"})
@@ -215,8 +217,8 @@ async def test_root_over_http(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("from_afar")
-async def test_root_on_a_websocket(tmp_path: Path) -> None:
-    """With all connections taken, root logs in on a WebSocket; users are refused, and may go."""
+async def test_root_logs_in_on_a_websocket_at_the_cap(tmp_path: Path) -> None:
+    """At the connection cap, root logs in on a WebSocket; other users are rejected."""
     async with crowded(tmp_path, "user") as (house, _):
         async with house.socket() as root:
             assert not isinstance(await root.call(Range(b"app/a")), Failure)
@@ -230,8 +232,8 @@ async def test_root_on_a_websocket(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("from_afar")
-async def test_root_over_grpc(tmp_path: Path) -> None:
-    """With all connections taken, root is served over gRPC, and may log in there; users may not."""
+async def test_root_is_served_over_grpc_at_the_cap(tmp_path: Path) -> None:
+    """At the connection cap, root can log in and is served over gRPC; other users are not."""
     async with crowded(tmp_path, "user") as (house, tokens):
         async with connected(house.member.port) as grpc:
             login = await grpc.call(
@@ -250,7 +252,7 @@ async def ranged(grpc: Any, token: str) -> None:
 
 @pytest.mark.usefixtures("from_afar")
 async def test_silent_connections_do_not_keep_root_out(tmp_path: Path) -> None:
-    """However many connect and say nothing, root gets in at once."""
+    """Root connects at once, however many silent connections there are."""
     async with crowded(tmp_path) as (house, _), contextlib.AsyncExitStack() as stack:
         limits = house.member.serving.limits
         for _ in range(3 * limits.connections_for_root):
@@ -259,8 +261,8 @@ async def test_silent_connections_do_not_keep_root_out(tmp_path: Path) -> None:
             assert (await house.ask("GET", "/v1/users")).status == 200
 
 
-async def test_connections_of_a_user_by_any_protocol(tmp_path: Path) -> None:
-    """What a user has over HTTP and gRPC counts as much as a WebSocket."""
+async def test_a_users_connections_count_across_protocols(tmp_path: Path) -> None:
+    """A user's HTTP and gRPC connections count like its WebSockets."""
     async with guarded(tmp_path, limits=few(connections_per_user=2)) as house:
         await house.add_user("hog", KEYS)
         assert (await house.ask("PUT", "/v1/kv/app/a", b"1")).status == 200

@@ -1,4 +1,4 @@
-"""Large changes that are not decided yet have a size together; nothing more is read beyond it."""
+"""Large changes in flight share a byte budget; reading pauses while it is used up."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ class Waiting(dict[LargeSender, None]):
 
 
 async def test_large_changes_pause_their_connections(tmp_path: Path) -> None:
-    """Many large changes of several clients at once are all made, in order; what the member holds
-    of them is bounded meanwhile, and nothing is left of the count when a client is gone."""
+    """Many concurrent large changes of several clients are all applied in order, with bounded
+    memory, and a client that disconnects releases its part of the budget."""
     limits = few(large_change_bytes=TOGETHER_BYTES, request_bytes=VALUE_BYTES + 1000)
     async with running(tmp_path, limits=limits) as member:
         large_change_budget = member.serving.large_change_budget
@@ -64,9 +64,9 @@ async def test_large_changes_pause_their_connections(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("face", ["HTTP", "gateway", "gRPC"])
-async def test_every_face_waits(tmp_path: Path, face: str) -> None:
-    """While there is no room for large changes, a connection that sends one is not read from,
-    whatever it speaks, and small ones are served. Once there is room, all are made."""
+async def test_every_protocol_pauses_while_the_budget_is_full(tmp_path: Path, face: str) -> None:
+    """While the budget is full, a connection of any protocol that sends a large change is not read
+    from, and small changes are served. Once there is room, all are applied."""
     async with running(tmp_path) as member, connected(member.port) as grpc:
         budget = member.serving.large_change_budget
         value = "YWFh" * 300_000
@@ -91,9 +91,9 @@ async def test_every_face_waits(tmp_path: Path, face: str) -> None:
         await until(lambda: (budget.held_bytes, len(budget.waiting)) == (0, 0))
 
 
-async def test_large_answers_hold_no_room_for_changes(tmp_path: Path) -> None:
-    """Changes that are made count no more, although their answers wait until the client has room:
-    its updates of the window come over the same connection."""
+async def test_pending_responses_do_not_hold_the_change_budget(tmp_path: Path) -> None:
+    """Applied changes release the budget even while their responses wait for flow control, because
+    the client's window updates arrive on the same connection."""
     limits = few(large_change_bytes=TOGETHER_BYTES)
     async with (
         running(tmp_path, limits=limits) as member,
@@ -110,7 +110,8 @@ async def test_large_answers_hold_no_room_for_changes(tmp_path: Path) -> None:
 
 
 async def test_a_request_that_was_held_back_leaves_its_connection_open(tmp_path: Path) -> None:
-    """A complete request that had to wait for room is answered, and its connection serves on."""
+    """A complete request that waited for the budget is answered, and its connection stays
+    usable."""
     async with running(tmp_path, limits=few(body_s=0.3)) as member:
         budget = member.serving.large_change_budget
         reader, writer = await asyncio.open_connection("127.0.0.1", member.port)

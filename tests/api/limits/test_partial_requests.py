@@ -1,4 +1,4 @@
-"""What clients send of requests that never come whole has a size, all together."""
+"""Incomplete requests of all clients share one byte limit."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Part:
 
 
 def test_the_oldest_request_of_the_largest_address_is_evicted() -> None:
-    """When it is too much, the one that is longest about it goes, of the largest address."""
+    """Above the limit, the oldest request of the address that holds the most bytes is evicted."""
     partial_requests = PartialRequests(100, LargeChangeBudget(100))
     modest, first, second = Part(), Part(), Part()
     partial_requests.hold(modest, "a", 30)
@@ -46,9 +46,8 @@ def test_the_oldest_request_of_the_largest_address_is_evicted() -> None:
     assert (partial_requests.held_bytes, partial_requests.dropped) == (0, 2)
 
 
-async def test_bodies_that_never_end_make_room(tmp_path: Path) -> None:
-    """Of bodies that never end the oldest is refused with 429, and whoever sends a whole one is
-    served meanwhile."""
+async def test_unfinished_bodies_are_evicted_with_429(tmp_path: Path) -> None:
+    """The oldest unfinished body is rejected with 429, while complete requests are served."""
     async with running(tmp_path, limits=few(unfinished_bytes=300_000)) as member:
         partial_requests = member.serving.partial_requests
         async with member.raw() as first, member.raw() as second:
@@ -68,9 +67,9 @@ async def test_bodies_that_never_end_make_room(tmp_path: Path) -> None:
         assert partial_requests.dropped == 1
 
 
-async def test_messages_that_never_end_make_room(tmp_path: Path) -> None:
-    """A frame that never ends, and fragments of a message that never ends, are counted alike; who
-    has to go is closed with 1013."""
+async def test_unfinished_websocket_messages_are_evicted_with_1013(tmp_path: Path) -> None:
+    """Unfinished frames and unfinished fragmented messages count alike; an evicted connection is
+    closed with 1013."""
     async with running(tmp_path, limits=few(unfinished_bytes=300_000)) as member:
         partial_requests = member.serving.partial_requests
         async with member.raw() as first, member.raw() as second, member.raw() as third:

@@ -1,4 +1,4 @@
-"""Nobody takes so much of a member that nothing is left for the others."""
+"""Quotas keep one user from exhausting a member's connections and streams."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def limit_of(answer: Any) -> str:
 
 
 def test_one_user_leaves_room_for_others() -> None:
-    """A share ends before the room does, and the refusal names the flag that changes it."""
+    """A user's quota runs out before the total does, and the error names the flag that sets it."""
     member_quotas = quotas(streams=4, streams_per_user=3)
     one, other = (
         QuotaUse(member_quotas, member_quotas.streams, LEFT),
@@ -65,8 +65,8 @@ def test_one_user_leaves_room_for_others() -> None:
         )
     )
 )
-def test_counts_come_back_to_zero(history: list[tuple[int, int | str]]) -> None:
-    """Whatever connections open, end and go on as, the counts are right, and zero in the end."""
+def test_quota_counts_return_to_zero(history: list[tuple[int, int | str]]) -> None:
+    """The counts stay correct as connections open, close and switch users, and end at zero."""
     member_quotas = quotas()
     quota: Quota = member_quotas.streams
     callers = [Caller(origin=f"192.0.2.{number}:1") for number in range(4)]
@@ -93,8 +93,8 @@ def test_counts_come_back_to_zero(history: list[tuple[int, int | str]]) -> None:
     assert not quota._counts
 
 
-async def test_streams_of_websockets(tmp_path: Path) -> None:
-    """A user with as many streams as it gets hinders neither another user nor root."""
+async def test_the_stream_quota_is_per_user(tmp_path: Path) -> None:
+    """A user at its stream quota hinders neither another user nor root."""
     async with guarded(tmp_path, limits=few(streams=3, streams_per_user=2)) as member:
         for user in ("hog", "other"):
             await member.add_user(user, KEYS)
@@ -131,8 +131,8 @@ async def test_streams_of_websockets(tmp_path: Path) -> None:
         await until(lambda: quota.total == 0)
 
 
-async def test_connections_of_a_user(tmp_path: Path) -> None:
-    """A user with as many connections as it gets hinders neither another user nor root."""
+async def test_the_connection_quota_is_per_user(tmp_path: Path) -> None:
+    """A user at its connection quota hinders neither another user nor root."""
     async with guarded(tmp_path, limits=few(connections_per_user=1)) as house:
         for user in ("hog", "other"):
             await house.add_user(user, KEYS)
@@ -147,8 +147,8 @@ async def test_connections_of_a_user(tmp_path: Path) -> None:
             assert quota.count(("user", "hog")) == 1
 
 
-async def test_streams_over_http(tmp_path: Path) -> None:
-    """A user's streams over HTTP leave room for those of another user, and end with theirs."""
+async def test_http_streams_count_toward_the_quota(tmp_path: Path) -> None:
+    """A user's HTTP streams leave room for another user's, and stop counting when they end."""
     limits = few(http_streams=2, http_streams_per_user=1)
     async with guarded(tmp_path, limits=limits) as house, contextlib.AsyncExitStack() as stack:
         answers = {}
@@ -181,8 +181,8 @@ async def opened(house: Guarded, stack: contextlib.AsyncExitStack, token: str) -
     return (await raw.answer("HEAD")).status
 
 
-async def test_watches_of_etcd(tmp_path: Path) -> None:
-    """Watches over gRPC count with the user's other streams; the refused one alone ends."""
+async def test_grpc_watches_count_toward_the_quota(tmp_path: Path) -> None:
+    """gRPC watches count with the user's other streams; only the rejected watch ends."""
     async with guarded(tmp_path, limits=few(streams_per_user=1)) as house:
         await house.add_user("hog", KEYS)
         quota = house.member.serving.quotas.streams
@@ -207,7 +207,7 @@ async def test_watches_of_etcd(tmp_path: Path) -> None:
         await until(lambda: quota.total == 0)
 
 
-async def test_streams_and_waits_of_etcd(tmp_path: Path) -> None:
+async def test_grpc_renewals_observers_and_waiters_count_toward_the_quota(tmp_path: Path) -> None:
     """Renewals, observations and waiting locks over gRPC count; a refused lock does not wait."""
     async with guarded(tmp_path, limits=few(streams_per_user=2)) as house:
         await house.add_user("hog", KEYS)

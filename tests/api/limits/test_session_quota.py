@@ -42,8 +42,8 @@ async def limit_of(socket: Socket, request: Any) -> str:
     return str(answer.details.get("limit")) if isinstance(answer, Failure) else ""
 
 
-async def test_leases(house: Guarded) -> None:
-    """A user's leases and sessions are counted together, over all connections and faces."""
+async def test_leases_and_sessions_share_a_per_user_quota(house: Guarded) -> None:
+    """A user's leases and sessions are counted together, across connections and protocols."""
     async with (
         house.socket("hog") as hog,
         house.socket("hog") as again,
@@ -83,8 +83,8 @@ async def test_leases(house: Guarded) -> None:
         assert await limit_of(root, GRANT) == "leases"
 
 
-async def test_tickets_and_instances(house: Guarded) -> None:
-    """What a user's sessions hold, await and register is counted; others have their own."""
+async def test_tickets_and_instances_have_a_per_user_quota(house: Guarded) -> None:
+    """What a user's sessions hold, await and register counts toward that user's quota only."""
     async with house.socket("hog") as hog, house.socket("other") as other:
         mine = (await hog.call(OPEN, SessionOpenResult)).session
         theirs = (await other.call(OPEN, SessionOpenResult)).session
@@ -100,8 +100,8 @@ async def test_tickets_and_instances(house: Guarded) -> None:
         assert await limit_of(other, LockAcquire("default", "free", theirs, "a")) == ""
 
 
-async def test_a_retry_takes_nothing_more(house: Guarded) -> None:
-    """Who is told nothing of a grant asks again, and learns of it, although all is used up."""
+async def test_a_retried_lease_grant_succeeds_at_the_quota(house: Guarded) -> None:
+    """A retry of a lease grant returns the original result even though the quota is used up."""
     async with house.socket("hog") as hog:
         first = hog.next_id
         granted = await hog.call(GRANT, LeaseGrantResult)

@@ -1,4 +1,4 @@
-"""Clients that ask for much and read nothing."""
+"""Clients that request a lot and read nothing."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ OUTPUT_BYTES = 3_000_000
 
 
 @pytest.mark.parametrize("is_past", [False, True])
-async def test_answers_that_nobody_reads_are_not_made(tmp_path: Path, is_past: bool):
-    """Of many large reads, of now or of the past, only so many are answered as the client may leave
-    unread; the others wait until it reads on, and then come."""
+async def test_large_reads_pause_until_the_client_reads(tmp_path: Path, is_past: bool):
+    """Large reads, current or historical, are answered only up to the limit of unread bytes; the
+    rest follow once the client reads again."""
     async with running(tmp_path, limits=few(output_bytes=OUTPUT_BYTES)) as member:
         first = (await member.ask("PUT", "/v1/kv/a", VALUE)).json["revision"]
         await member.ask("PUT", "/v1/kv/a", VALUE)
@@ -32,9 +32,9 @@ async def test_answers_that_nobody_reads_are_not_made(tmp_path: Path, is_past: b
             assert len(await socket.answers(ids)) == len(reads)
 
 
-async def test_a_slow_client_is_cut_off_once(tmp_path: Path):
-    """What is sent to a client that reads nothing ends its connection when it is too much, also
-    when the farewell itself comes on top of that."""
+async def test_a_slow_client_is_disconnected_once(tmp_path: Path):
+    """A client that reads nothing is disconnected when too much is buffered, also if the closing
+    notice itself adds to the excess."""
     async with running(tmp_path, limits=few(output_bytes=OUTPUT_BYTES)) as member:
         async with member.web_socket(max_queue=1) as socket:
             connection = next(iter(member.serving.websockets))

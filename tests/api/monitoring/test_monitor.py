@@ -1,4 +1,4 @@
-"""What a member tells of the last hour and finds wrong, with its time and its disk at hand."""
+"""A member's findings, events and figures of the last hour, with a controlled clock and disk."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def waiting(client: Client, lock: Lock) -> AsyncIterator[None]:
 
 
 async def test_a_lock_held_for_unusually_long_is_stuck(server: EmbeddedCoordinator) -> None:
-    """It is named with its holder, what is usual, who waits and what to do; then it is over."""
+    """The finding names holder, usual hold time, waiters and remedy, and ends on release."""
     async with Client(server.url) as client:
         for _ in range(3):
             async with client.locks.lock("nightly"):
@@ -76,8 +76,8 @@ async def test_a_lock_held_for_unusually_long_is_stuck(server: EmbeddedCoordinat
         assert all(each.kind != "lock_stuck" for each in await client.cluster.findings())
 
 
-async def test_a_subscriber_that_takes_nothing_hangs(server: EmbeddedCoordinator) -> None:
-    """It is named with its topic and what waits for it; one that reads is not."""
+async def test_a_subscriber_that_never_reads_is_reported(server: EmbeddedCoordinator) -> None:
+    """The finding names the topic and the backlog; a subscriber that reads is not reported."""
     async with Client(server.url) as client, Client(server.url) as other:
         hanging = other.topics.subscribe("orders", name="invoicer", start="earliest", credit=2)
         reading = client.topics.subscribe("orders", name="reader", start="earliest", credit=2)
@@ -93,8 +93,8 @@ async def test_a_subscriber_that_takes_nothing_hangs(server: EmbeddedCoordinator
             assert not any("reader" in name for name in names)
 
 
-async def test_a_full_disk_is_found_and_over(server: EmbeddedCoordinator) -> None:
-    """The member says so while it lasts, and tells of it afterwards."""
+async def test_a_full_disk_is_reported_during_and_after(server: EmbeddedCoordinator) -> None:
+    """The member reports a full disk while it lasts, and keeps a record of it afterwards."""
     async with Client(server.url) as client:
         with server.full_disk():
             found = await finding(client, "no_space")
@@ -104,8 +104,8 @@ async def test_a_full_disk_is_found_and_over(server: EmbeddedCoordinator) -> Non
         await event(client, "no_space_over", (await client.cluster.status()).name)
 
 
-async def test_an_alarm_by_hand_is_found(server: EmbeddedCoordinator) -> None:
-    """Who wonders why nothing can be written, with room left, hears how to end the alarm."""
+async def test_a_manually_raised_alarm_is_reported(server: EmbeddedCoordinator) -> None:
+    """When an alarm blocks writes although space is left, the finding says how to clear it."""
     async with Client(server.url) as client, httpx.AsyncClient(base_url=server.url) as etcd:
         alarm = {"action": "ACTIVATE", "alarm": "NOSPACE"}
         assert (await etcd.post("/v3/maintenance/alarm", json=alarm)).is_success
@@ -117,8 +117,8 @@ async def test_an_alarm_by_hand_is_found(server: EmbeddedCoordinator) -> None:
             pass
 
 
-async def test_losses_are_told_in_words(server: EmbeddedCoordinator) -> None:
-    """Locks, leaderships and instances that go with a session are events; written keys are not."""
+async def test_losses_with_a_session_are_reported_as_events(server: EmbeddedCoordinator) -> None:
+    """Locks, leaderships and instances lost with a session are events; written keys are not."""
     async with Client(server.url) as client, Client(server.url) as gone:
         before = (await client.cluster.events()).events
         after = before[-1].id if before else 0
@@ -136,8 +136,8 @@ async def test_losses_are_told_in_words(server: EmbeddedCoordinator) -> None:
         assert (await client.cluster.events(after=later.events[-1].id)).events == []
 
 
-async def test_what_happens_again_is_one_event(server: EmbeddedCoordinator) -> None:
-    """An instance that comes and goes is one event with a count, under a new id each time."""
+async def test_a_repeated_event_is_merged_with_a_count(server: EmbeddedCoordinator) -> None:
+    """A flapping instance is one event with a count, under a new id each time."""
     async with Client(server.url) as client:
         for _ in range(3):
             async with client.services.register("flapping", instance="a", port=1):
@@ -149,8 +149,8 @@ async def test_what_happens_again_is_one_event(server: EmbeddedCoordinator) -> N
         assert kinds.count("flapping") == 1
 
 
-async def test_an_hour_is_kept_and_no_more(server: EmbeddedCoordinator) -> None:
-    """Figures are sampled while nobody asks, for an hour; events of before are forgotten."""
+async def test_monitoring_history_covers_one_hour(server: EmbeddedCoordinator) -> None:
+    """Figures are sampled unprompted and kept for an hour; older events are dropped."""
     async with Client(server.url) as client:
         async with client.services.register("old", instance="a", port=1):
             pass

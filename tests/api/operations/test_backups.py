@@ -1,4 +1,4 @@
-"""Backups hold what was acknowledged, or are refused."""
+"""A backup contains every acknowledged write, or is refused."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ async def ask(member: Running, path: str) -> tuple[int, bytes]:
 
 
 async def test_a_member_that_is_cut_off_makes_no_backup(tmp_path: Path):
-    """However it is asked, a member that can't know what was acknowledged refuses a backup; one of
-    the majority gives all of it."""
+    """A member that can't know what was acknowledged refuses a backup on every interface; a member
+    of the majority returns a complete one."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]

@@ -1,4 +1,4 @@
-"""Members over HTTP and the WebSocket: added, changed, removed, refused by name."""
+"""Membership changes over HTTP and the WebSocket, and their errors."""
 
 from pathlib import Path
 from typing import Any
@@ -25,8 +25,8 @@ URL = "http://127.0.0.1:31999"
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
-async def test_members_come_and_go_over_http(member: Running) -> None:
-    """A learner is added, listed, moved and removed over HTTP; its id never comes back."""
+async def test_members_are_added_and_removed_over_http(member: Running) -> None:
+    """A learner is added, listed, moved and removed over HTTP; its id is never reused."""
     body: dict[str, Any] = {"peer_urls": [URL + "/"], "name": "second"}
     added = await member.ask("POST", "/v1/cluster/members", body)
     assert added.status == 201
@@ -68,8 +68,8 @@ WRONG = [
 
 
 @pytest.mark.parametrize(("urls", "field"), WRONG)
-async def test_urls_that_are_none_are_refused(member: Running, urls: list[str], field: str) -> None:
-    """Peer URLs that are none are refused by the name of the field, before the log."""
+async def test_invalid_peer_urls_are_rejected(member: Running, urls: list[str], field: str) -> None:
+    """Invalid peer URLs are rejected with the field's name before they reach the log."""
     index = member.node.machine.index
     answer = await member.ask("POST", "/v1/cluster/members", {"peer_urls": urls})
     assert answer.status == 400
@@ -77,8 +77,8 @@ async def test_urls_that_are_none_are_refused(member: Running, urls: list[str], 
     assert member.node.machine.index == index
 
 
-async def test_the_last_member_stays(member: Running) -> None:
-    """The only voter is not removed, and has nobody to hand leadership over to."""
+async def test_the_last_voter_cannot_be_removed(member: Running) -> None:
+    """The only voter can neither be removed nor transfer its leadership."""
     path = f"/v1/cluster/members/{member.node.member_id:016x}"
     answer = await member.ask("DELETE", path)
     assert answer.status == 409
@@ -105,8 +105,8 @@ async def test_members_change_over_the_web_socket(member: Running) -> None:
         assert removed.member == added.member
 
 
-async def test_frames_tell_that_members_changed(member: Running) -> None:
-    """Frames carry a number that is another one once the members have changed."""
+async def test_frames_signal_a_membership_change(member: Running) -> None:
+    """Frames carry a number that changes when the membership does."""
     async with member.web_socket() as socket:
         added = await socket.call(MemberAdd([URL]), MemberChangeResult)
         assert socket.header is not None
@@ -117,8 +117,8 @@ async def test_frames_tell_that_members_changed(member: Running) -> None:
         assert socket.header.members != before
 
 
-async def test_the_greeting_tells_of_all_members(member: Running) -> None:
-    """A client is told the client URLs of all members: those of its own first, then in turn."""
+async def test_the_greeting_lists_the_urls_of_all_members(member: Running) -> None:
+    """The greeting lists all client URLs: the member's own first, then the others in rotation."""
     node = member.node
     own = list(node.config.advertise_client_urls)
     table = node.machine.members
@@ -147,9 +147,9 @@ async def test_idle_clients_learn_of_member_changes(hasty: Running) -> None:
         assert header.members != before
 
 
-async def test_a_retry_costs_no_quorum(tmp_path: Path) -> None:
-    """While a voter is down none that works is removed, also not for a client that asks again on
-    another connection."""
+async def test_a_retried_member_removal_cannot_break_quorum(tmp_path: Path) -> None:
+    """While one voter is down, a healthy one is not removed, not even by a retry on another
+    connection."""
     async with together(tmp_path) as cluster:
         node = cluster.members[cluster.leader()].node
         down, working = (name for name, one in cluster.members.items() if one.node is not node)

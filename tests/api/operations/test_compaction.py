@@ -1,4 +1,4 @@
-"""A compaction that is asked to wait is answered once what it has released is gone."""
+"""A compaction that is asked to wait returns once the compacted versions are deleted."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def compact(member: Running, client: Client, face: str, revision: int) -> 
 
 @pytest.mark.parametrize("face", ["sdk", "http", "etcd"])
 async def test_a_compaction_waits_until_the_space_is_free(tmp_path: Path, face: str):
-    """Whichever way it is asked for, no released version is left once the answer is there."""
+    """On every interface, no compacted version is left when the response arrives."""
     async with running(tmp_path) as member:
         async with Client(f"http://127.0.0.1:{member.port}") as client:
             revision = await fill(client)

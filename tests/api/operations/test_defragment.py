@@ -1,4 +1,4 @@
-"""A member gives disk space back when it is asked to."""
+"""Defragmentation releases disk space."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ async def fill(client: Client, database: Path) -> None:
 
 
 @pytest.mark.parametrize("face", ["sdk", "http", "grpc"])
-async def test_defragmenting_gives_the_space_back(tmp_path: Path, face: str):
-    """Whichever way it is asked for, the database is small once the answer is there."""
+async def test_defragmenting_releases_disk_space(tmp_path: Path, face: str):
+    """On every interface, the database has shrunk when the response arrives."""
     async with running(tmp_path) as member:
         async with Client(f"http://127.0.0.1:{member.port}") as client:
             await fill(client, tmp_path / "state.db")

@@ -1,4 +1,4 @@
-"""A client that asks for it hears on the stream of an acquire also how the grant has ended."""
+"""On request, the stream of an acquire also reports how the grant ended."""
 
 from __future__ import annotations
 
@@ -25,8 +25,9 @@ async def granted(socket: Socket) -> int:
     return id
 
 
-async def test_a_greeting_asks_for_the_end_of_grants(tmp_path: Path) -> None:
-    """Members offer it; the stream of a lock that was free ends when the lock is taken away."""
+async def test_the_greeting_enables_reports_of_ended_grants(tmp_path: Path) -> None:
+    """Members offer the feature; the stream of an uncontended lock ends when the lock is taken
+    away."""
     async with running(tmp_path, domains=apis()) as member, asyncio.timeout(60):
         async with member.web_socket(greet=False) as socket:
             assert GRANTS in (await socket.greet(features=[ALONE, PARTS, GRANTS])).features
@@ -38,10 +39,10 @@ async def test_a_greeting_asks_for_the_end_of_grants(tmp_path: Path) -> None:
             assert (state.state, state.reason) == ("released", "stuck")
 
 
-async def test_a_lock_taken_away_and_taken_again(
+async def test_a_lost_grant_is_reported_after_reacquiring(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its former grant has ended, and the client hears of that although it has the lock again."""
+    """The client is notified that its earlier grant ended, although it holds the lock again."""
     monkeypatch.setattr(grants, "FOLLOW_AFTER_SECONDS", 3600)
     async with running(tmp_path, domains=apis()) as member, asyncio.timeout(60):
         async with member.web_socket(greet=False) as socket:
@@ -59,7 +60,7 @@ async def test_a_lock_taken_away_and_taken_again(
 
 
 async def test_a_client_that_does_not_ask_has_no_stream(tmp_path: Path) -> None:
-    """Other clients hear no more after the grant."""
+    """A client without the feature receives nothing after the grant."""
     async with running(tmp_path, domains=apis()) as member:
         async with member.web_socket(greet=False) as socket:
             await socket.greet(features=[ALONE, PARTS])
@@ -68,10 +69,11 @@ async def test_a_client_that_does_not_ask_has_no_stream(tmp_path: Path) -> None:
             assert connection.grants is None
 
 
-async def test_a_stream_without_room_leaves_the_count_of_requests(
+async def test_a_rejected_grant_stream_keeps_the_in_flight_count(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A grant whose stream can't be opened fails it, and answers no request."""
+    """A grant's stream that can't be opened fails without changing the count of requests in
+    flight."""
     monkeypatch.setattr(grants, "FOLLOW_AFTER_SECONDS", 3600)
     async with running(tmp_path, domains=apis()) as member, member.web_socket() as socket:
         (connection,) = member.serving.websockets

@@ -1,4 +1,4 @@
-"""Backups that a cluster makes by itself: one member makes them, and they can be used."""
+"""Scheduled backups: one member writes them, and they are usable."""
 
 import json
 import urllib.request
@@ -35,8 +35,9 @@ def telling_alone(cluster: ClusterProcess) -> CoordinatorProcess | None:
     return leader if [one for one in cluster.members if metrics_of(one)] == [leader] else None
 
 
-def test_backups_are_made_and_tidied(tmp_path: Path) -> None:
-    """Good backups come by themselves, so many are kept, and a failure is told everywhere."""
+def test_scheduled_backups_are_written_and_pruned(tmp_path: Path) -> None:
+    """Valid backups are written on schedule, a set number is kept, and a failure is reported
+    everywhere."""
     folder = tmp_path / "backups"
     options = ["--backup-dir", str(folder), "--backup-interval", "1s", "--backup-retention", "2"]
     with CoordinatorProcess(tmp_path / "data", options=options) as member:
@@ -64,8 +65,9 @@ def test_backups_are_made_and_tidied(tmp_path: Path) -> None:
         until("a backup again", lambda: not ctl.run("snapshot", "last").returncode)
 
 
-def test_another_member_goes_on(tmp_path: Path) -> None:
-    """One member makes the backups; when it is gone, the next leader goes on in the same folder."""
+def test_the_next_leader_continues_scheduled_backups(tmp_path: Path) -> None:
+    """One member writes the backups; after it stops, the next leader continues in the same
+    folder."""
     folder = tmp_path / "backups"
     options = ["--backup-dir", str(folder), "--backup-interval", "1s"]
     cluster = ClusterProcess(tmp_path, options=options)

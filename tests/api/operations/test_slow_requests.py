@@ -1,4 +1,4 @@
-"""The slowest requests of a member, and who asked."""
+"""A member's list of its slowest requests and their callers."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from tests.api.member import running
 CALLER = Caller(origin="10.0.0.9:1")
 
 
-def test_the_slowest_are_kept_with_who_asked() -> None:
-    """However many are slow, the slowest stay, with a name or key and the caller."""
+def test_the_slowest_requests_are_kept_with_their_caller() -> None:
+    """However many requests are slow, the slowest are kept, with a name or key and the caller."""
     slow = SlowRequests()
     slow.note("kv.range", Range(b"config/"), replace(CALLER, actor="ada"), 9.5)
     for number in range(1000):
@@ -32,10 +32,10 @@ def test_the_slowest_are_kept_with_who_asked() -> None:
     assert len(slow.slowest(10_000)) <= 2 * KEPT_MAX
 
 
-async def test_requests_are_measured_once_somebody_asks(
+async def test_requests_are_timed_after_the_first_listing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """From the first look on, what takes long is listed, also of types that were served before."""
+    """After the first listing, slow requests are recorded, also of types served before."""
     monkeypatch.setattr("coordinator.api.operation_times.SLOW_SECONDS", 0.0)
     async with running(tmp_path) as member, member.web_socket() as client:
         await client.call(Range(b"before"))

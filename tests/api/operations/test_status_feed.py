@@ -1,4 +1,4 @@
-"""The feed of how all members stand, as dashboards watch it."""
+"""The status feed of all members, which dashboards watch."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ async def sample(socket: Socket, *, leads: bool = True) -> ClusterSample:
             return found
 
 
-async def test_a_follower_tells_how_all_stand(tmp_path: Path) -> None:
-    """A watcher at any member gets role, log and requests of all of them, and who leads."""
+async def test_a_follower_reports_the_status_of_all_members(tmp_path: Path) -> None:
+    """A watcher at any member gets the role, log and requests of every member, and the leader."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         member = cluster.members[cluster.follower()]
         async with member.web_socket() as socket:
@@ -48,7 +48,7 @@ async def test_a_follower_tells_how_all_stand(tmp_path: Path) -> None:
             ]
 
 
-async def test_another_leader_is_told_at_once(tmp_path: Path) -> None:
+async def test_a_leader_change_is_in_the_next_sample(tmp_path: Path) -> None:
     """When leadership moves, the next sample says so, with the new term."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         member = cluster.members[cluster.follower()]
@@ -62,8 +62,8 @@ async def test_another_leader_is_told_at_once(tmp_path: Path) -> None:
             assert now.leader != before.leader
 
 
-async def test_a_sample_is_made_once_for_all(tmp_path: Path) -> None:
-    """Watchers get the same sample, whichever codec they speak, and none costs a revision."""
+async def test_watchers_share_one_sample(tmp_path: Path) -> None:
+    """Watchers get the same sample in either codec, and sampling creates no revision."""
     async with running(tmp_path) as member, asyncio.timeout(30):
         revision = member.node.revision
         async with member.web_socket(JSON) as one, member.web_socket(MSGPACK) as other:

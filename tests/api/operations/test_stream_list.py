@@ -11,7 +11,7 @@ from tests.api.member import running
 
 
 async def test_streams_are_listed_with_their_lag(tmp_path: Path) -> None:
-    """Each watch tells its range and how far behind it is, the slowest first."""
+    """Each watch is listed with its range and lag, the slowest first."""
     async with running(tmp_path) as member, asyncio.timeout(30):
         async with member.web_socket() as one, member.web_socket() as other:
             await one.call(Watch(b"a", credit=1))

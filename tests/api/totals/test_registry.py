@@ -1,4 +1,4 @@
-"""What a member registers is what it writes, what the page says, and what Prometheus likes."""
+"""Registered metrics match the exported series, the reference page and Prometheus's rules."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def complaints_of(judge: Path, text: bytes) -> list[str]:
 
 
 async def test_the_page_has_every_metric(member: Running) -> None:
-    """The reference tells of each metric as the member does: python -m tools.metrics_page."""
+    """The reference describes each metric as the member does: python -m tools.metrics_page."""
     page = PAGE.read_text(encoding="utf-8")
     assert with_tables(page, member.app.state.metrics.all()) == page
 
@@ -56,8 +56,8 @@ async def test_every_label_is_declared(member: Running) -> None:
     assert {"coordinator_instances", "coordinator_request_duration_seconds"} <= labelled
 
 
-async def test_prometheus_finds_nothing_wrong(member: Running, repository: Path) -> None:
-    """`promtool check metrics` complains about none but names that etcd has given."""
+async def test_promtool_accepts_the_metrics(member: Running, repository: Path) -> None:
+    """`promtool check metrics` complains only about names that come from etcd."""
     judge = program(repository, "prometheus/usr/bin/promtool")
     text = (await member.ask("GET", "/metrics")).body
     complaints = await asyncio.to_thread(complaints_of, judge, text)

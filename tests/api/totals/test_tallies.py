@@ -1,4 +1,4 @@
-"""Tallies that follow the changes say what counting everything anew says."""
+"""Incrementally updated tallies equal a full recount."""
 
 from __future__ import annotations
 
@@ -68,8 +68,8 @@ STATUSES = ("passing", "warning", "critical", "maintenance")
 
 
 @pytest.mark.parametrize("seed", range(3))
-async def test_following_is_as_good_as_counting(tmp_path: Path, seed: int) -> None:
-    """After anything that clients do, the totals are those of a count that begins now."""
+async def test_incremental_tallies_equal_a_recount(tmp_path: Path, seed: int) -> None:
+    """After any client operations, the totals equal those of a fresh count."""
     draw = random.Random(seed)
     async with running(tmp_path, domains=apis()) as member:
         node, dispatcher = member.node, member.serving.dispatcher
@@ -97,10 +97,10 @@ async def test_following_is_as_good_as_counting(tmp_path: Path, seed: int) -> No
         assert held == render_largest([t for t in followed.tallies if t.domain == "locks"], 5)
 
 
-async def test_a_fault_in_counting_harms_nobody(
+async def test_a_failing_tally_loses_only_its_own_figures(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A tally that breaks costs its own figures until the next scrape, and is told in the log."""
+    """A failing tally loses its own figures until the next scrape, and is logged."""
     async with running(tmp_path, domains=apis()) as member:
         followed: TallyFollower = member.app.state.totals
         sessions = next(tally for tally in followed.tallies if isinstance(tally, SessionTally))
@@ -119,8 +119,8 @@ async def test_a_fault_in_counting_harms_nobody(
         assert "\ncoordinator_sessions 1\n" in text
 
 
-async def test_what_is_never_done_holds_no_scrape_up(tmp_path: Path) -> None:
-    """Whatever a tally has still to look at, a scrape pays for some of it and no more."""
+async def test_an_unfinished_tally_does_not_block_a_scrape(tmp_path: Path) -> None:
+    """A scrape does a bounded amount of a tally's outstanding work."""
 
     class Endless(Tally):
         domain = "topics"

@@ -95,7 +95,7 @@ async def test_instances_are_counted_by_status(member: Running) -> None:
 
 
 async def test_holders_and_waiters_are_counted(member: Running) -> None:
-    """Who holds a lock and who waits for it count, and so does every wait that ended."""
+    """Lock holders, waiters and finished waits are counted."""
     sessions = [(await do(member, SessionOpen(60_000))).session for _ in range(3)]
     before = await scraped(member)
     held, waiting, waits, given_up = (
@@ -119,7 +119,7 @@ async def test_holders_and_waiters_are_counted(member: Running) -> None:
 
 
 async def test_runs_are_counted_by_outcome(member: Running) -> None:
-    """A run of a job counts as done, failed, or lost if nothing came of it."""
+    """A job's run counts as done, failed, or lost if it had no outcome."""
     session = (await do(member, SessionOpen(60_000))).session
     before = await scraped(member)
     for name, error in (("a", None), ("b", "no")):
@@ -147,7 +147,7 @@ async def test_topics_and_messages_are_counted(member: Running) -> None:
 
 
 async def test_consumer_groups_are_counted(member: Running) -> None:
-    """What a group has not taken counts, and what its members have; so does its name, by itself."""
+    """A group's unread and in-flight messages are counted, and it is listed among the largest."""
     session = (await do(member, SessionOpen(60_000))).session
     await do(member, ConsumerGroupSet(NS, "billing", "bills"))
     for _ in range(3):
@@ -163,14 +163,14 @@ async def test_consumer_groups_are_counted(member: Running) -> None:
 
 
 @pytest.mark.parametrize("count", ["0", "101", "x"])
-async def test_the_largest_are_bounded(member: Running, count: str) -> None:
-    """Nobody can ask for more names than Prometheus should have to keep."""
+async def test_the_list_of_the_largest_has_a_size_limit(member: Running, count: str) -> None:
+    """A request for more names than Prometheus should have to store is rejected."""
     refused = await member.ask("GET", f"/v1/cluster/largest?count={count}")
     assert (refused.status, refused.error["details"]["field"]) == (400, "count")
 
 
-async def test_what_was_there_is_counted(tmp_path: Path) -> None:
-    """A member that is started again, or asked late, counts what was stored before."""
+async def test_existing_records_are_counted(tmp_path: Path) -> None:
+    """A member that is restarted, or first scraped late, counts what was stored before."""
     async with running(tmp_path, domains=apis()) as member:
         session = (await do(member, SessionOpen(3_600_000))).session
         for number in range(30):
@@ -191,8 +191,8 @@ async def test_what_was_there_is_counted(tmp_path: Path) -> None:
         assert {name: now[name] for name in wanted} == wanted
 
 
-async def test_a_scrape_costs_the_same_however_much_there_is(member: Running) -> None:
-    """Asking for the metrics makes as many calls with a thousand instances as with a few."""
+async def test_scrape_cost_does_not_grow_with_the_store(member: Running) -> None:
+    """A scrape makes as many calls with a thousand instances as with a few."""
     session = (await do(member, SessionOpen(3_600_000))).session
 
     def calls() -> int:
