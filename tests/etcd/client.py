@@ -28,7 +28,7 @@ class Refused(Exception):
 
 
 class Frame:
-    """A frame as it came."""
+    """A frame as it was received."""
 
     def __init__(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
         self.kind, self.flags, self.stream, self.payload = kind, flags, stream, payload
@@ -93,7 +93,7 @@ class Grpc:
             self.writer.write(frames.frame(kind, flags, stream, payload))
 
     def start(self, settings: dict[int, int] | None = None) -> None:
-        """Send preface and settings, with windows that never hinder unless told otherwise."""
+        """Send preface and settings, with windows that by default never block."""
         if settings is None:
             settings = {frames.INITIAL_WINDOW_SIZE: BIG}
             self.writer.write(HTTP2_PREFACE + frames.settings_frame(settings))
@@ -117,7 +117,7 @@ class Grpc:
         return encoded
 
     def open(self, path: str, *extra: tuple[str, str], flags: int = 0, **replaced: str) -> int:
-        """Begin a call; give its stream."""
+        """Begin a call; return its stream."""
         stream = self.next_stream
         self.next_stream += 2
         block = self.headers(path, *extra, **replaced)
@@ -138,10 +138,10 @@ class Grpc:
         return await (self.streams[stream] if stream else self.others).get()
 
     async def payloads(self, stream: int) -> AsyncIterator[bytes]:
-        """Give the messages of a stream until it ends.
+        """Return the messages of a stream until it ends.
 
         Raises:
-            Refused: It did not end well.
+            Refused: It did not end with OK.
         """
         rest = b""
         while True:
@@ -203,13 +203,13 @@ class Talk:
         """Wait for the next message.
 
         Raises:
-            StopAsyncIteration: The stream has ended well.
-            Refused: It has not.
+            StopAsyncIteration: The stream has ended with OK.
+            Refused: It has ended with an error.
         """
         return self._method.response.FromString(await anext(self._payloads))
 
     def reset(self) -> None:
-        """Give the call up."""
+        """Cancel the call."""
         code = int(frames.H2Error.CANCEL)
         self.grpc.send(frames.RST_STREAM, 0, self.stream, struct.pack(">L", code))
 

@@ -1,4 +1,4 @@
-"""A connection without a network, over a node that only takes note."""
+"""A connection without a network, over a node that only records."""
 
 from __future__ import annotations
 
@@ -77,11 +77,11 @@ class MemoryTransport:
         self.is_closed = False
 
     def write(self, data: bytes) -> None:
-        """Keep it."""
+        """Record the data."""
         self.written += data
 
     def close(self) -> None:
-        """Take note."""
+        """Record the close."""
         self.is_closed = True
 
     abort = close
@@ -94,7 +94,7 @@ class MemoryTransport:
         """Nothing is buffered."""
 
     def get_extra_info(self, name: str) -> Any:
-        """Tell where the client is."""
+        """Return the client's address."""
         return ("127.0.0.1", 1)
 
     def get_write_buffer_size(self) -> int:
@@ -171,7 +171,7 @@ class Memory:
         return encoded
 
     def close(self) -> None:
-        """Let go of timers."""
+        """Cancel the timers."""
         self.connection.connection_lost(None)
 
 

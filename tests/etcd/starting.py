@@ -35,7 +35,7 @@ async def started(*arguments: str, folder: Path) -> tuple[asyncio.subprocess.Pro
 
 
 async def stopped(process: asyncio.subprocess.Process) -> int:
-    """Stop one; give its exit status."""
+    """Stop one; return its exit status."""
     process.send_signal(signal.SIGTERM)
     _, _ = await process.communicate()
     assert process.returncode is not None
@@ -43,7 +43,7 @@ async def stopped(process: asyncio.subprocess.Process) -> int:
 
 
 async def settled(port: int, members: int = 3) -> None:
-    """Wait until a member serves with a leader: on a busy machine the first ones come and go."""
+    """Wait until a member serves with a leader: on a busy machine the first leaders don't last."""
     async with connected(port) as grpc:
         while True:
             try:
@@ -58,7 +58,7 @@ async def settled(port: int, members: int = 3) -> None:
 
 
 async def leader_of(ports: Sequence[int]) -> int:
-    """Wait until the members agree on who leads; give the port of the leader."""
+    """Wait until the members agree on who leads; return the port of the leader."""
     while True:
         ids: dict[int, int] = {}
         leaders: set[int] = set()
@@ -73,7 +73,7 @@ async def leader_of(ports: Sequence[int]) -> int:
 
 @contextlib.asynccontextmanager
 async def cluster(folder: Path) -> AsyncIterator[list[int]]:
-    """Start three as a static cluster; give their client ports."""
+    """Start three as a static cluster; return their client ports."""
     ports = [(free_port(), free_port()) for _ in range(3)]
     whole = ",".join(f"m{n}=http://127.0.0.1:{peer}" for n, (_, peer) in enumerate(ports))
     created = await asyncio.gather(

@@ -38,21 +38,21 @@ def test_flags_have_one_dash_or_two() -> None:
 
 
 @pytest.mark.parametrize("words", [["--nothing"], ["--name"], ["word"], ["--"]])
-def test_what_is_no_flag_is_refused(words: list[str]) -> None:
+def test_invalid_arguments_are_rejected(words: list[str]) -> None:
     """Unknown flags, flags without their value and other words are refused."""
     with pytest.raises(ConfigError):
         read_arguments(words)
 
 
 @pytest.mark.parametrize("flag", SWITCHES)
-def test_every_switch_of_etcd_stands_alone(flag: str) -> None:
-    """Whatever may stand without a value leaves the next word alone."""
+def test_etcds_boolean_flags_take_no_value(flag: str) -> None:
+    """A flag whose value is optional does not consume the next argument."""
     assert read_arguments([f"--{flag}", "--name", "a"]) == {flag: "true", "name": "a"}
 
 
 @pytest.mark.parametrize("flag", WITH_VALUE)
 def test_every_other_flag_of_etcd_takes_its_value(flag: str) -> None:
-    """Whatever needs a value takes the next word."""
+    """A flag that needs a value consumes the next argument."""
     assert read_arguments([f"--{flag}", "x", "--debug"]) == {flag: "x", "debug": "true"}
 
 
@@ -66,8 +66,8 @@ def test_every_other_flag_of_etcd_takes_its_value(flag: str) -> None:
         ("max-txn-ops", "99999999", "100000"),
     ],
 )
-def test_values_out_of_range_become_the_nearest(flag: str, given: str, taken: str) -> None:
-    """Tests of etcd's clients use very small values; no quota is the largest one."""
+def test_values_out_of_range_are_clamped(flag: str, given: str, taken: str) -> None:
+    """Values are clamped, as tests of etcd clients use tiny ones; no quota means the largest."""
     translation = translate([f"--{flag}={given}"], {})
     assert translation.flags[flag] == taken
     assert f"--{flag} {given} is taken as {taken}" in translation.warnings[0]
@@ -77,14 +77,14 @@ def test_values_out_of_range_become_the_nearest(flag: str, given: str, taken: st
         assert (same.flags[flag], len(same.warnings)) == (plain, 1)
 
 
-def test_flags_that_mean_the_same_exist_here() -> None:
-    """Every flag that is handed on is one of ours."""
+def test_every_forwarded_flag_exists() -> None:
+    """Every flag that is forwarded unchanged is one of ours."""
     assert set(setting_fields()) >= SAME
 
 
-def test_the_environment_counts_after_the_command_line() -> None:
-    """ETCD_NAME stands for --name, unless that is given, by whichever of its names; other variables
-    mean nothing."""
+def test_flags_take_precedence_over_the_environment() -> None:
+    """ETCD_NAME sets --name unless the flag is passed under any of its names; other variables are
+    ignored."""
     environment = {"ETCD_NAME": "env", "ETCD_MAX_TXN_OPS": "64", "ETCD_UNKNOWN": "x", "NAME": "y"}
     given = translate(["--name=line"], environment)
     assert (given.flags["name"], given.flags["max-txn-ops"]) == ("line", "64")
@@ -93,8 +93,8 @@ def test_the_environment_counts_after_the_command_line() -> None:
     assert given.problems == []
 
 
-def test_what_does_not_apply_is_said() -> None:
-    """Flags that mean nothing here are accepted with a warning, and so is being open to all."""
+def test_ignored_flags_cause_a_warning() -> None:
+    """Flags without effect here are accepted with a warning; --insecure-open gets one too."""
     given = translate(
         ["--wal-dir=x", "--logger=zap", "--experimental-corrupt-check-time", "5m"], {}
     )
@@ -114,8 +114,8 @@ def test_what_does_not_apply_is_said() -> None:
     assert all(map(is_known, (*IGNORED, *OWN)))
 
 
-def test_flags_that_become_others() -> None:
-    """The life of simple tokens, levels of the log and "everybody" are said in our words."""
+def test_etcd_flags_are_translated() -> None:
+    """The TTL of simple tokens, log levels and `*` wildcards are translated to our flags."""
     words = ["--auth-token-ttl=60", "--log-level", "warn", "--cors=*", "--host-whitelist=a,b"]
     given = translate(words, {})
     assert given.flags["auth-token"] == "simple,ttl=60s"
@@ -156,8 +156,8 @@ cipher-suites: [
 """
 
 
-def test_a_file_stands_for_all_flags(tmp_path: Path) -> None:
-    """etcd's YAML gives the flags, those of TLS in sections; what else is given is ignored."""
+def test_a_config_file_replaces_all_flags(tmp_path: Path) -> None:
+    """etcd's YAML file sets the flags, those of TLS in sections; other settings are ignored."""
     path = tmp_path / "etcd.yaml"
     path.write_text(FILE)
     for words, environment in (
@@ -201,10 +201,10 @@ def test_a_file_stands_for_all_flags(tmp_path: Path) -> None:
         (None, "No such file or directory"),
     ],
 )
-def test_a_wrong_file_is_refused(
+def test_an_invalid_config_file_is_rejected(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str | None, words: str
 ) -> None:
-    """A file that cannot be read, or names what there is not, stops it and is named."""
+    """A file that is unreadable or has an unknown setting stops the command and is named."""
     path = tmp_path / "etcd.yaml"
     if text is not None:
         path.write_text(text)
@@ -214,8 +214,8 @@ def test_a_wrong_file_is_refused(
     assert words in printed
 
 
-def test_what_is_missing_is_said(capsys: pytest.CaptureFixture[str]) -> None:
-    """An unknown flag stops it, as does an address for clients that is not advertised."""
+def test_unknown_or_missing_flags_stop_the_command(capsys: pytest.CaptureFixture[str]) -> None:
+    """An unknown flag stops the command, as does a client address that is not advertised."""
     assert main(["--listen-client-urls=http://127.0.0.1:1"]) == 2
     words = "--advertise-client-urls is required when --listen-client-urls is set explicitly"
     assert words in capsys.readouterr().err
@@ -224,7 +224,7 @@ def test_what_is_missing_is_said(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_version_and_help(capsys: pytest.CaptureFixture[str]) -> None:
-    """The version is that of etcd whose behaviour it has."""
+    """The reported version is the etcd version whose behaviour it matches."""
     assert main(["--version"]) == 0
     assert capsys.readouterr().out.startswith("etcd Version: 3.6.14\n")
     assert main(["-h"]) == 0
@@ -261,8 +261,8 @@ async def test_it_starts_with_a_harness_command_line(tmp_path: Path) -> None:
 
 @pytest.mark.process
 @pytest.mark.slow
-async def test_three_of_them_are_a_cluster(tmp_path: Path) -> None:
-    """Three started with a static cluster become ready, and each sees what the others write."""
+async def test_three_processes_form_a_static_cluster(tmp_path: Path) -> None:
+    """Three processes of a static cluster become ready, and each sees the others' writes."""
     async with cluster(tmp_path) as ports:
         for n, client in enumerate(ports):
             async with connected(client) as grpc:
@@ -276,8 +276,8 @@ async def test_three_of_them_are_a_cluster(tmp_path: Path) -> None:
 
 @pytest.mark.process
 @pytest.mark.slow
-async def test_followers_send_leadership_changes_to_the_leader(tmp_path: Path) -> None:
-    """Leadership is handed over by the leader alone; the others say that they are not it."""
+async def test_only_the_leader_transfers_leadership(tmp_path: Path) -> None:
+    """Only the leader transfers leadership; followers answer that they are not the leader."""
     async with cluster(tmp_path) as ports:
         leading = await leader_of(ports)
         for client in set(ports) - {leading}:

@@ -1,4 +1,4 @@
-"""What is open ends with what its caller has shown, on gRPC and its gateway."""
+"""Open calls end when their credential becomes invalid, on gRPC and its gateway."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ async def _open_all(grpc: Grpc, house: Guarded, shown: str, name: str) -> dict[s
 async def test_open_streams_end_with_their_credential(
     house: Guarded, how: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whatever makes a credential void ends all that is open by it, in etcd's words."""
+    """Invalidating a credential in any way ends every call opened with it, with etcd's message."""
     monkeypatch.setattr(authorization, "EXPIRY_TIMER_MAX_SECONDS", 0.05)
     clock = house.member.serving.authenticator.credentials._clock_ms
     key, shown = await _prepare(house, how)
@@ -169,10 +169,11 @@ async def test_gateway_streams_end_with_their_credential(
 
 
 @pytest.mark.parametrize("how", ["user gone", "password changed"])
-async def test_a_login_only_begins_calls(
+async def test_open_calls_outlive_their_login_token(
     house: Guarded, how: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After its token's end a call goes on, as with etcd, begins no more, ends with its user."""
+    """As with etcd, an open call outlives its token but starts nothing new; it ends with its
+    user."""
     clock = house.member.serving.authenticator.credentials._clock_ms
     _, shown = await _prepare(house, "a login")
     # What root shows must not expire with it.
@@ -212,7 +213,7 @@ async def test_a_login_only_begins_calls(
 async def test_streams_end_within_five_seconds_of_expiry(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """By the clock: a watch opened with a key of four seconds ends within five of its expiry."""
+    """In real time, a watch opened with a four-second key ends within five seconds of expiry."""
     async with (
         guarded(tmp_path_factory.mktemp("five")) as made,
         connected(made.member.port) as grpc,

@@ -81,7 +81,7 @@ async def step(member: Running, case: dict[str, Any], known: dict[str, str], cwd
     "name",
     ["keys", *(pytest.param(name, marks=pytest.mark.slow) for name in ("rest", "users"))],
 )
-async def test_cases_of_our_own(name: str, tmp_path: Path) -> None:
+async def test_etcdctl_prints_the_expected_output_for_our_cases(name: str, tmp_path: Path) -> None:
     """Every command of the file prints what etcd would make it print."""
     cases = [json.loads(line) for line in (CASES / f"{name}.jsonl").read_text().splitlines()]
     known: dict[str, str] = {}
@@ -111,8 +111,8 @@ async def test_a_watcher_sees_what_another_writes(tmp_path: Path) -> None:
         assert answer == expected
 
 
-async def test_a_mirror_is_kept(tmp_path: Path) -> None:
-    """`etcdctl make-mirror` copies one member's keys, and what follows, to another."""
+async def test_make_mirror_copies_keys_and_changes(tmp_path: Path) -> None:
+    """`etcdctl make-mirror` copies one member's keys and later changes to another."""
     assert ETCDCTL is not None
     async with running(tmp_path / "a") as one, running(tmp_path / "b") as other:
         here, there = f"127.0.0.1:{one.port}", f"127.0.0.1:{other.port}"

@@ -117,7 +117,7 @@ async def test_transactions_take_both_spellings(member: Running) -> None:
 async def test_errors_have_etcds_shape(
     member: Running, route: str, body: Any, status: int, code: int, text: str
 ) -> None:
-    """An error tells its text twice, its code, and the status that etcd gives it."""
+    """An error has its text twice, its code, and the HTTP status that etcd uses."""
     assert await ask(member, route, body) == (
         status,
         {"error": text, "message": text, "code": code},
@@ -136,16 +136,16 @@ async def test_errors_have_etcds_shape(
         ({"grpc-timeout": "10S"}, b'{"key":"YQ=="}', 200),
     ],
 )
-async def test_a_body_is_json_whatever_it_says(
+async def test_a_body_is_parsed_as_json_whatever_its_type(
     member: Running, headers: dict[str, str], body: bytes, status: int
 ) -> None:
-    """Neither content-type nor accept mean anything; what comes behind the message neither."""
+    """Content-type, accept and any data after the message are ignored."""
     answer = await member.ask("POST", "/v3/kv/range", body, list(headers.items()))
     assert (answer.status, answer.headers["content-type"]) == (status, "application/json")
 
 
-async def test_a_call_may_be_given_a_time(member: Running) -> None:
-    """The header grpc-timeout ends a call that takes longer, and must be one."""
+async def test_the_grpc_timeout_header_is_enforced(member: Running) -> None:
+    """The grpc-timeout header ends a call that takes longer, and must be valid."""
     header = [("grpc-timeout", "50m")]
     async with member.raw() as held:
         answer = await held.ask("POST", "/v3/lock/lock", b'{"name":"aGVsZA=="}')
@@ -172,21 +172,21 @@ async def test_a_call_may_be_given_a_time(member: Running) -> None:
 async def test_a_stream_takes_many_messages(
     member: Running, body: bytes, ids: list[str | None]
 ) -> None:
-    """Messages follow each other in the body, with or without space, up to one that is none."""
+    """Messages in a body are read, with or without space between, up to the first invalid one."""
     async with member.raw() as raw:
         found = [line async for line in lines(raw, "lease/keepalive", body)]
     assert [line["result"].get("ID") for line in found] == ids
 
 
 @pytest.mark.parametrize("body", [b"nope", b'{"ID":"x"}', b"{"])
-async def test_a_stream_that_says_nothing_readable_fails(member: Running, body: bytes) -> None:
-    """A first message that cannot be read is an error of the server, as with etcd."""
+async def test_an_unparsable_first_message_fails_the_stream(member: Running, body: bytes) -> None:
+    """An unparsable first message is a server error, as with etcd."""
     answer = await member.ask("POST", "/v3/lease/keepalive", body)
     assert (answer.status, answer.json["code"]) == (500, 2)
 
 
-async def test_large_answers_come_whole(member: Running) -> None:
-    """An answer over 16 MiB comes whole, though the values came in chunked requests."""
+async def test_large_responses_arrive_complete(member: Running) -> None:
+    """A response over 16 MiB arrives complete, with values that were sent in chunked requests."""
     value = b64(bytes(range(256)) * 5120)
     async with member.raw() as raw:
         for number in range(11):
@@ -206,7 +206,7 @@ async def test_large_answers_come_whole(member: Running) -> None:
 
 
 async def test_other_paths_and_methods_are_refused(member: Running) -> None:
-    """Only POST, only known routes, only below the two prefixes."""
+    """Only POST to a known route below one of the two prefixes is served."""
     for path in ("/v3/nope", "/v3/kv/rangestream", "/v3beta/", "/v3/kv/range/"):
         answer = await member.ask("POST", path, b"{}")
         assert (answer.status, answer.body) == (404, b"Not Found\n")
@@ -252,7 +252,7 @@ async def test_a_renewal_is_one_line(member: Running) -> None:
 
 
 async def test_a_watch_is_a_stream_of_lines(member: Running, grpc: Grpc) -> None:
-    """A watch begins with created and goes on until the client leaves."""
+    """A watch starts with created and continues until the client disconnects."""
     async with member.raw() as raw:
         stream = lines(raw, "watch", {"create_request": {"key": b64(b"watched")}})
         first = (await anext(stream))["result"]
@@ -270,7 +270,7 @@ async def test_a_watch_is_a_stream_of_lines(member: Running, grpc: Grpc) -> None
 
 
 async def test_a_snapshot_is_streamed(member: Running) -> None:
-    """A snapshot comes in blobs, with what remains."""
+    """A snapshot is sent in blobs, each with the remaining size."""
     async with member.raw() as raw:
         found = [line["result"] async for line in lines(raw, "maintenance/snapshot", {})]
     content = b"".join(base64.b64decode(one["blob"]) for one in found)
@@ -278,8 +278,8 @@ async def test_a_snapshot_is_streamed(member: Running) -> None:
     assert "remaining_bytes" not in found[-1]
 
 
-async def test_all_faces_see_the_same_events(member: Running, grpc: Grpc) -> None:
-    """A watch by gRPC and one by the gateway tell the same events in the same order."""
+async def test_grpc_and_gateway_watches_see_the_same_events(member: Running, grpc: Grpc) -> None:
+    """A gRPC watch and a gateway watch deliver the same events in the same order."""
     span = {"key": b"same/", "range_end": b"same0"}
     talk = grpc.talk("/etcdserverpb.Watch/Watch")
     talk.say(create_request=span)
@@ -304,7 +304,7 @@ async def test_all_faces_see_the_same_events(member: Running, grpc: Grpc) -> Non
     assert here == there
 
 
-async def test_etcds_plain_routes(member: Running) -> None:
+async def test_health_version_and_metrics_suit_etcds_tools(member: Running) -> None:
     """/health, /version and /metrics have what etcd's tools look for."""
     assert (await member.ask("GET", "/health")).json == {"health": "true"}
     version = (await member.ask("GET", "/version")).json
@@ -313,8 +313,8 @@ async def test_etcds_plain_routes(member: Running) -> None:
 
 
 async def test_calls_are_counted(member: Running, grpc: Grpc) -> None:
-    """/metrics tells how calls began and ended, by gRPC and through the gateway together, and how
-    long they took, under etcd's names and labels."""
+    """/metrics counts and times the calls of gRPC and the gateway together, by start and outcome,
+    under etcd's names and labels."""
     revoke = (
         'grpc_type="unary",grpc_service="etcdserverpb.Lease",grpc_method="LeaseRevoke"',
         "/etcdserverpb.Lease/LeaseRevoke",

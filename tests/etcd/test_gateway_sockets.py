@@ -44,8 +44,7 @@ async def hear(socket: ClientConnection) -> Any:
 
 
 async def test_many_watches_on_a_socket(member: Running, grpc: Grpc) -> None:
-    """Watches are created and cancelled on one socket while it tells what happens; it leaves
-    nothing behind."""
+    """Watches are created and cancelled on one socket while it delivers events; nothing leaks."""
     before = len(member.node.hub)
     async with opened(member, "watch") as socket:
         for key in (b"ws/a", b"ws/b"):
@@ -63,8 +62,8 @@ async def test_many_watches_on_a_socket(member: Running, grpc: Grpc) -> None:
     await until(lambda: not member.serving.http_streams and len(member.node.hub) == before)
 
 
-async def test_a_lease_lives_by_a_socket(member: Running, grpc: Grpc) -> None:
-    """Each renewal has its answer; what is no message ends the call with the reason."""
+async def test_a_lease_is_renewed_over_a_socket(member: Running, grpc: Grpc) -> None:
+    """Each renewal is answered; an invalid message ends the call with the reason."""
     lease = (await grpc.call("/etcdserverpb.Lease/LeaseGrant", TTL=60)).ID
     async with opened(member, "lease/keepalive") as socket:
         for _ in range(3):
@@ -79,19 +78,20 @@ async def test_a_lease_lives_by_a_socket(member: Running, grpc: Grpc) -> None:
             await socket.recv()
 
 
-async def test_what_is_no_text_is_answered(
+async def test_bytes_that_are_not_text_get_an_error(
     member: Running, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Bytes that are no text get an error, as over HTTP, and leave nothing in the member's log."""
+    """Bytes that are not text get an error, as over HTTP, and leave nothing in the member's log."""
     async with opened(member, "watch") as socket:
         await socket.send([b"\xff", b"\xfe"], text=True)
         assert "invalid character" in json.loads(await socket.recv())["error"]
     assert not caplog.records
 
 
-async def test_other_calls_answer_once(member: Running, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A call that is no stream has one answer, and then the socket closes. Large changes count
-    among those under way."""
+async def test_a_unary_call_answers_once_and_closes(
+    member: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A unary call has one response, then the socket closes. Large changes count as in flight."""
     counted: list[int] = []
     take = member.serving.large_change_budget.take
 
@@ -115,7 +115,7 @@ async def test_other_calls_answer_once(member: Running, monkeypatch: pytest.Monk
         assert json.loads(await socket.recv())["code"] == 3
 
 
-async def test_blank_messages_take_nothing_of_the_budget(member: Running) -> None:
+async def test_blank_messages_do_not_use_the_change_budget(member: Running) -> None:
     """Large messages without a request in them leave the budget of large changes as it was."""
     async with opened(member, "kv/put") as socket:
         for _ in range(2):
@@ -168,7 +168,7 @@ class Scripted:
 async def test_a_refused_call_does_nothing(
     member: Running, grpc: Grpc, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What a client says before it hears that it was refused is not done."""
+    """Messages that a client sends before it learns of the rejection are not executed."""
 
     def refuse(*call: Any) -> None:
         raise Exhausted("too many streams", limit="http_streams")
@@ -182,10 +182,10 @@ async def test_a_refused_call_does_nothing(
     assert not (await grpc.call("/etcdserverpb.KV/Range", key=b"refused")).kvs
 
 
-async def test_who_does_not_read_is_not_listened_to(
+async def test_a_client_that_never_reads_is_paused(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Answers that nobody reads do not pile up: the client's next messages wait for that."""
+    """Unread responses do not pile up: the client's next messages wait until it reads."""
     monkeypatch.setattr(gateway_call, "UNREAD_BYTES", 1000)
     client = Scripted(*[{"create_request": {"start_revision": "-1"}}] * 500)
     serving = asyncio.ensure_future(client.converse(member, "watch"))
@@ -197,7 +197,7 @@ async def test_who_does_not_read_is_not_listened_to(
 
 
 async def test_many_messages_take_turns_with_others(member: Running) -> None:
-    """However much a client says and is told at once, everybody else goes on meanwhile."""
+    """Other clients are served however many messages one client sends and receives at once."""
 
     class Echo(CallHandler):
         def received(self, message: Any) -> None:
@@ -223,9 +223,9 @@ async def test_many_messages_take_turns_with_others(member: Running) -> None:
     call.close()
 
 
-async def test_who_may_open_a_socket(tmp_path: Path) -> None:
-    """Pages of other origins and unknown paths are refused. A browser gives its token as a
-    subprotocol, a program in a header; without a right there is an error instead of events."""
+async def test_opening_a_socket_checks_origin_path_and_token(tmp_path: Path) -> None:
+    """Other origins and unknown paths are rejected. A browser sends its token as a subprotocol, a
+    program in a header; without permission it gets an error instead of events."""
     origin = "https://app.example"
     async with running(tmp_path, allowed_origins=(origin,), password_cost=10) as member:
         for path, headers, status in (
@@ -254,8 +254,8 @@ async def test_who_may_open_a_socket(tmp_path: Path) -> None:
 
 
 async def test_limits_hold_for_sockets(tmp_path: Path) -> None:
-    """A message that is too large, and one that never ends, cost the client its connection; a
-    server that stops says so."""
+    """An oversized or never-ending message closes the connection; a stopping server notifies the
+    client."""
     async with running(tmp_path, limits=few(request_bytes=5000)) as member:
         async with opened(member, "watch") as socket:
             await socket.send("x" * (member.serving.limits.text_bytes + 1))

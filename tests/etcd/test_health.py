@@ -1,4 +1,4 @@
-"""gRPC's health service, as probes ask it."""
+"""gRPC's health service, as probes call it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 HEALTH = "/grpc.health.v1.Health/"
 
 
-async def test_a_member_that_serves(grpc: Grpc) -> None:
+async def test_a_healthy_member_reports_serving(grpc: Grpc) -> None:
     """The server as a whole is SERVING; services have no status of their own, as in etcd."""
     assert (await grpc.call(f"{HEALTH}Check")).SerializeToString() == b"\x08\x01"
     listed = await grpc.call(f"{HEALTH}List")
@@ -23,8 +23,8 @@ async def test_a_member_that_serves(grpc: Grpc) -> None:
         await grpc.call(f"{HEALTH}Check", service="etcdserverpb.KV")
 
 
-async def test_a_watch_stays(grpc: Grpc) -> None:
-    """A watch of the status tells it at once and goes on; of an unknown service too."""
+async def test_a_health_watch_stays_open(grpc: Grpc) -> None:
+    """A health watch reports the status at once and stays open, also for an unknown service."""
     for service, status in (("", 1), ("etcdserverpb.KV", 3)):
         talk = grpc.talk(f"{HEALTH}Watch")
         talk.say(service=service, last=True)
@@ -35,9 +35,9 @@ async def test_a_watch_stays(grpc: Grpc) -> None:
         more.cancel()
 
 
-async def test_a_member_that_has_failed(
+async def test_a_failed_member_reports_not_serving(
     grpc: Grpc, member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A member that has failed for good is NOT_SERVING: it is to be started anew."""
+    """A member that has failed permanently is NOT_SERVING, so that it gets restarted."""
     monkeypatch.setattr(member.node, "failure", OSError("the disk is gone"))
     assert (await grpc.call(f"{HEALTH}Check")).status == 2

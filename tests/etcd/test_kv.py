@@ -54,7 +54,7 @@ async def test_a_put_answers_with_the_whole_header(grpc: Grpc, member: Running) 
 async def test_a_long_answer_is_one_message(
     grpc: Grpc, member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What is encoded in turns looks as any other answer, over gRPC and in JSON."""
+    """A response that is encoded in slices looks like any other, over gRPC and in JSON."""
     keys = [b"long/%05d" % number for number in range(LARGE_KEYS + 1)]
     await member.node.execute(Txn(success=[Put(key, key[::-1]) for key in keys]))
     found = await grpc.call(f"{KV}Range", key=b"long/", range_end=b"long0")
@@ -80,7 +80,7 @@ async def test_a_long_answer_is_one_message(
     assert max(sizes) <= ITEMS_PER_TURN < len(keys)
 
 
-async def test_a_put_gives_the_former_record_if_asked(grpc: Grpc) -> None:
+async def test_prev_kv_returns_the_replaced_record(grpc: Grpc) -> None:
     """prev_kv holds what a put or a deletion replaced."""
     await put(grpc, b"former", b"1")
     assert (await put(grpc, b"former", b"2", prev_kv=True)).prev_kv.value == b"1"
@@ -108,7 +108,8 @@ async def test_ranges_sort_limit_and_count(grpc: Grpc) -> None:
 
 
 async def test_a_transaction_answers_operation_by_operation(grpc: Grpc) -> None:
-    """Compares decide the branch; the answers inside carry the revision, a nested one nothing."""
+    """Compares select the branch; inner responses carry the revision, a nested transaction's
+    none."""
     request = METHODS[f"{KV}Txn"].request()
     request.compare.add(target=0, result=0, key=b"txn", version=0)
     request.success.add().request_put.key = b"txn"
@@ -131,8 +132,8 @@ async def test_a_transaction_answers_operation_by_operation(grpc: Grpc) -> None:
     assert again.header.revision == revision
 
 
-async def test_answers_inside_tell_the_revision_of_their_moment(grpc: Grpc) -> None:
-    """Inside a transaction, what comes before the first change carries the revision before it."""
+async def test_txn_responses_carry_the_revision_of_their_step(grpc: Grpc) -> None:
+    """In a transaction, responses before the first change carry the previous revision."""
     before = (await put(grpc, b"moment/a", b"1")).header.revision
     read = {"request_range": {"key": b"moment/a"}}
     nothing = {"request_delete_range": {"key": b"moment/none"}}
@@ -149,7 +150,7 @@ async def test_answers_inside_tell_the_revision_of_their_moment(grpc: Grpc) -> N
     assert answer.responses[1].response_delete_range.header.revision == answer.header.revision
 
 
-async def test_compares_look_at_every_field(grpc: Grpc) -> None:
+async def test_each_compare_target_uses_its_own_field(grpc: Grpc) -> None:
     """Each target of a compare is compared with the field that belongs to it."""
     created = (await put(grpc, b"cmp", b"v")).header.revision
     fields: list[dict[str, Any]] = [
@@ -166,8 +167,8 @@ async def test_compares_look_at_every_field(grpc: Grpc) -> None:
             assert (await grpc.ask(f"{KV}Txn", request)).succeeded is holds, one
 
 
-async def test_compaction_refuses_what_it_took(grpc: Grpc) -> None:
-    """What is compacted or still to come is refused with etcd's code and text."""
+async def test_compacted_and_future_revisions_are_rejected(grpc: Grpc) -> None:
+    """A compacted or future revision is rejected with etcd's code and text."""
     await put(grpc, b"compacted", b"1")
     now = (await put(grpc, b"compacted", b"2")).header.revision
     answer = await grpc.call(f"{KV}Compact", revision=now)
@@ -205,14 +206,14 @@ async def test_compaction_refuses_what_it_took(grpc: Grpc) -> None:
         ("Range", {"key": b"k", "sort_order": 9}, 3, "etcdserver: invalid sort option"),
     ],
 )
-async def test_wrong_requests_get_etcds_words(
+async def test_invalid_requests_get_etcds_errors(
     grpc: Grpc, name: str, fields: dict[str, Any], code: int, text: str
 ) -> None:
-    """What is wrong with a request is told with etcd's code and text."""
+    """An invalid request is rejected with etcd's code and text."""
     assert await refused(grpc, name, **fields) == (code, text)
 
 
-async def test_wrong_transactions_get_etcds_words(grpc: Grpc) -> None:
+async def test_invalid_transactions_get_etcds_errors(grpc: Grpc) -> None:
     """Too many operations, a key put twice and an operation of no kind are refused."""
     request = METHODS[f"{KV}Txn"].request()
     for number in range(129):
@@ -242,7 +243,7 @@ async def test_large_requests_have_a_limit(grpc: Grpc) -> None:
 
 
 async def test_calls_of_one_connection_overlap(grpc: Grpc, member: Running) -> None:
-    """Many calls of one connection are under way at once, and every one gets its answer."""
+    """Many calls are in flight on one connection at once, and each gets its response."""
     before = member.node.revision
     answers = await asyncio.gather(*(put(grpc, b"o/%d" % n) for n in range(500)))
     revisions = sorted(answer.header.revision for answer in answers)
@@ -251,8 +252,8 @@ async def test_calls_of_one_connection_overlap(grpc: Grpc, member: Running) -> N
     assert found.count == 500
 
 
-async def test_large_ranges_come_whole(grpc: Grpc) -> None:
-    """A range of many keys is read in slices and comes whole."""
+async def test_large_ranges_arrive_complete(grpc: Grpc) -> None:
+    """A range of many keys is read in slices and arrives complete."""
     request = METHODS[f"{KV}Txn"].request
     for part in range(60):
         one = request()

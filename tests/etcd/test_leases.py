@@ -28,7 +28,7 @@ async def refused(grpc: Grpc, name: str, **fields: Any) -> tuple[int, str]:
     return error.value.code, error.value.message
 
 
-async def test_a_lease_is_granted_asked_and_revoked(grpc: Grpc, member: Running) -> None:
+async def test_a_lease_is_granted_queried_and_revoked(grpc: Grpc, member: Running) -> None:
     """A grant changes no revision; a revocation deletes the keys in one."""
     before = member.node.revision
     granted = await grpc.call(f"{LEASE}Grant", TTL=60)
@@ -47,15 +47,15 @@ async def test_a_lease_is_granted_asked_and_revoked(grpc: Grpc, member: Running)
 
 
 @pytest.mark.parametrize("ttl", [-1, 0, 1, 2])
-async def test_short_leases_are_raised(grpc: Grpc, ttl: int) -> None:
+async def test_a_short_ttl_is_raised_to_the_minimum(grpc: Grpc, ttl: int) -> None:
     """A lease lives for at least one and a half election timeouts."""
     granted = await grpc.call(f"{LEASE}Grant", TTL=ttl)
     assert granted.TTL == 2
     await grpc.call(f"{LEASE}Revoke", ID=granted.ID)
 
 
-async def test_wrong_leases_get_etcds_words(grpc: Grpc) -> None:
-    """An id in use, one that is unknown and a TTL without end are refused as etcd does."""
+async def test_invalid_lease_requests_get_etcds_errors(grpc: Grpc) -> None:
+    """An id in use, an unknown id and an excessive TTL are rejected as by etcd."""
     await grpc.call(f"{LEASE}Grant", TTL=60, ID=777)
     assert await refused(grpc, "Grant", TTL=60, ID=777) == (9, "etcdserver: lease already exists")
     assert await refused(grpc, "Revoke", ID=778) == (5, "etcdserver: requested lease not found")
@@ -82,8 +82,8 @@ async def test_renewals_are_answered_one_by_one(grpc: Grpc) -> None:
         await talk.hear()
 
 
-async def test_sessions_are_no_leases_of_these_calls(grpc: Grpc, member: Running) -> None:
-    """The lease behind a session is neither listed nor told, renewed or revoked."""
+async def test_lease_calls_do_not_see_sessions(grpc: Grpc, member: Running) -> None:
+    """A session's lease can't be listed, queried, renewed or revoked."""
     await member.node.execute(SessionOpen(60_000, 4242, "app", "host", 1))
     assert 4242 not in [one.ID for one in (await grpc.call(f"{LEASE}Leases")).leases]
     assert (await grpc.call(f"{LEASE}TimeToLive", ID=4242)).TTL == -1
@@ -93,8 +93,8 @@ async def test_sessions_are_no_leases_of_these_calls(grpc: Grpc, member: Running
     assert (await talk.hear()).TTL == 0
 
 
-async def test_leases_are_listed_by_their_end(grpc: Grpc) -> None:
-    """The lease that ends first comes first."""
+async def test_leases_are_listed_by_expiry(grpc: Grpc) -> None:
+    """The lease that expires first is listed first."""
     await grpc.call(f"{LEASE}Grant", TTL=5000, ID=11)
     await grpc.call(f"{LEASE}Grant", TTL=3000, ID=12)
     listed = [one.ID for one in (await grpc.call(f"{LEASE}Leases")).leases]
@@ -104,7 +104,7 @@ async def test_leases_are_listed_by_their_end(grpc: Grpc) -> None:
 async def test_many_leases_are_listed_in_turns(
     grpc: Grpc, member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One message has them all, those first that end first; nobody waits while it is encoded."""
+    """One message lists all leases by expiry, and encoding it blocks no other client."""
     ids = range(100_000, 100_000 + 2 * ITEMS_PER_TURN + 1)
     await asyncio.gather(*(member.node.execute(LeaseGrant(9_000_000, id)) for id in ids))
     await grpc.call(f"{LEASE}Grant", TTL=4000, ID=99)

@@ -36,7 +36,7 @@ def test_messages_have_etcds_field_numbers() -> None:
     assert compare.WhichOneof("target_union") == "value"
 
 
-def test_calls_know_what_streams() -> None:
+def test_calls_declare_their_streaming_directions() -> None:
     """Watch and keepalive stream both ways, snapshots and observations one way."""
     streaming = {
         path: (method.client_streams, method.server_streams)
@@ -53,7 +53,7 @@ def test_calls_know_what_streams() -> None:
     }
 
 
-def test_the_shared_pool_stays_clean() -> None:
+def test_the_default_descriptor_pool_is_untouched() -> None:
     """Nothing is registered where another package's messages would clash with it."""
     with pytest.raises(KeyError):
         descriptor_pool.Default().FindMessageTypeByName("etcdserverpb.PutRequest")
@@ -72,7 +72,7 @@ def test_numbers_are_written_as_protobuf_does(number: int) -> None:
 @given(
     st.binary(max_size=30), st.integers(-(1 << 63), (1 << 63) - 1), st.booleans(), st.integers(0, 2)
 )
-def test_json_comes_back_as_it_went(key: bytes, limit: int, only: bool, order: int) -> None:
+def test_messages_round_trip_through_json(key: bytes, limit: int, only: bool, order: int) -> None:
     """A message written as JSON and read again is the same."""
     message = Range(key=key, limit=limit, keys_only=only, sort_order=order)
     assert message_json.from_json(Range, message_json.to_json(message)) == message
@@ -142,7 +142,7 @@ def test_json_has_etcds_conventions() -> None:
     ],
 )
 def test_wrong_json_is_an_invalid_argument(kind: Any, text: bytes, words: str) -> None:
-    """What is no such message is refused, in the words of Go's decoder."""
+    """JSON that does not match the message is rejected with the text of Go's decoder."""
     with pytest.raises(StatusError) as error:
         message_json.from_json(kind, text)
     assert words in error.value.message
@@ -206,7 +206,7 @@ def test_errors_have_etcds_codes(error: Exception, code: int, text: str) -> None
 
 
 def test_every_class_of_errors_has_a_code() -> None:
-    """No error of the tree that a member can answer with is without a code."""
+    """Every error class that a member can return has a gRPC code."""
 
     def below(kind: type[CoordinatorError]) -> list[type[CoordinatorError]]:
         return [kind, *(one for sub in kind.__subclasses__() for one in below(sub))]
@@ -216,6 +216,6 @@ def test_every_class_of_errors_has_a_code() -> None:
             assert status_of(kind("told")).code not in (Code.UNKNOWN, Code.INTERNAL), kind
 
 
-def test_messages_of_errors_fit_into_a_header() -> None:
-    """What does not fit into a header is escaped."""
+def test_error_messages_are_escaped_for_headers() -> None:
+    """Characters that a header can't hold are escaped."""
     assert percent_encoded("100% é\n") == b"100%25 %C3%A9%0A"

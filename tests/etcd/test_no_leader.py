@@ -1,4 +1,4 @@
-"""What etcd's clients are told by a member that has no leader."""
+"""How a member without a leader responds to etcd clients."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ STREAMS: dict[str, dict[str, Any]] = {
 }
 
 
-async def test_calls_that_need_a_leader(tmp_path: Path) -> None:
-    """Without a leader, calls with hasleader are refused at once, over gRPC and the gateway; the
-    others are served from what the member has, or wait, but not for ever. With a leader, all of
-    them are served again."""
+async def test_hasleader_calls_fail_at_once_without_a_leader(tmp_path: Path) -> None:
+    """Without a leader, calls with hasleader are rejected at once, over gRPC and the gateway;
+    others are served from local state or wait a bounded time. With a leader, all are served
+    again."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
@@ -64,9 +64,9 @@ async def test_calls_that_need_a_leader(tmp_path: Path) -> None:
             assert (await talk.hear()).created
 
 
-async def test_calls_that_wait_for_a_leader(tmp_path: Path) -> None:
-    """Without a leader a change waits for one, over gRPC and the gateway; bad input does not, and
-    neither does what the member knows by itself."""
+async def test_changes_wait_for_a_leader(tmp_path: Path) -> None:
+    """Without a leader a change waits for one, over gRPC and the gateway; invalid input and calls
+    that the member can answer locally do not."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]

@@ -1,4 +1,4 @@
-"""Every gRPC method and every route of the gateway, for nobody, forgers and strangers."""
+"""Every gRPC method and gateway route, with no token, a forged token or no permissions."""
 
 from __future__ import annotations
 
@@ -179,7 +179,7 @@ async def test_calls_without_a_token_are_refused(guarded: Guarded, path: str) ->
 
 @pytest.mark.parametrize("path", GUARDED)
 async def test_forged_tokens_are_refused(guarded: Guarded, path: str) -> None:
-    """Whatever is wrong with a token, everything but a few calls is refused with etcd's words."""
+    """With any invalid token, all but a few calls are rejected with etcd's message."""
     assert len(guarded.forged) >= 15
     async with connected(guarded.member.port) as grpc:
         for what, token in guarded.forged.items():
@@ -190,14 +190,14 @@ async def test_forged_tokens_are_refused(guarded: Guarded, path: str) -> None:
 
 @pytest.mark.parametrize("path", sorted(set(METHODS) - OPEN - KNOWN - {ALARMS}))
 async def test_a_user_without_rights_is_denied(guarded: Guarded, path: str) -> None:
-    """A user whom nothing is granted is denied everything but a few calls, with etcd's words."""
+    """A user without permissions is denied all but a few calls, with etcd's message."""
     async with connected(guarded.member.port) as grpc:
         wanted = refusal(path, 7, DENIED)
         assert await outcome(grpc, path, ("token", guarded.bob)) == wanted
 
 
 async def test_only_the_listed_calls_are_open(guarded: Guarded) -> None:
-    """Open are logins, the members, the status and the list of alarms, and nothing else."""
+    """Only login, the member list, the status and the alarm list are open."""
     async with connected(guarded.member.port) as grpc:
         unary = HEALTH - {"/grpc.health.v1.Health/Watch"}
         for path in (f"{API}Cluster/MemberList", f"{API}Maintenance/Status", *sorted(unary)):
@@ -213,7 +213,7 @@ async def test_only_the_listed_calls_are_open(guarded: Guarded) -> None:
             await grpc.call(ALARMS, ("token", guarded.bob), action=1, memberID=1, alarm=1)
 
 
-async def test_what_a_user_may_know(guarded: Guarded) -> None:
+async def test_any_user_may_read_auth_status_and_itself(guarded: Guarded) -> None:
     """A user without rights learns whether authentication is on, and who it is itself."""
     async with connected(guarded.member.port) as grpc:
         token = ("token", guarded.bob)
@@ -282,7 +282,7 @@ def reason(answer: tuple[int, dict[str, Any]]) -> tuple[int, str]:
 
 @pytest.mark.parametrize("route", sorted(ROUTES))
 async def test_every_route_is_guarded(guarded: Guarded, route: str) -> None:
-    """Every route of the gateway refuses as its call does, with the status of its code."""
+    """Every gateway route rejects like its gRPC call, with the HTTP status for that code."""
     path = ROUTES[route]
     if path in OPEN or path == ALARMS:
         assert (await through(guarded, route, []))[0] in (200, 400)

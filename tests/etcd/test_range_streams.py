@@ -1,4 +1,4 @@
-"""RangeStream: a large range in portions."""
+"""RangeStream: a large range in chunks."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ async def streamed(grpc: Grpc, **fields: Any) -> list[Any]:
             return found
 
 
-async def test_portions_make_up_the_range(grpc: Grpc, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Put together, the portions are the answer of Range; header, count and more come last."""
+async def test_range_stream_chunks_add_up_to_the_range(
+    grpc: Grpc, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The chunks together equal the response of Range; header, count and more are in the last."""
     monkeypatch.setattr(range_streams, "PORTION_BYTES", 250)
     for number in range(9):
         await grpc.call(PUT, key=b"s/%d" % number, value=b"v" * 100)
@@ -50,7 +52,7 @@ async def test_portions_make_up_the_range(grpc: Grpc, monkeypatch: pytest.Monkey
 
 
 async def test_a_stream_shows_one_revision(grpc: Grpc) -> None:
-    """The past can be streamed; what is compacted, sorted or filtered is refused."""
+    """A past revision can be streamed; compacted, sorted or filtered ranges are rejected."""
     first = (await grpc.call(PUT, key=b"past", value=b"1")).header.revision
     await grpc.call(PUT, key=b"past", value=b"2")
     (found,) = await streamed(grpc, key=b"past", revision=first)
@@ -66,11 +68,11 @@ async def test_a_stream_shows_one_revision(grpc: Grpc) -> None:
 
 
 @pytest.mark.parametrize(("path", "fields"), [(STREAM, SPAN), (SNAPSHOT, {}), (RANGE, SPAN)])
-async def test_a_slow_reader_hears_of_its_watches(
+async def test_a_slow_range_reader_still_gets_watch_events(
     member: Running, grpc: Grpc, path: str, fields: dict[str, Any]
 ) -> None:
-    """Who takes a long stream slowly gets everything else on the same connection meanwhile, and
-    after giving up a long answer."""
+    """A client gets everything else on its connection while it reads a long stream slowly, and
+    after it cancels a long response."""
     for number in range(20):
         await grpc.call(PUT, key=b"s/%d" % number, value=b"v" * 50_000)
     async with connected(member.port, greets=False) as slow, asyncio.timeout(10):
@@ -93,8 +95,8 @@ async def test_a_slow_reader_hears_of_its_watches(
 
 
 async def test_a_slow_watch_holds_up_no_other(member: Running, grpc: Grpc) -> None:
-    """Who takes the events of one watch slowly gets those of others on the same connection, and
-    answers: a program may ask for something before it takes the next event."""
+    """A slowly read watch blocks neither other watches nor responses on its connection: a program
+    may make a call before it reads the next event."""
     async with connected(member.port, greets=False) as slow, asyncio.timeout(10):
         slow.start({frames.INITIAL_WINDOW_SIZE: 1000})
         slow.writer.write(frames.window_update(0, 1 << 24))

@@ -38,8 +38,8 @@ async def queued(grpc: Grpc, prefix: bytes, count: int) -> None:
         pass
 
 
-async def test_a_lock_goes_from_one_to_the_next(grpc: Grpc) -> None:
-    """Whoever asked first holds it; its unlock lets the next one in."""
+async def test_a_lock_is_granted_in_request_order(grpc: Grpc) -> None:
+    """The first caller holds the lock; its unlock grants it to the next."""
     first, second = await lease(grpc, 0xA1), await lease(grpc, 0xA2)
     held = await grpc.call(f"{LOCK}Lock", name=b"lock", lease=first)
     assert held.key == b"lock/a1"
@@ -54,16 +54,16 @@ async def test_a_lock_goes_from_one_to_the_next(grpc: Grpc) -> None:
     assert answer.header.revision >= unlocked.header.revision
 
 
-async def test_a_lock_without_a_lease_brings_its_own(grpc: Grpc) -> None:
-    """Lease 0 makes a lease of 60 seconds, which stays."""
+async def test_a_lock_without_a_lease_creates_one(grpc: Grpc) -> None:
+    """Lease 0 creates a lease of 60 seconds, which is kept."""
     answer = await grpc.call(f"{LOCK}Lock", name=b"own")
     number = int(answer.key.rpartition(b"/")[2], 16)
     result = await grpc.call("/etcdserverpb.Lease/LeaseTimeToLive", ID=number)
     assert result.grantedTTL == 60
 
 
-async def test_who_gives_up_leaves_the_queue(grpc: Grpc, member: Running) -> None:
-    """A waiter whose call ends takes its key away again."""
+async def test_a_cancelled_waiter_leaves_the_queue(grpc: Grpc, member: Running) -> None:
+    """The key of a waiter whose call ends is deleted."""
     await grpc.call(f"{LOCK}Lock", name=b"given", lease=await lease(grpc, 0xB1))
     async with connected(member.port) as other:
         number = await lease(grpc, 0xB2)
@@ -74,8 +74,8 @@ async def test_who_gives_up_leaves_the_queue(grpc: Grpc, member: Running) -> Non
     await queued(grpc, b"given/", 1)
 
 
-async def test_a_waiter_whose_lease_ends_is_told(grpc: Grpc) -> None:
-    """Who loses its key while it waits does not get the lock."""
+async def test_a_waiter_whose_lease_ends_gets_an_error(grpc: Grpc) -> None:
+    """A waiter that loses its key does not get the lock."""
     await grpc.call(f"{LOCK}Lock", name=b"ended", lease=await lease(grpc, 0xC1))
     number = await lease(grpc, 0xC2)
     waiting = asyncio.ensure_future(grpc.call(f"{LOCK}Lock", name=b"ended", lease=number))
@@ -87,7 +87,7 @@ async def test_a_waiter_whose_lease_ends_is_told(grpc: Grpc) -> None:
 
 
 async def test_unknown_leases_get_no_lock(grpc: Grpc) -> None:
-    """A lease that does not exist is refused in etcd's words; so is an empty key."""
+    """An unknown lease is rejected with etcd's message; so is an empty key."""
     for path in (f"{LOCK}Lock", f"{ELECTION}Campaign"):
         with pytest.raises(Refused, match="5: etcdserver: requested lease not found"):
             await grpc.call(path, name=b"unknown", lease=0xDEAD)
@@ -117,7 +117,7 @@ async def test_an_election_has_one_leader_at_a_time(grpc: Grpc) -> None:
 
 
 async def test_leaders_are_observed(grpc: Grpc, member: Running) -> None:
-    """Observe tells each leader and each proclamation, also of those that come later."""
+    """Observe reports each leader and each proclamation, including those of later leaders."""
     talk = grpc.talk(f"{ELECTION}Observe")
     talk.say(name=b"seen", last=True)
     hub = member.node.hub

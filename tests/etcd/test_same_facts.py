@@ -1,4 +1,4 @@
-"""An operation gives the same facts, and the same refusal, over etcd's API and our own."""
+"""An operation returns the same data and the same errors over etcd's API and our own."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ async def dispatcher(member: Running) -> Any:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-async def test_both_read_the_same(
+async def test_grpc_and_our_api_read_the_same_data(
     grpc: Grpc,
     dispatcher: Any,
     path: str,
@@ -138,7 +138,7 @@ async def test_both_read_the_same(
         ("Auth/RoleAdd", {"name": "reader"}, lambda: auth.RoleAdd("reader")),
     ],
 )
-async def test_both_refuse_with_the_same_words(
+async def test_grpc_and_our_api_reject_with_the_same_text(
     grpc: Grpc, dispatcher: Any, path: str, fields: dict[str, Any], body: Callable[[], Any]
 ) -> None:
     """A change that can't be made is refused over gRPC with the text of our own API."""

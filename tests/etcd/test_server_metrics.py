@@ -39,7 +39,7 @@ async def read(member: Running) -> dict[str, float]:
 
 
 async def test_etcds_alerts_and_dashboards_have_data(tmp_path: Path) -> None:
-    """Each metric that they use is there, and moves with what it counts."""
+    """Each metric that they use exists, and changes with what it counts."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
@@ -67,7 +67,7 @@ async def test_etcds_alerts_and_dashboards_have_data(tmp_path: Path) -> None:
 
 @pytest.mark.asyncio(loop_scope="module")
 async def test_round_trips_are_sampled(member: Running, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each time that metrics are read, the round trip to each member is one sample more."""
+    """Each scrape adds one sample of the round trip to each member."""
     links = [LinkState(9, True, Traffic(), 0.0003), LinkState(10, False, Traffic(), None)]
     metrics = Metrics()
     monkeypatch.setattr(member.node.group, "links", lambda: links)

@@ -1,4 +1,4 @@
-"""Services as records of DNS among the keys of etcd's clients."""
+"""Services appear as DNS records in the keyspace of etcd clients."""
 
 from __future__ import annotations
 
@@ -65,8 +65,8 @@ def records(*instances: str) -> list[bytes]:
     return [f"{name}{end}".encode() for name in instances for end in ("", "/host", "/text")]
 
 
-async def test_ranges_have_them(member: Running, grpc: Grpc, session: str) -> None:
-    """Records are read by key, by prefix and among others, by all rules of ranges."""
+async def test_ranges_return_dns_records(member: Running, grpc: Grpc, session: str) -> None:
+    """Records are read by key, by prefix and among other keys, with all range options."""
     await register(member, session, "orders", "b", address="10.0.0.6")
     first = await register(member, session, "orders", "a")
     await register(member, session, "orders", "c", status="critical")
@@ -108,7 +108,7 @@ async def test_ranges_have_them(member: Running, grpc: Grpc, session: str) -> No
     assert names(await grpc.call(RANGE, **orders, revision=first)) == both
 
 
-async def test_zones_are_of_namespaces(member: Running, grpc: Grpc, session: str) -> None:
+async def test_each_zone_maps_to_a_namespace(member: Running, grpc: Grpc, session: str) -> None:
     """Each zone has the services of its namespace."""
     await register(member, session, "orders", "a", namespace="staging")
     assert not (await grpc.call(RANGE, **ALL)).kvs
@@ -116,8 +116,8 @@ async def test_zones_are_of_namespaces(member: Running, grpc: Grpc, session: str
     assert found.kvs[0].key == b"/skydns/example/dev/orders/a"
 
 
-async def test_nothing_is_written_there(member: Running, grpc: Grpc, session: str) -> None:
-    """Who writes or deletes such a key is told why not; what lies around them is free."""
+async def test_dns_record_keys_are_read_only(member: Running, grpc: Grpc, session: str) -> None:
+    """A put or delete of a record's key is rejected with the reason; nearby keys are writable."""
     await register(member, session, "orders", "a")
     host = PLACE + b"orders/a/host"
     written = {"request_put": {"key": host}}
@@ -147,9 +147,11 @@ async def test_nothing_is_written_there(member: Running, grpc: Grpc, session: st
     assert names(await grpc.call(RANGE, key=host)) == [b"orders/a/host"]
 
 
-async def test_watches_tell_what_ranges_have(member: Running, grpc: Grpc, session: str) -> None:
-    """Whoever applies the events of a watch has what a range gives at the same revision; one that
-    begins in the past, or anew in the middle, is told the same."""
+async def test_watch_events_of_dns_records_match_ranges(
+    member: Running, grpc: Grpc, session: str
+) -> None:
+    """Applying a watch's events yields the range at the same revision, also for a watch that starts
+    in the past or restarts midway."""
     chance = random.Random(7)
     start = member.node.revision + 1
     live, old = (grpc.talk(WATCH) for _ in "ab")
@@ -185,9 +187,9 @@ async def test_watches_tell_what_ranges_have(member: Running, grpc: Grpc, sessio
     assert any(key.startswith(PLACE) for key in found)
 
 
-async def test_watches_tell_it_after_a_restart(tmp_path: Path) -> None:
-    """A past that is on disk alone is told in the same way: an instance that fell ill had no
-    records meanwhile, and those that it had before are named."""
+async def test_dns_record_history_is_replayed_after_a_restart(tmp_path: Path) -> None:
+    """History that is only on disk is replayed alike: an instance has no records while it is
+    critical, and the deletions carry its previous records."""
     settings: dict[str, Any] = {"domains": apis(), "dns_zones": ("svc.example",)}
     async with running(tmp_path, **settings) as member:
         session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
@@ -207,8 +209,8 @@ async def test_watches_tell_it_after_a_restart(tmp_path: Path) -> None:
     assert [event.prev_kv.value for event in events[3:6]] == [one.kv.value for one in events[:3]]
 
 
-async def test_rights_are_those_of_the_keys(tmp_path: Path) -> None:
-    """A user sees the records if a role allows to read their keys, and needs no other right."""
+async def test_dns_records_need_only_key_read_permission(tmp_path: Path) -> None:
+    """A user sees the records if a role may read their keys, and needs no other permission."""
     settings: dict[str, Any] = {"dns_zones": ("svc.example",), "password_cost": 10}
     async with running(tmp_path, domains=apis(), **settings) as member:
         session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
@@ -236,7 +238,7 @@ async def test_rights_are_those_of_the_keys(tmp_path: Path) -> None:
             assert "permission denied" in (await watch.hear()).cancel_reason
 
 
-async def test_names_are_there_without_a_leader(tmp_path: Path) -> None:
+async def test_dns_records_are_served_without_a_leader(tmp_path: Path) -> None:
     """A member that is cut off answers for the services that it knows."""
     zones = ("svc.example",)
     async with together(tmp_path, domains=apis(), dns_zones=zones) as cluster, asyncio.timeout(30):

@@ -1,4 +1,4 @@
-"""The Cluster, Maintenance and Auth services, and what no service has."""
+"""The Cluster, Maintenance and Auth services, and unknown calls."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ async def test_members_are_listed_without_a_revision(grpc: Grpc, member: Running
     assert len((await grpc.call(f"{CLUSTER}List", linearizable=True)).members) == 1
 
 
-async def test_a_learner_comes_and_goes(grpc: Grpc) -> None:
-    """A learner is added, changed and removed; what cannot be has etcd's words."""
+async def test_a_learner_is_added_updated_and_removed(grpc: Grpc) -> None:
+    """A learner is added, updated and removed; invalid changes get etcd's errors."""
     url = "http://127.0.0.1:31999"
     added = await grpc.call(f"{CLUSTER}Add", peerURLs=[url], isLearner=True)
     learner = added.member
@@ -69,8 +69,8 @@ async def test_a_learner_comes_and_goes(grpc: Grpc) -> None:
 # ---------------------------------------------------------------- Maintenance
 
 
-async def test_status_tells_how_the_member_stands(grpc: Grpc, member: Running) -> None:
-    """Status has etcd's version, the sizes, and where the member stands in the log."""
+async def test_status_reports_version_sizes_and_log_position(grpc: Grpc, member: Running) -> None:
+    """Status has etcd's version, the sizes, and the member's position in the log."""
     answer = await grpc.call(f"{MAINTENANCE}Status")
     node = member.node
     assert (answer.version, answer.leader, answer.isLearner) == ("3.6.14", node.member_id, False)
@@ -91,13 +91,13 @@ async def test_status_tells_how_the_member_stands(grpc: Grpc, member: Running) -
     ],
 )
 async def test_the_version_is_new_enough(grpc: Grpc, least: tuple[int, int, int]) -> None:
-    """Programs that turn away from an old etcd do not turn away here."""
+    """Programs that reject an old etcd accept the reported version."""
     told = (await grpc.call(f"{MAINTENANCE}Status")).version
     assert tuple(map(int, told.split("."))) >= least
 
 
 async def test_there_is_nothing_to_downgrade_to(grpc: Grpc) -> None:
-    """No version can be gone back to; there is never a downgrade to cancel."""
+    """No version is a valid downgrade target, and there is never a downgrade to cancel."""
     path = f"{MAINTENANCE}Downgrade"
     for action in (0, 1):
         for version in ("3.5.0", "3.5", "3.7.1-rc.0"):
@@ -110,7 +110,7 @@ async def test_there_is_nothing_to_downgrade_to(grpc: Grpc) -> None:
 
 
 async def test_alarms_are_raised_listed_and_cleared(grpc: Grpc, member: Running) -> None:
-    """An alarm is listed and shown by Status until it is disarmed; disarming tells which."""
+    """An alarm is listed and shown by Status until it is disarmed; disarming returns it."""
     own = member.node.member_id
     alarm = f"{MAINTENANCE}Alarm"
     assert len((await grpc.call(alarm)).alarms) == 0
@@ -126,8 +126,8 @@ async def test_alarms_are_raised_listed_and_cleared(grpc: Grpc, member: Running)
     await member.node.execute(AlarmSet(own, "CORRUPT", False))
 
 
-async def test_an_alarm_by_hand_stops_writes(grpc: Grpc, member: Running) -> None:
-    """While somebody has raised NOSPACE, nothing is written; deleting and disarming go on."""
+async def test_a_manual_nospace_alarm_stops_writes(grpc: Grpc, member: Running) -> None:
+    """While NOSPACE is raised, writes are rejected; deleting and disarming still work."""
     own, put = member.node.member_id, "/etcdserverpb.KV/Put"
     await grpc.call(put, key=b"before")
     await grpc.call(f"{MAINTENANCE}Alarm", action=1, memberID=own, alarm=1)
@@ -161,7 +161,7 @@ async def test_defragmenting_changes_nothing(grpc: Grpc) -> None:
     assert not (await grpc.call(f"{MAINTENANCE}Defragment")).HasField("header")
 
 
-async def test_leadership_has_nobody_to_go_to(grpc: Grpc) -> None:
+async def test_leadership_moves_only_to_a_voter(grpc: Grpc) -> None:
     """Only a voter can become the leader."""
     bad = (9, "etcdserver: bad leader transferee")
     assert await refused(grpc, f"{MAINTENANCE}MoveLeader", targetID=5) == bad
@@ -222,7 +222,7 @@ async def test_every_call_of_the_table_is_served(member: Running) -> None:
     ],
 )
 async def test_unknown_calls_are_named(grpc: Grpc, path: str, text: str) -> None:
-    """A call that does not exist is UNIMPLEMENTED, with the words of gRPC's Go server."""
+    """An unknown call is UNIMPLEMENTED, with the message of gRPC's Go server."""
     stream = grpc.open(path)
     grpc.write(stream, b"", last=True)
     with pytest.raises(Refused) as error:

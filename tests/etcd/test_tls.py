@@ -1,4 +1,4 @@
-"""gRPC and the gateway with TLS: on the same port, told apart by what the client offers."""
+"""gRPC and the gateway share one TLS port, distinguished by ALPN."""
 
 from __future__ import annotations
 
@@ -18,8 +18,11 @@ from tests.etcd.client import connected
     ("offered", "agreed"),
     [(["h2"], "h2"), (["h2", "http/1.1"], "http/1.1"), (["http/1.1"], "http/1.1"), ([], None)],
 )
-async def test_alpn_decides(tmp_path: Path, offered: list[str], agreed: str | None) -> None:
-    """Who offers HTTP/2 alone gets it; who offers both, as browsers do, gets HTTP/1.1."""
+async def test_alpn_selects_the_http_version(
+    tmp_path: Path, offered: list[str], agreed: str | None
+) -> None:
+    """A client that offers only HTTP/2 gets it; one that offers both, like a browser, gets
+    HTTP/1.1."""
     authority = Authority(tmp_path)
     certificate, key = authority.issue("server")
     context = ssl.create_default_context(cafile=authority.file)
@@ -43,7 +46,7 @@ async def test_alpn_decides(tmp_path: Path, offered: list[str], agreed: str | No
 
 
 async def test_a_page_may_use_the_gateway_of_its_own_member(tmp_path: Path) -> None:
-    """The page of a member that speaks TLS opens a WebSocket there: it has that very origin."""
+    """A page served by a TLS member may open a WebSocket to it, because the origin is the same."""
     authority = Authority(tmp_path)
     certificate, key = authority.issue("server")
     context = ssl.create_default_context(cafile=authority.file)

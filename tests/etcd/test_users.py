@@ -1,4 +1,4 @@
-"""Streams and tokens of users: what ends when rights, passwords and users change."""
+"""How changes to permissions, passwords and users affect streams and tokens."""
 
 from __future__ import annotations
 
@@ -62,14 +62,14 @@ async def people(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Peop
 
 
 async def test_the_role_of_root_allows_everything(people: People) -> None:
-    """Who looks the role up is told so: reading and writing from the first key on."""
+    """The root role is reported as read and write permission from the first key on."""
     await people.auth("RoleAdd", name="root")
     (permission,) = (await people.auth("RoleGet", role="root")).perm
     assert (permission.permType, permission.key, permission.range_end) == (2, b"", b"\0")
 
 
-async def test_a_watch_ends_with_the_right_to_it(people: People) -> None:
-    """Revoking a right ends the watches that need it, and no others of the stream."""
+async def test_revoking_a_permission_ends_its_watches(people: People) -> None:
+    """Revoking a permission ends the watches that need it, and no others of the stream."""
     token = await people.join("watcher", (b"a", b""), (b"b", b""))
     talk = people.grpc.talk(f"{API}Watch/Watch", token)
     for key in (b"a", b"b"):
@@ -86,8 +86,8 @@ async def test_a_watch_ends_with_the_right_to_it(people: People) -> None:
     talk.reset()
 
 
-async def test_observing_ends_with_the_right_to_it(people: People) -> None:
-    """Whoever observes an election is cut off when it may no longer read its keys."""
+async def test_revoking_a_permission_ends_observe(people: People) -> None:
+    """An election observer's stream ends when it may no longer read the election's keys."""
     token = await people.join("observer", (b"e/", b"e0"))
     campaign = "/v3electionpb.Election/"
     won = await people.grpc.call(f"{campaign}Campaign", token, name=b"e", value=b"me")
@@ -100,8 +100,8 @@ async def test_observing_ends_with_the_right_to_it(people: People) -> None:
             await talk.hear()
 
 
-async def test_renewals_end_with_the_right_to_them(people: People) -> None:
-    """A stream of renewals is refused the next one once its user may not write any more."""
+async def test_revoking_a_permission_stops_lease_renewals(people: People) -> None:
+    """The next renewal on a stream is denied once its user has lost write permission."""
     token = await people.join("renewer", (b"r", b""))
     lease = await people.grpc.call(f"{API}Lease/LeaseGrant", token, TTL=60)
     talk = people.grpc.talk(f"{API}Lease/LeaseKeepAlive", token)
@@ -113,8 +113,8 @@ async def test_renewals_end_with_the_right_to_them(people: People) -> None:
         await talk.hear()
 
 
-async def test_a_new_password_makes_tokens_void(people: People) -> None:
-    """After a change of the password, clients are told to log in again, in etcd's words."""
+async def test_a_password_change_invalidates_tokens(people: People) -> None:
+    """After a password change, clients get etcd's error that makes them log in again."""
     token = await people.join("changer", (b"c", b""))
     await people.grpc.call(f"{API}KV/Put", token, key=b"c")
     talk = people.grpc.talk(f"{API}Watch/Watch", token)
@@ -130,7 +130,7 @@ async def test_a_new_password_makes_tokens_void(people: People) -> None:
 
 
 async def test_leases_are_listed_for_those_who_may_read_their_keys(people: People) -> None:
-    """A listing shows leases all of whose keys may be read; their keys are told to nobody else."""
+    """A lease is listed, and its keys shown, only to users who may read all of its keys."""
     token = await people.join("lister", (b"l/", b"l0"))
     created = [await people.grpc.call(f"{API}Lease/LeaseGrant", people.root, TTL=60) for _ in "ab"]
     for lease, key in zip(created, (b"l/k", b"secret"), strict=True):
@@ -145,8 +145,8 @@ async def test_leases_are_listed_for_those_who_may_read_their_keys(people: Peopl
         await people.grpc.call(path, token, ID=created[1].ID, keys=True)
 
 
-async def test_who_did_it_is_remembered(people: People) -> None:
-    """A change over gRPC carries its user, like one over every other face."""
+async def test_a_grpc_change_records_its_user(people: People) -> None:
+    """A change over gRPC records its user, as over every other protocol."""
     token = await people.join("author", (b"w", b""))
     revision = (await people.grpc.call(f"{API}KV/Put", token, key=b"w")).header.revision
     found = await ask(people.member, "root", Blame(key=b"w"))
@@ -154,7 +154,7 @@ async def test_who_did_it_is_remembered(people: People) -> None:
 
 
 async def test_authentication_is_turned_on_as_etcd_does(tmp_path: Path) -> None:
-    """Root needs its role, and no password: its certificate may be all that it has."""
+    """Root needs its role but no password, since it may have only a certificate."""
     async with running(tmp_path) as member, connected(member.port) as grpc:
         await grpc.call(f"{AUTH}UserAdd", name="root", options={"no_password": True})
         await grpc.call(f"{AUTH}UserGrantRole", user="root", role="root")

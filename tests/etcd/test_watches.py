@@ -33,8 +33,8 @@ async def put(grpc: Grpc, key: bytes, value: bytes = b"", **more: Any) -> int:
     return int(answer.header.revision)
 
 
-async def test_a_watch_tells_every_change(grpc: Grpc, member: Running) -> None:
-    """Puts and deletions come in order, one answer for each revision."""
+async def test_a_watch_delivers_every_change(grpc: Grpc, member: Running) -> None:
+    """Puts and deletions arrive in order, one response per revision."""
     before = member.node.revision
     talk = grpc.talk(WATCH)
     talk.say(create_request={"key": b"w/", "range_end": b"w0", "prev_kv": True})
@@ -55,7 +55,8 @@ async def test_a_watch_tells_every_change(grpc: Grpc, member: Running) -> None:
 
 
 async def test_many_watches_share_a_stream(grpc: Grpc) -> None:
-    """Ids are given from 0 on, skipping those that clients chose; each gets its own events."""
+    """Ids are assigned from 0, skipping those that clients chose; each watch gets its own
+    events."""
     talk = grpc.talk(WATCH)
     for fields in ({"key": b"m0"}, {"key": b"m7", "watch_id": 1}, {"key": b"m2"}, {"key": b"m0"}):
         talk.say(create_request=fields)
@@ -75,9 +76,9 @@ async def test_many_watches_share_a_stream(grpc: Grpc) -> None:
 
 
 @pytest.mark.parametrize("number", [-1, -2, -(1 << 63), (1 << 63) - 1])
-async def test_any_number_names_a_watch(grpc: Grpc, member: Running, number: int) -> None:
-    """A client may choose any watch id, negative ones too: its events carry it, and the member
-    lives on."""
+async def test_any_number_is_a_valid_watch_id(grpc: Grpc, member: Running, number: int) -> None:
+    """A client may choose any watch id, even a negative one: its events carry it, and the member
+    keeps running."""
     talk = await opened(grpc, b"named", watch_id=number)
     revision = await put(grpc, b"named", b"1")
     answer = await talk.hear()
@@ -97,9 +98,9 @@ async def test_a_start_below_zero_is_compacted(grpc: Grpc) -> None:
         assert answer.cancel_reason == "etcdserver: mvcc: required revision has been compacted"
 
 
-async def test_what_was_replaced_is_compacted(grpc: Grpc) -> None:
-    """A watch that begins at the compact revision is not told what its first change replaced:
-    that is history. Later changes come with it."""
+async def test_no_prev_kv_at_the_compact_revision(grpc: Grpc) -> None:
+    """A watch that starts at the compact revision gets no prev_kv for its first change, as that is
+    compacted; later changes have one."""
     await put(grpc, b"replaced", b"1")
     start = await put(grpc, b"replaced", b"2")
     await put(grpc, b"replaced", b"3")
@@ -112,8 +113,8 @@ async def test_what_was_replaced_is_compacted(grpc: Grpc) -> None:
     assert [event.HasField("prev_kv") for event in events] == [False, True]
 
 
-async def test_before_a_revision_is_what_was_there(grpc: Grpc) -> None:
-    """What comes and goes within one transaction has no record before it."""
+async def test_prev_kv_is_the_record_before_the_transaction(grpc: Grpc) -> None:
+    """A key that is created and deleted within one transaction has no prev_kv."""
     talk = await opened(grpc, b"brief", prev_kv=True)
     parts = ({"request_put": {"key": b"brief"}}, {"request_delete_range": {"key": b"brief"}})
     await grpc.call(f"{KV}Txn", success=[{"request_txn": {"success": [one]}} for one in parts])
@@ -122,7 +123,7 @@ async def test_before_a_revision_is_what_was_there(grpc: Grpc) -> None:
     assert not any(one.HasField("prev_kv") for one in answer.events)
 
 
-async def test_wrong_watches_are_created_and_cancelled(grpc: Grpc) -> None:
+async def test_invalid_watches_are_created_and_cancelled(grpc: Grpc) -> None:
     """An id in use and an empty range are answered with -1 and etcd's reasons."""
     talk = await opened(grpc, b"twice", watch_id=5)
     talk.say(create_request={"key": b"other", "watch_id": 5})
@@ -136,7 +137,7 @@ async def test_wrong_watches_are_created_and_cancelled(grpc: Grpc) -> None:
 
 
 async def test_a_watch_begins_in_the_past(grpc: Grpc) -> None:
-    """History is told first, many revisions in an answer, and then what is new."""
+    """History is delivered first, many revisions per response, and then new events."""
     first = await put(grpc, b"past", b"0")
     for number in range(1, 5):
         await put(grpc, b"past", b"%d" % number)
@@ -151,8 +152,8 @@ async def test_a_watch_begins_in_the_past(grpc: Grpc) -> None:
     assert answer == [b"0", b"1", b"2", b"3", b"4", b"5"]
 
 
-async def test_a_watch_waits_for_the_future(grpc: Grpc, member: Running) -> None:
-    """A start that is still to come is waited for."""
+async def test_a_watch_waits_for_a_future_start_revision(grpc: Grpc, member: Running) -> None:
+    """A watch with a future start revision waits for it."""
     start = member.node.revision + 3
     talk = await opened(grpc, b"future", start_revision=start)
     for number in range(4):
@@ -161,7 +162,7 @@ async def test_a_watch_waits_for_the_future(grpc: Grpc, member: Running) -> None
 
 
 async def test_compacted_history_ends_a_watch(grpc: Grpc) -> None:
-    """A start below the compact revision is told that revision, and no reason."""
+    """A watch that starts below the compact revision gets that revision, and no cancel reason."""
     first = await put(grpc, b"compacted")
     now = await put(grpc, b"compacted")
     await grpc.call(f"{KV}Compact", revision=now)
@@ -188,7 +189,7 @@ async def test_filters_leave_events_out(grpc: Grpc) -> None:
     assert (answer.watch_id, answer.events[0].type) == (0, 1)
 
 
-async def test_progress_is_told_on_request(grpc: Grpc, member: Running) -> None:
+async def test_progress_is_reported_on_request(grpc: Grpc, member: Running) -> None:
     """A request for progress is answered by -1 and the revision, and no events."""
     talk = await opened(grpc, b"progress")
     revision = await put(grpc, b"elsewhere")
@@ -198,8 +199,8 @@ async def test_progress_is_told_on_request(grpc: Grpc, member: Running) -> None:
 
 
 async def test_no_progress_while_one_watch_lags(grpc: Grpc, member: Running) -> None:
-    """Progress of a stream is told only when all of its watches have everything: clients take it
-    for each of them."""
+    """A stream reports progress only when all of its watches have caught up, because clients apply
+    it to each of them."""
     talk = await opened(grpc, b"quick")
     ahead = member.node.revision + 2
     talk.say(create_request={"key": b"slow", "start_revision": ahead})
@@ -215,9 +216,9 @@ async def test_no_progress_while_one_watch_lags(grpc: Grpc, member: Running) -> 
     assert (answer.watch_id, answer.header.revision) == (-1, ahead)
 
 
-async def test_one_watch_too_many(tmp_path: Path) -> None:
-    """A watch beyond the limit is refused alone, with the reason; the others of its stream go on,
-    and another one may come once one has ended."""
+async def test_only_the_watch_beyond_the_limit_is_rejected(tmp_path: Path) -> None:
+    """A watch beyond the limit is rejected with the reason; the others of its stream continue, and
+    a new one is accepted once one has ended."""
     limits = few(streams_per_connection=3)
     async with running(tmp_path, limits=limits) as strict, connected(strict.port) as grpc:
         talk = grpc.talk(WATCH)
@@ -236,7 +237,7 @@ async def test_one_watch_too_many(tmp_path: Path) -> None:
 
 
 async def test_progress_is_notified(grpc: Grpc, member: Running) -> None:
-    """A watch that asked for it is told of progress while nothing happens."""
+    """An idle watch that requested progress notifications receives them."""
     talk = await opened(grpc, b"notified", progress_notify=True)
     revision = await put(grpc, b"elsewhere")
     drain(member.node.hub.progress_steps())
@@ -245,7 +246,7 @@ async def test_progress_is_notified(grpc: Grpc, member: Running) -> None:
 
 
 async def test_a_transaction_is_one_answer(grpc: Grpc) -> None:
-    """All events of one revision come in one answer."""
+    """All events of one revision arrive in one response."""
     talk = await opened(grpc, b"one/", range_end=b"one0")
     await grpc.call(
         f"{KV}Txn", success=[{"request_put": {"key": b"one/%d" % n}} for n in range(100)]
@@ -253,8 +254,8 @@ async def test_a_transaction_is_one_answer(grpc: Grpc) -> None:
     assert len((await talk.hear()).events) == 100
 
 
-async def test_large_answers_are_cut_for_who_asks(grpc: Grpc) -> None:
-    """With fragment, an answer of more than 2 MiB comes in parts; the last says so."""
+async def test_large_responses_are_fragmented_on_request(grpc: Grpc) -> None:
+    """With fragment set, a response over 2 MiB is sent in parts, and the last is recognizable."""
     for number in range(4):
         await put(grpc, b"part/%d" % number, b"x" * 900_000)
     fields = {"key": b"part/", "range_end": b"part0"}
@@ -299,7 +300,7 @@ async def test_a_reset_ends_the_watches(grpc: Grpc, member: Running) -> None:
 
 
 async def test_a_missing_leader_ends_streams_that_need_one(grpc: Grpc, member: Running) -> None:
-    """A stream with hasleader is ended when there has been no leader for long; others stay."""
+    """A stream with hasleader ends after a long time without a leader; others stay open."""
     needing, other = grpc.talk(WATCH, ("hasleader", "true")), grpc.talk(WATCH)
     for talk in (needing, other):
         talk.say(create_request={"key": b"led"})

@@ -1,4 +1,4 @@
-"""Calls without a network."""
+"""gRPC calls without a network."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from coordinator.etcd.http2.grpc_stream import GrpcStream
 
 
 def test_a_large_answer_is_not_copied_for_each_frame() -> None:
-    """What has not been sent yet of a message is a view of it: its time grows with its size, not
-    with the square of that."""
+    """The unsent rest of a message is a view, so sending takes linear time, not quadratic."""
     sent: list[bytes] = []
     connection: Any = SimpleNamespace(
         node=None,

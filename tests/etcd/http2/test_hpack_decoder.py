@@ -1,4 +1,4 @@
-"""Header blocks: decoded as HPACK says, and judged once."""
+"""Header blocks are decoded according to HPACK, and validated once."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _HEADERS = st.lists(st.tuples(_NAMES, st.binary(max_size=200)), max_size=12)
 
 
 @given(st.lists(st.tuples(_HEADERS, st.booleans(), st.integers(0, 4096)), max_size=12))
-def test_blocks_are_read_as_they_were_written(
+def test_header_blocks_round_trip(
     blocks: list[tuple[list[tuple[bytes, bytes]], bool, int]],
 ) -> None:
-    """Whatever hpack's encoder writes, with tables of any size, is read."""
+    """Any output of hpack's encoder is decoded, with tables of any size."""
     encoder, decoder = hpack.Encoder(), HpackDecoder(1 << 20)
     for headers, huffman, size in blocks:
         encoder.header_table_size = size
@@ -30,8 +30,8 @@ def test_blocks_are_read_as_they_were_written(
 
 
 @given(st.lists(st.binary(max_size=60), max_size=5))
-def test_wrong_blocks_break_the_connection_only(blocks: list[bytes]) -> None:
-    """Bytes that are no block raise one error, and no other."""
+def test_invalid_blocks_raise_only_a_connection_error(blocks: list[bytes]) -> None:
+    """Bytes that are not a valid block raise one kind of error, and no other."""
     decoder = HpackDecoder(10_000)
     with contextlib.suppress(ConnectionBroken):
         for block in blocks:
@@ -51,15 +51,15 @@ def test_wrong_blocks_break_the_connection_only(blocks: list[bytes]) -> None:
         b"\x82\x3e",  # a change of size amid the block
     ],
 )
-def test_each_way_to_be_wrong_is_found(block: bytes) -> None:
+def test_each_malformed_block_is_a_compression_error(block: bytes) -> None:
     """Every kind of malformed block is a compression error."""
     with pytest.raises(ConnectionBroken) as error:
         HpackDecoder(10_000).decode(block)
     assert error.value.code is H2Error.COMPRESSION_ERROR
 
 
-def test_the_table_forgets_the_oldest() -> None:
-    """Entries beyond the table's size are gone."""
+def test_the_dynamic_table_evicts_the_oldest_entries() -> None:
+    """Entries beyond the table's size are evicted."""
     encoder, decoder = hpack.Encoder(), HpackDecoder(1 << 20)
     decoder.decode(encoder.encode([(b"x-0", b"v" * 2100)]))
     decoder.decode(encoder.encode([(b"x-1", b"v" * 2100)]))
@@ -84,13 +84,13 @@ def test_the_table_forgets_the_oldest() -> None:
         (b":path", b"/\0", BAD),
     ],
 )
-def test_headers_are_judged(name: bytes, value: bytes, kind: int) -> None:
-    """A header is pseudo, kept, plain, or may not be in a request."""
+def test_headers_are_classified(name: bytes, value: bytes, kind: int) -> None:
+    """A header is classified as pseudo, kept, plain or forbidden in a request."""
     assert classify(name, value).kind == kind
 
 
-def test_the_same_block_may_mean_something_else_later() -> None:
-    """A block of indexes is looked up only while they mean the same."""
+def test_a_table_change_invalidates_cached_blocks() -> None:
+    """A block of indexes is served from the cache only while the indexes mean the same."""
     reader, encoder = RequestHeadDecoder(10_000), hpack.Encoder()
     base = [(b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/one")]
     reader.read(encoder.encode(base))
@@ -101,8 +101,8 @@ def test_the_same_block_may_mean_something_else_later() -> None:
     assert reader.read(block).path == "/two"
 
 
-def test_a_timeout_has_a_unit() -> None:
-    """Each unit of grpc-timeout is read; what is none is refused."""
+def test_grpc_timeout_units_are_parsed() -> None:
+    """Each unit of grpc-timeout is parsed; an invalid value is rejected."""
     base = [(b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/one")]
     for text, seconds in ((b"2H", 7200), (b"3M", 180), (b"4S", 4), (b"5m", 0.005), (b"6u", 6e-6)):
         head = RequestHeadDecoder(10_000).read(

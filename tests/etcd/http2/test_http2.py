@@ -1,4 +1,4 @@
-"""HTTP/2: what is strict, what is limited, and what floods meet."""
+"""HTTP/2: protocol errors, limits and flood protection."""
 
 from __future__ import annotations
 
@@ -55,8 +55,8 @@ async def works(grpc: Grpc) -> None:
 # ---------------------------------------------------------------- beginning
 
 
-async def test_one_port_speaks_both(member: Running) -> None:
-    """The first bytes of a connection tell HTTP/2 from HTTP/1.1, in whatever pieces they come."""
+async def test_one_port_serves_http2_and_http1(member: Running) -> None:
+    """A connection's first bytes distinguish HTTP/2 from HTTP/1.1, however they are split."""
     assert (await member.ask("GET", "/health")).status == 200
     async with connected(member.port, greets=False) as grpc:
         for byte in HTTP2_PREFACE:
@@ -71,7 +71,7 @@ async def test_one_port_speaks_both(member: Running) -> None:
 
 
 async def test_connections_are_counted_until_they_end(member: Running) -> None:
-    """A connection that became HTTP/2 counts once, and no more when it is gone."""
+    """A connection that switched to HTTP/2 counts once, until it closes."""
     connection_slots = member.serving.connection_slots
     before = connection_slots.connections
     async with connected(member.port) as grpc:
@@ -89,8 +89,8 @@ async def test_connections_are_counted_until_they_end(member: Running) -> None:
         HTTP2_PREFACE + frames.frame(frames.HEADERS, ENDS, 1, b"\x82"),
     ],
 )
-async def test_what_is_no_http2_is_closed(member: Running, data: bytes) -> None:
-    """Whoever begins wrongly is closed."""
+async def test_an_invalid_preface_closes_the_connection(member: Running, data: bytes) -> None:
+    """A connection that does not begin as HTTP/2 requires is closed."""
     async with connected(member.port, greets=False) as grpc:
         grpc.writer.write(data)
         if data.startswith(HTTP2_PREFACE):
@@ -99,8 +99,8 @@ async def test_what_is_no_http2_is_closed(member: Running, data: bytes) -> None:
             await grpc.closed.wait()
 
 
-async def test_silence_at_the_beginning_is_closed(hasty: Running) -> None:
-    """Whoever says nothing after the preface is closed."""
+async def test_silence_after_the_preface_closes_the_connection(hasty: Running) -> None:
+    """A client that sends nothing after the preface is disconnected."""
     async with connected(hasty.port, greets=False) as grpc:
         grpc.writer.write(HTTP2_PREFACE)
         assert await ended(grpc) is None
@@ -176,16 +176,16 @@ _BREACHES: list[tuple[str, Callable[[Grpc], None], H2Error]] = [
     [one[1:] for one in _BREACHES],
     ids=[one[0].replace(" ", "-") for one in _BREACHES],
 )
-async def test_breaches_end_the_connection(
+async def test_protocol_violations_end_the_connection(
     grpc: Grpc, breach: Callable[[Grpc], None], code: H2Error
 ) -> None:
-    """A frame against the rules ends the connection with the code that the rules have for it."""
+    """An invalid frame ends the connection with the error code that HTTP/2 specifies."""
     breach(grpc)
     assert await ended(grpc) is code
 
 
 async def test_a_header_block_is_not_interrupted(grpc: Grpc) -> None:
-    """Between HEADERS and the end of its block nothing else may come."""
+    """No other frame is allowed between HEADERS and the end of its block."""
     grpc.send(frames.HEADERS, 0, 1, grpc.headers(PUT)[:3])
     grpc.send(frames.PING, 0, 0, b"12345678")
     assert await ended(grpc) is H2Error.PROTOCOL_ERROR
@@ -208,7 +208,7 @@ async def test_a_header_block_is_not_interrupted(grpc: Grpc) -> None:
     ],
 )
 async def test_malformed_requests_are_reset(grpc: Grpc, headers: list[tuple[str, str]]) -> None:
-    """A malformed request is reset; the connection goes on."""
+    """A malformed request is reset; the connection stays open."""
     grpc.next_stream = 3
     grpc.send(frames.HEADERS, ENDS, 1, grpc.encoder.encode(headers))
     frame = await grpc.frame(1)
@@ -227,8 +227,8 @@ async def test_data_after_the_end_is_refused(grpc: Grpc) -> None:
     await works(grpc)
 
 
-async def test_a_body_is_as_long_as_it_says(grpc: Grpc) -> None:
-    """A content-length that does not fit resets the stream."""
+async def test_a_wrong_content_length_resets_the_stream(grpc: Grpc) -> None:
+    """A content-length that does not match the body resets the stream."""
     for length in ("3", "99"):
         stream = grpc.open(PUT, ("content-length", length))
         grpc.write(stream, METHODS[PUT].request(key=b"k"), last=True)
@@ -241,7 +241,7 @@ async def test_a_body_is_as_long_as_it_says(grpc: Grpc) -> None:
 
 
 async def test_padding_priority_and_trailers_are_understood(grpc: Grpc) -> None:
-    """What HTTP/2 allows and nobody needs is taken in stride."""
+    """Rarely used but valid HTTP/2 features are accepted."""
     block = grpc.headers(PUT)
     padded = b"\x05" + b"\0\0\0\0\x10" + block + bytes(5)
     flags = frames.END_HEADERS | frames.PADDED | frames.HAS_PRIORITY
@@ -261,8 +261,8 @@ async def test_padding_priority_and_trailers_are_understood(grpc: Grpc) -> None:
         [payload async for payload in grpc.payloads(stream)]
 
 
-async def test_headers_come_in_pieces(grpc: Grpc) -> None:
-    """A block may go on in CONTINUATION frames."""
+async def test_continuation_frames_are_accepted(grpc: Grpc) -> None:
+    """A header block may continue in CONTINUATION frames."""
     block = grpc.headers(PUT)
     grpc.send(frames.HEADERS, 0, 1, block[:5])
     grpc.send(frames.CONTINUATION, 0, 1, block[5:9])
@@ -283,10 +283,10 @@ async def test_headers_come_in_pieces(grpc: Grpc) -> None:
         ({"origin": "http://evil.example"}, "403"),
     ],
 )
-async def test_what_is_no_grpc_gets_a_status_of_http(
+async def test_a_non_grpc_request_gets_an_http_status(
     grpc: Grpc, replaced: dict[str, str], status: str
 ) -> None:
-    """Other methods, other contents and web pages are refused before any call is made."""
+    """Other methods, other content types and web pages are rejected before any call is made."""
     stream = grpc.open(PUT, flags=frames.END_STREAM, **replaced)
     frame = await grpc.frame(stream)
     assert frame is not None
@@ -294,7 +294,7 @@ async def test_what_is_no_grpc_gets_a_status_of_http(
     await works(grpc)
 
 
-async def test_a_goaway_does_not_bind_the_client(grpc: Grpc) -> None:
+async def test_a_call_after_the_clients_goaway_is_answered(grpc: Grpc) -> None:
     """A call that comes after the client's own GOAWAY is answered; then the connection ends."""
     grpc.send(frames.GOAWAY, 0, 0, bytes(8))
     await works(grpc)
@@ -311,8 +311,8 @@ async def test_a_goaway_does_not_bind_the_client(grpc: Grpc) -> None:
         (b"\0\0\0\0\3\x0a\x7fx", "error unmarshalling request"),
     ],
 )
-async def test_bodies_that_are_no_message_are_refused(grpc: Grpc, body: bytes, text: str) -> None:
-    """What is not exactly one message is INTERNAL, as with gRPC's own servers."""
+async def test_a_body_must_be_exactly_one_message(grpc: Grpc, body: bytes, text: str) -> None:
+    """A body that is not exactly one message gets INTERNAL, as with gRPC's own servers."""
     stream = grpc.open(PUT)
     grpc.send(frames.DATA, frames.END_STREAM, stream, body)
     with pytest.raises(Refused, match=text) as error:
@@ -321,7 +321,7 @@ async def test_bodies_that_are_no_message_are_refused(grpc: Grpc, body: bytes, t
 
 
 async def test_a_deadline_ends_a_call(grpc: Grpc) -> None:
-    """A call that is not done in the time its client gave it ends with DEADLINE_EXCEEDED."""
+    """A call that misses its client's deadline ends with DEADLINE_EXCEEDED."""
     talk = grpc.talk(WATCH, ("grpc-timeout", "50m"))
     talk.say(create_request={"key": b"late"})
     assert (await talk.hear()).created
@@ -354,8 +354,8 @@ async def test_streams_have_a_limit(strict: Running) -> None:
         await works(grpc)
 
 
-async def test_headers_have_a_size(strict: Running) -> None:
-    """Headers that are too large, packed or unpacked, end the connection."""
+async def test_oversized_headers_end_the_connection(strict: Running) -> None:
+    """Headers that are too large, compressed or decompressed, end the connection."""
     async with connected(strict.port) as grpc:
         grpc.open(PUT, ("large", "x" * 3000))
         assert await ended(grpc) is H2Error.ENHANCE_YOUR_CALM
@@ -365,7 +365,7 @@ async def test_headers_have_a_size(strict: Running) -> None:
 
 
 async def test_a_flood_of_continuations_is_stopped(grpc: Grpc) -> None:
-    """A header block has an end, even if its pieces are empty."""
+    """A header block is bounded even if its CONTINUATION frames are empty."""
     grpc.send(frames.HEADERS, 0, 1, b"")
     for _ in range(CONTINUATIONS_MAX + 1):
         grpc.send(frames.CONTINUATION, 0, 1, b"")
@@ -383,10 +383,10 @@ async def test_a_flood_of_continuations_is_stopped(grpc: Grpc) -> None:
     ],
     ids=["ping", "settings", "priority", "window", "unknown"],
 )
-async def test_floods_of_frames_without_use_are_stopped(
+async def test_a_flood_of_useless_frames_is_stopped(
     grpc: Grpc, flood: Callable[[Grpc], None]
 ) -> None:
-    """Who sends frames that ask for nothing, and nothing else, is told to calm down."""
+    """A client that sends only frames that request nothing gets ENHANCE_YOUR_CALM."""
     await works(grpc)
     for _ in range(FRAME_BUDGET + 100):
         flood(grpc)
@@ -402,14 +402,14 @@ async def test_empty_data_is_a_flood_too(grpc: Grpc) -> None:
 
 
 async def test_rapid_resets_are_stopped(grpc: Grpc) -> None:
-    """Who opens calls and resets them at once, again and again, is told to calm down."""
+    """A client that keeps opening and immediately resetting calls gets ENHANCE_YOUR_CALM."""
     for _ in range(RESET_BUDGET + 1):
         grpc.talk(WATCH).reset()
     assert await ended(grpc) is H2Error.ENHANCE_YOUR_CALM
 
 
-async def test_answered_calls_give_patience(grpc: Grpc) -> None:
-    """Who measures the line with every answer, as Go's client does, is no flood."""
+async def test_answered_calls_refill_the_frame_budget(grpc: Grpc) -> None:
+    """A client that pings with every response, as Go's does, is not treated as a flood."""
     for _ in range(FRAME_BUDGET // 2 + 100):
         grpc.send(frames.PING, 0, 0, b"12345678")
         grpc.send(frames.WINDOW_UPDATE, 0, 0, b"\0\0\0\1")
@@ -417,15 +417,15 @@ async def test_answered_calls_give_patience(grpc: Grpc) -> None:
 
 
 async def test_a_silent_connection_is_closed(hasty: Running) -> None:
-    """Who does not answer pings is gone."""
+    """A client that does not answer pings is disconnected."""
     async with connected(hasty.port) as grpc:
         await works(grpc)
         grpc.send = lambda *_: None  # type: ignore[method-assign]
         assert await ended(grpc) is None
 
 
-async def test_a_living_connection_stays(hasty: Running) -> None:
-    """Who answers pings may be silent for as long as it likes."""
+async def test_an_idle_client_that_answers_pings_stays_connected(hasty: Running) -> None:
+    """A client that answers pings may stay idle indefinitely."""
     async with connected(hasty.port) as grpc:
         for _ in range(6):
             frame = await grpc.frame(0)
@@ -438,7 +438,7 @@ async def test_a_living_connection_stays(hasty: Running) -> None:
 
 
 async def test_answers_wait_for_the_clients_windows(member: Running) -> None:
-    """No more is sent than stream and connection allow; what waits follows, by turns."""
+    """Sending respects the stream and connection windows; blocked streams then take turns."""
     async with connected(member.port, greets=False) as grpc:
         grpc.start({frames.INITIAL_WINDOW_SIZE: 100})
         grpc.replenishes = False
@@ -467,7 +467,7 @@ async def test_answers_wait_for_the_clients_windows(member: Running) -> None:
 
 
 async def test_a_slow_watcher_catches_up(member: Running) -> None:
-    """Who does not read gets nothing that grows a buffer, and later everything in order."""
+    """A watcher that does not read grows no buffer, and later gets every event in order."""
     async with connected(member.port, greets=False) as slow, connected(member.port) as quick:
         slow.start({frames.INITIAL_WINDOW_SIZE: 1000})
         slow.replenishes = False
@@ -487,7 +487,7 @@ async def test_a_slow_watcher_catches_up(member: Running) -> None:
         assert answer == [b"slow/%02d" % number for number in range(60)]
 
 
-async def test_who_leaves_one_watch_alone_stays(hasty: Running) -> None:
+async def test_a_client_that_stalls_one_watch_stays_connected(hasty: Running) -> None:
     """A program that is busy with one event for long keeps its connection."""
     async with connected(hasty.port, greets=False) as slow, connected(hasty.port) as quick:
         slow.start({frames.INITIAL_WINDOW_SIZE: 1000})
@@ -504,8 +504,8 @@ async def test_who_leaves_one_watch_alone_stays(hasty: Running) -> None:
             pings += frame.kind == frames.PING
 
 
-async def test_who_never_reads_is_cut_off(hasty: Running) -> None:
-    """A client that leaves answers unread and takes none of them is closed after a while."""
+async def test_a_client_that_never_reads_is_disconnected(hasty: Running) -> None:
+    """A client that reads none of its pending responses is disconnected after a while."""
     async with connected(hasty.port) as grpc:
         await grpc.call(PUT, key=b"unread", value=b"x" * 1_000_000)
     async with connected(hasty.port, greets=False) as grpc:
@@ -516,8 +516,8 @@ async def test_who_never_reads_is_cut_off(hasty: Running) -> None:
         await grpc.closed.wait()
 
 
-async def test_who_reads_gets_answers_of_any_size(strict: Running) -> None:
-    """A client with wide windows is not cut off for what it had no time to read yet."""
+async def test_a_reading_client_gets_responses_of_any_size(strict: Running) -> None:
+    """A client with large windows is not disconnected for data it has had no time to read."""
     async with connected(strict.port) as grpc:
         for number in range(16):
             await grpc.call(PUT, key=b"wide/%02d" % number, value=b"x" * 1_000_000)
@@ -538,7 +538,7 @@ async def test_long_client_streams_are_replenished(grpc: Grpc) -> None:
 
 
 async def test_stopping_ends_streams_and_answers_calls(tmp_path_factory) -> None:
-    """A server that stops says GOAWAY, ends the streams, and closes."""
+    """A stopping server sends GOAWAY, ends the streams, and closes."""
     async with running(tmp_path_factory.mktemp("stopping")) as member:
         async with connected(member.port) as grpc:
             await works(grpc)
@@ -560,7 +560,7 @@ async def test_a_goaway_of_the_client_closes_when_all_is_answered(grpc: Grpc) ->
     await grpc.closed.wait()
 
 
-async def test_many_connections_at_once(member: Running) -> None:
+async def test_concurrent_connections_are_independent(member: Running) -> None:
     """Connections do not disturb each other."""
 
     async def one(number: int) -> int:
@@ -571,9 +571,9 @@ async def test_many_connections_at_once(member: Running) -> None:
     assert await asyncio.gather(*map(one, range(20))) == [20] * 20
 
 
-async def test_messages_that_never_end_make_room(tmp_path: Path) -> None:
-    """Messages over gRPC that never come whole are counted with all other requests of that kind;
-    who has to go is told the limit, and a call that ends early holds nothing any more."""
+async def test_unfinished_grpc_messages_are_evicted(tmp_path: Path) -> None:
+    """Unfinished gRPC messages count with all other partial requests; an evicted call's error names
+    the limit, and a call that ends early releases its bytes."""
     async with running(tmp_path, limits=few(unfinished_bytes=300_000)) as member:
         partial_requests = member.serving.partial_requests
         part = b"\0" + (200_000).to_bytes(4, "big") + b"x" * 10_000

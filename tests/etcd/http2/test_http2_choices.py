@@ -1,4 +1,4 @@
-"""What a client may choose: a smaller table of headers, padding, compression, an origin."""
+"""Client options: a smaller header table, padding, compression, an origin."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ async def _no_grpc(grpc: Grpc) -> None:
 
 @pytest.mark.parametrize("size", [0, 2048])
 @pytest.mark.parametrize("first", [_unary, _stream, _refused_call, _no_grpc])
-async def test_a_smaller_table_of_headers(member: Running, size: int, first) -> None:
-    """A client that allows less than the usual table is told at once that ours is no larger,
-    whatever its first call is; also if it changes its mind later."""
+async def test_a_smaller_header_table_is_honoured(member: Running, size: int, first) -> None:
+    """A client that sets a smaller header table gets a size update at once, whatever its first call
+    is, and also if it changes the setting later."""
     async with connected(member.port, greets=False) as grpc:
         grpc.decoder.max_allowed_table_size = size
         windows = {frames.INITIAL_WINDOW_SIZE: BIG}
@@ -57,8 +57,8 @@ async def test_a_smaller_table_of_headers(member: Running, size: int, first) -> 
         await _stream(grpc)
 
 
-async def test_padding_is_given_back(grpc: Grpc) -> None:
-    """A client that pads its frames can send on for ever: the stream's window comes back whole."""
+async def test_padding_is_credited_back_to_the_window(grpc: Grpc) -> None:
+    """A client that pads its frames can keep sending: the stream's window is fully restored."""
     stream = grpc.open(WATCH)
     message = METHODS[WATCH].request(progress_request={}).SerializeToString()
     piece = b"\xff" + b"\0" + len(message).to_bytes(4, "big") + message + bytes(255)
@@ -81,8 +81,7 @@ def _packed(message: Any) -> bytes:
 
 
 async def test_messages_may_be_compressed(grpc: Grpc) -> None:
-    """Clients that compress by gzip are served, in calls and in streams; each message says for
-    itself whether it is compressed."""
+    """gzip is accepted in unary calls and streams; each message has its own compression flag."""
     announced = ("grpc-encoding", "gzip")
     value = b"v" * 100_000
     stream = grpc.open(PUT, announced)
@@ -108,11 +107,11 @@ async def test_messages_may_be_compressed(grpc: Grpc) -> None:
         ("zstd", b"", '12: grpc: Decompressor is not installed for grpc-encoding "zstd"'),
     ],
 )
-async def test_what_cannot_be_decompressed(
+async def test_undecompressable_messages_are_rejected(
     grpc: Grpc, encoding: str, body: bytes, text: str
 ) -> None:
-    """Damaged, oversized and unannounced compression is refused with the reason; a client whose
-    encoding is unknown is told which ones are served."""
+    """Damaged, oversized and unannounced compression is rejected with the reason; the response to
+    an unknown encoding lists the supported ones."""
     stream = grpc.open(PUT, ("grpc-encoding", encoding))
     message = b"\1" + len(body).to_bytes(4, "big") + body
     grpc.send(frames.DATA, frames.END_STREAM, stream, message)
@@ -123,7 +122,7 @@ async def test_what_cannot_be_decompressed(
     await _unary(grpc)
 
 
-async def test_a_proxy_passes_an_allowed_origin_on(tmp_path: Path) -> None:
+async def test_only_allowed_origins_may_call_through_a_proxy(tmp_path: Path) -> None:
     """Pages whose origin is allowed may make calls through a proxy; others are refused."""
     async with (
         running(tmp_path, allowed_origins=("https://app.example",)) as member,

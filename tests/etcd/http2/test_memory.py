@@ -1,4 +1,4 @@
-"""The HTTP/2 connection without a network: windows, counters, and whatever bytes may come."""
+"""The HTTP/2 connection without a network: windows, counters and fuzzing."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def put(memory: Memory, stream: int) -> bytes:
     ) + frames.frame(frames.DATA, frames.END_STREAM, stream, body)
 
 
-async def test_what_one_turn_brings_is_one_write() -> None:
+async def test_responses_of_one_loop_turn_share_a_write() -> None:
     """Many calls read at once are answered in one write, three frames for each."""
     memory = Memory()
     memory.connection.data_received(b"".join(put(memory, 2 * n + 1) for n in range(50)))
@@ -36,7 +36,7 @@ async def test_what_one_turn_brings_is_one_write() -> None:
     memory.close()
 
 
-async def test_a_client_keeps_to_the_window_of_a_stream() -> None:
+async def test_flow_control_windows_are_enforced() -> None:
     """Data beyond the window of a stream resets it; beyond that of the connection, ends it."""
     memory = Memory()
     memory.connection.data_received(
@@ -57,7 +57,8 @@ async def test_a_client_keeps_to_the_window_of_a_stream() -> None:
 
 
 async def test_unfinished_messages_have_a_limit_in_bytes() -> None:
-    """All unfinished messages of a connection together have a limit; then the last is refused."""
+    """A connection's unfinished messages share a byte limit; the one that exceeds it is
+    rejected."""
     memory = Memory(few(output_bytes=100_000))
     piece = b"\0\0\x10\0\0" + bytes(16_379)
     for number in range(7):
@@ -86,7 +87,7 @@ async def test_windows_granted_with_each_call_are_no_flood() -> None:
 
 
 async def test_work_for_reset_calls_counts_until_it_is_done() -> None:
-    """Who resets its calls while they are worked on cannot have more of them under way."""
+    """Resetting calls that are still being processed does not let a client have more in flight."""
     memory = Memory(few(streams_per_connection=5))
     cancel = H2Error.CANCEL.to_bytes(4, "big")
     for number in range(8):
@@ -138,7 +139,7 @@ _FRAMES = st.builds(
 
 @given(st.lists(_FRAMES, max_size=30), st.integers(1, 50))
 def test_no_sequence_of_frames_breaks_the_server(sent: list[bytes], size: int) -> None:
-    """Any frames, in any pieces, are answered by whole frames or an end, never by a failure."""
+    """Any frames, however split, result in whole frames or a close, never in a crash."""
 
     def work() -> None:
         memory = Memory()
@@ -155,8 +156,8 @@ def test_no_sequence_of_frames_breaks_the_server(sent: list[bytes], size: int) -
 
 
 @given(st.binary(max_size=300), st.booleans())
-def test_no_bytes_break_the_server(data: bytes, after_preface: bool) -> None:
-    """Bytes that mean nothing end the connection, and nothing else."""
+def test_random_bytes_do_not_break_the_server(data: bytes, after_preface: bool) -> None:
+    """Meaningless bytes end the connection, and nothing else."""
 
     def work() -> None:
         memory = Memory(greets=False)
@@ -169,7 +170,7 @@ def test_no_bytes_break_the_server(data: bytes, after_preface: bool) -> None:
 @pytest.mark.slow
 @given(st.data())
 def test_mutated_conversations_do_not_break_the_server(data: st.DataObject) -> None:
-    """A valid conversation in which bytes were changed is survived."""
+    """The server survives a valid conversation with mutated bytes."""
 
     def work() -> None:
         memory = Memory()
