@@ -1,6 +1,6 @@
-"""Tokens that must not be believed, each by what is wrong with it.
+"""Tokens that must be rejected, named by what is wrong with it.
 
-Those that an attacker makes use what an attacker has: a token that was believed once, and the
+Those that an attacker makes use what an attacker has: a token that was once valid, and the
 public key. The others are signed with the right key, as by an issuer that makes mistakes.
 """
 
@@ -28,10 +28,10 @@ def _read(text: str) -> dict[str, Any]:
 
 
 def forgeries(good: str, key: Private) -> dict[str, str]:
-    """Give forged tokens.
+    """Return forged tokens.
 
     Args:
-        good: A token that is believed, signed with ``key``.
+        good: A valid token, signed with ``key``.
         key: The private key that it was signed with.
     """
     header, claims, signature = parts_of(good)

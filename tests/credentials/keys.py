@@ -53,7 +53,7 @@ def public_bytes(
 
 
 def written(folder: Path, name: str, data: bytes) -> str:
-    """Write a file; gives its path."""
+    """Write a file; return its path."""
     path = folder / name
     path.write_bytes(data)
     return str(path)

@@ -1,4 +1,4 @@
-"""Every kind of credential, with the settings that make it."""
+"""Every kind of credential, and the settings that configure it."""
 
 from __future__ import annotations
 
@@ -75,8 +75,8 @@ class Member:
 # ---------------------------------------------------------------- the shared secret
 
 
-async def test_any_member_believes_what_any_issued() -> None:
-    """Without settings a secret is made once and shared; members believe each other's tokens."""
+async def test_members_accept_each_others_tokens() -> None:
+    """By default one secret is generated and shared, so members accept each other's tokens."""
     one = Member()
     texts = await asyncio.gather(one.token(), one.token("eve"))
     other = Member(one.store)
@@ -89,8 +89,8 @@ async def test_any_member_believes_what_any_issued() -> None:
     assert one.credentials.keys.public_keys() == {"keys": []}
 
 
-async def test_the_secret_is_followed_by_another() -> None:
-    """A secret that is old is followed by another, which signs once all have heard of it."""
+async def test_the_shared_secret_is_rotated() -> None:
+    """An old secret is replaced by a new one, which signs only once all members can know it."""
     member = Member()
     old = await member.token()
     member.now_ms += shared_secrets.ROTATION_MS
@@ -104,8 +104,8 @@ async def test_the_secret_is_followed_by_another() -> None:
     assert member.user(between) == member.user(new) == "ana"
 
 
-async def test_time_ends_a_token() -> None:
-    """A token is believed until its time is up, also when it has been believed before."""
+async def test_a_token_expires() -> None:
+    """A token is accepted only until it expires, even if it was verified before."""
     member = Member(auth_token="jwt,ttl=10s")
     text = await member.token()
     assert member.user(text) == "ana"
@@ -113,8 +113,8 @@ async def test_time_ends_a_token() -> None:
     assert member.refuses(text)
 
 
-async def test_another_cluster_believes_nothing() -> None:
-    """A token of one cluster means nothing in another one that has the same secret."""
+async def test_another_cluster_rejects_the_token() -> None:
+    """A token of one cluster is invalid in another one that has the same secret."""
     member, other = Member(), Member(jwt_audience="other")
     text = await member.token()
     other.store.token_keys = member.store.token_keys
@@ -126,8 +126,8 @@ async def test_another_cluster_believes_nothing() -> None:
 
 
 @pytest.mark.parametrize("method", ["HS256", "RS256", "ES256"])
-async def test_keys_in_files(tmp_path: Path, method: str) -> None:
-    """Tokens are signed with the key of the settings; its public half, if any, is published."""
+async def test_tokens_are_signed_with_the_configured_key(tmp_path: Path, method: str) -> None:
+    """Tokens are signed with the configured key; its public key, if any, is published."""
     pairs: dict[str, Private] = {"RS256": rsa_key(), "ES256": ec_key()}
     key = pairs.get(method)
     data = SECRET + b"\n" if key is None else private_pem(key)
@@ -147,8 +147,8 @@ async def test_keys_in_files(tmp_path: Path, method: str) -> None:
             await verifier.token()
 
 
-async def test_keys_change_without_a_gap(tmp_path: Path) -> None:
-    """While keys change, tokens of both are believed; files that change are read again."""
+async def test_key_rotation_leaves_no_gap(tmp_path: Path) -> None:
+    """During a rotation, tokens of both keys are accepted; changed files are reloaded."""
     old = written(tmp_path, "old.pem", private_pem(rsa_key()))
     new = written(tmp_path, "new.pem", private_pem(rsa_key("second")))
     old_public = written(tmp_path, "old.pub", public_bytes(rsa_key()))
@@ -171,8 +171,8 @@ async def test_keys_change_without_a_gap(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("method", ["HS256", "RS256"])
-def test_a_wrong_key_stops_the_start(tmp_path: Path, method: str) -> None:
-    """A key that can't be used is refused at start, with its file and without its content."""
+def test_an_unusable_key_fails_at_startup(tmp_path: Path, method: str) -> None:
+    """An unusable key is rejected at startup; the error names its file but not its content."""
     file = written(tmp_path, "key", b"-----BEGIN nonsense")
     with pytest.raises(InvalidKey, match="key") as refused:
         Member(auth_token=f"jwt,priv-key={file},sign-method={method}")
@@ -196,8 +196,8 @@ def test_a_wrong_key_stops_the_start(tmp_path: Path, method: str) -> None:
         ("jwt,priv-key=no-such-file", "no such file"),
     ],
 )
-def test_settings_that_make_no_sense(text: str, wrong: str) -> None:
-    """`--auth-token` says what is wrong with it."""
+def test_an_invalid_auth_token_setting_is_rejected(text: str, wrong: str) -> None:
+    """An invalid `--auth-token` is rejected with the reason."""
     with pytest.raises(ConfigError, match=wrong):
         resolve({"auth-token": text}, {})
 
@@ -213,8 +213,8 @@ def test_auth_token_is_read_as_etcd_writes_it() -> None:
 # ---------------------------------------------------------------- simple tokens
 
 
-async def test_simple_tokens() -> None:
-    """A simple token is believed by every member, lives while it is used, and can't be changed."""
+async def test_simple_tokens_are_valid_on_all_members_while_used() -> None:
+    """A simple token is accepted by every member, stays valid while used, and can't be altered."""
     member = Member(auth_token="simple")
     text = await member.token()
     assert text.count(".") == 1
@@ -262,8 +262,8 @@ def their(member: Member, name: str = "first", **changes: Any) -> str:
     return token(header, claims | {"email": "ana@x", "groups": [["a"]]} | changes, rsa_key(name))
 
 
-async def test_an_outside_issuer(tmp_path: Path) -> None:
-    """A token of an outside issuer stands for the user that its claim names; no other's does."""
+async def test_an_outside_issuers_token_maps_to_its_claimed_user(tmp_path: Path) -> None:
+    """An outside issuer's token authenticates the user in its claim; other issuers' tokens fail."""
     member = outside(tmp_path, "first", oidc_user_claim="email", oidc_user_prefix="oidc:")
     assert member.user(their(member)) == "oidc:ana@x"
     assert member.user(await member.token("bob")) == "bob"
@@ -279,7 +279,7 @@ async def test_an_outside_issuer(tmp_path: Path) -> None:
     assert member.refuses(their(member, "second"))
 
 
-async def test_nobody_becomes_root_from_outside(tmp_path: Path) -> None:
+async def test_an_outside_issuer_cannot_authenticate_root(tmp_path: Path) -> None:
     """An outside issuer can't say who is root, nor pass its tokens off as the members' own."""
     member = outside(tmp_path, "first")
     assert member.refuses(their(member, sub="root"))
@@ -300,7 +300,7 @@ async def test_nobody_becomes_root_from_outside(tmp_path: Path) -> None:
 
 
 async def test_rotated_keys_of_an_issuer_are_followed(tmp_path: Path) -> None:
-    """Keys that the issuer has taken away verify nothing any more, new ones do."""
+    """Keys that the issuer has withdrawn no longer verify tokens; new ones do."""
     member = outside(tmp_path, "first")
     text = their(member)
     assert member.user(text) == "7"
@@ -314,11 +314,11 @@ async def test_rotated_keys_of_an_issuer_are_followed(tmp_path: Path) -> None:
     assert member.user(their(member, "second")) == "7"
 
 
-async def test_an_unfamiliar_key_is_looked_for(
+async def test_an_unknown_key_id_triggers_a_rate_limited_reload(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A token that names an unfamiliar key has the keys read again at once, but once in some
-    seconds only; a clock that was ahead for a while makes no difference."""
+    """A token with an unknown key id reloads the keys immediately, but at most once in some
+    seconds, even after the clock was ahead for a while."""
     member = outside(tmp_path, "first")
     text = their(member, "second")
     outside(tmp_path, "first", "second")
@@ -352,11 +352,11 @@ async def test_an_unfamiliar_key_is_looked_for(
     assert member.credentials.keys._refreshing is not None
 
 
-async def test_a_key_published_while_keys_are_read(
+async def test_an_unknown_key_id_during_a_reload_reloads_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Keys that are being read when a token names an unfamiliar one are read once more: it may have
-    been published in that moment."""
+    """If a token names an unknown key during a reload, the keys are reloaded once more, since it
+    may have just been published."""
     member = outside(tmp_path, "first")
     text = their(member, "second")
     read, go_on = threading.Event(), threading.Event()
@@ -380,7 +380,7 @@ async def test_a_key_published_while_keys_are_read(
 async def test_keys_are_fetched_off_the_hot_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Keys are fetched in the background; while they can't be had, the former ones verify."""
+    """Keys are fetched in the background; while that fails, the previous ones stay in use."""
     from coordinator.credentials import key_ring as room
 
     key = private_key(private_pem(rsa_key("first")), "RS256")
@@ -414,8 +414,8 @@ async def test_keys_are_fetched_off_the_hot_path(
         ({"password-cost": "31"}, "from 10 to 20"),
     ],
 )
-def test_outside_settings_that_make_no_sense(flags: dict[str, str], wrong: str) -> None:
-    """Settings of an outside issuer that do not belong together are refused at start."""
+def test_inconsistent_issuer_settings_are_rejected(flags: dict[str, str], wrong: str) -> None:
+    """Inconsistent settings for an outside issuer are rejected at startup."""
     with pytest.raises(ConfigError, match=wrong):
         resolve(flags, {})
 
@@ -423,8 +423,9 @@ def test_outside_settings_that_make_no_sense(flags: dict[str, str], wrong: str) 
 # ---------------------------------------------------------------- certificates
 
 
-def test_certificates() -> None:
-    """A certificate stands for the user who has one of its names, else the one of its first."""
+def test_a_certificate_maps_to_a_user_by_its_names() -> None:
+    """A certificate maps to the user who lists one of its names, else to the user with its
+    first."""
     member = Member()
     member.store.user_add("ana", "", no_password=True, certificate_names=["spiffe://x/ana", "web"])
     member.store.user_add("bob", "hash")
@@ -447,8 +448,8 @@ def test_certificates() -> None:
 # ---------------------------------------------------------------- speed and silence
 
 
-async def test_a_known_token_costs_one_look(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A token is verified once; it is forgotten when users change, and what is kept is bounded."""
+async def test_verified_tokens_are_cached(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A token is verified once; the cache is bounded, and is invalidated when users change."""
     from coordinator.credentials import credentials as room
 
     member = Member()
@@ -469,7 +470,7 @@ async def test_a_known_token_costs_one_look(monkeypatch: pytest.MonkeyPatch) -> 
     "text", ["", "x", "Basic cm9vdDpyb290", "ck_", "ck_0_x", "\u00e9.a.b", "\0"]
 )
 def test_malformed_credentials_are_refused(text: str) -> None:
-    """Text that is no credential of any kind is refused."""
+    """Text that is not a credential of any kind is rejected."""
     assert Member().refuses(text)
 
 

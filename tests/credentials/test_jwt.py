@@ -1,4 +1,4 @@
-"""JSON Web Tokens: what is believed, and everything that is not."""
+"""JSON Web Tokens: which are accepted and which are rejected."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ def issuer(*trusted: TokenKey) -> Issuer:
 
 
 @pytest.mark.parametrize("algorithm", ["HS256", "RS256", "ES256"])
-def test_what_is_issued_is_believed(algorithm: str) -> None:
-    """A token says who, at which revision and until when; the key that it names verifies it."""
+def test_an_issued_token_verifies(algorithm: str) -> None:
+    """A token states user, revision and expiry, and verifies with the key that it names."""
     key = keys()[algorithm]
     text, expires_ms = issue(issuer(key), key, "ana", 7, NOW, 600)
     header, claims, _ = parts_of(text)
@@ -57,8 +57,8 @@ def test_what_is_issued_is_believed(algorithm: str) -> None:
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
-def test_the_public_half_verifies(algorithm: str) -> None:
-    """A member that has the public key alone believes tokens, and can't issue any."""
+def test_the_public_key_verifies_but_cannot_sign(algorithm: str) -> None:
+    """A member that has only the public key verifies tokens, but can't issue any."""
     key = keys()[algorithm]
     private = rsa_key() if algorithm == "RS256" else ec_key()
     public = made.public_key(public_bytes(private), algorithm)
@@ -69,8 +69,8 @@ def test_the_public_half_verifies(algorithm: str) -> None:
         issue(issuer(public), public, "ana", 1, NOW, 60)
 
 
-def test_a_token_by_hand_is_believed() -> None:
-    """The tokens that the forgeries are made of would be believed, were nothing wrong with them."""
+def test_the_base_token_of_the_forgeries_is_valid() -> None:
+    """The tokens that the forgeries derive from are accepted when nothing is altered."""
     key = keys()["RS256"]
     claims = {"iss": "us", "aud": ["them", "others"], "sub": "ana", "iat": NOW, "exp": NOW + 60}
     text = token({"alg": "RS256", "kid": key.kid}, claims, rsa_key())
@@ -100,7 +100,7 @@ def test_a_token_by_hand_is_believed() -> None:
     ids=lambda more: " ".join(f"{name}={str(value)[:20]}" for name, value in more.items()),
 )
 def test_unknown_members_of_a_header_are_ignored(more: dict[str, object]) -> None:
-    """Members of a header that mean nothing here are passed over, and types have no case."""
+    """Unknown header fields are ignored, and the type is case-insensitive."""
     key = keys()["RS256"]
     claims = {"iss": "us", "aud": "them", "sub": "ana", "iat": NOW, "exp": NOW + 60}
     text = token({"alg": "RS256", "kid": key.kid} | more, claims, rsa_key())
@@ -117,7 +117,7 @@ def forged() -> dict[str, str]:
 
 @pytest.mark.parametrize("name", list(forged()))
 def test_a_forged_token_is_refused(name: str) -> None:
-    """A forged token is refused, whatever keys are trusted beside the one it speaks of."""
+    """A forged token is rejected, whichever keys are trusted besides the one it names."""
     text = forged()[name]
     trusted = issuer(*keys().values())
     with pytest.raises(CredentialRefused) as refused:
@@ -131,7 +131,7 @@ def test_there_are_enough_forgeries() -> None:
     assert len(set(found.values())) == len(found) >= 15
 
 
-def test_a_secret_forges_nothing_for_another_key() -> None:
+def test_a_token_must_be_signed_by_the_key_it_names() -> None:
     """A token signed with one trusted key and naming another one is refused."""
     known = keys()
     claims = {"iss": "us", "aud": "them", "sub": "root", "iat": NOW, "exp": NOW + 60}
@@ -145,8 +145,8 @@ def test_a_secret_forges_nothing_for_another_key() -> None:
 
 
 @pytest.mark.parametrize("depth", [1, 100, 3000])
-def test_a_header_without_end(depth: int) -> None:
-    """A header of any depth is refused before anything follows it down."""
+def test_a_deeply_nested_header_is_rejected(depth: int) -> None:
+    """A nested header of any depth is rejected before anything recurses into it."""
     header = b'{"alg":"HS256","kid":"k","x":' + b'{"a":' * depth + b"1" + b"}" * (depth + 1)
     with pytest.raises(CredentialRefused):
         verify(f"{part(header)}.{part({})}.{part(b'x')}", issuer(*keys().values()), NOW)
@@ -168,7 +168,7 @@ def test_a_header_without_end(depth: int) -> None:
     ids=["empty", "short", "pem", "private pem", "ssh", "jwk"],
 )
 def test_short_secrets_and_public_keys_are_refused(secret: bytes) -> None:
-    """A secret is long, and no asymmetric key in any form; the refusal does not quote it."""
+    """A secret must be long and not an asymmetric key in any form; the error does not quote it."""
     with pytest.raises(InvalidKey) as refused:
         made.secret_key(secret)
     assert not secret or secret.decode() not in str(refused.value)
@@ -176,7 +176,7 @@ def test_short_secrets_and_public_keys_are_refused(secret: bytes) -> None:
 
 @pytest.mark.parametrize("start", [b"{", b" \n{", b"[", b"ssh", b"0\x82"])
 def test_random_bytes_are_a_secret(start: bytes) -> None:
-    """A secret may begin as an asymmetric key does, if it goes on as none: secrets are random."""
+    """A secret that merely starts like an asymmetric key is accepted, since secrets are random."""
     assert made.secret_key(start + bytes(range(200, 232))).algorithm == "HS256"
 
 
@@ -193,7 +193,7 @@ def test_a_public_key_in_der_is_no_secret() -> None:
                 made.secret_key(secret)
 
 
-def test_weak_and_wrong_keys() -> None:
+def test_weak_and_mismatched_keys_are_rejected() -> None:
     """A short RSA key, another curve, and a key of the other kind are refused."""
     from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
@@ -213,8 +213,8 @@ def test_weak_and_wrong_keys() -> None:
             made.public_key(data, "RS256")
 
 
-def test_keys_show_nothing() -> None:
-    """The repr of a key names it and its algorithm; what is published is the public half."""
+def test_keys_do_not_reveal_private_material() -> None:
+    """A key's repr shows its name and algorithm; only the public key is published."""
     for key in keys().values():
         assert repr(key) == f"TokenKey(kid={key.kid!r}, algorithm={key.algorithm!r})"
     assert keys()["HS256"].public is None
@@ -240,8 +240,8 @@ def test_keys_show_nothing() -> None:
     ],
     ids=str,
 )
-def test_keys_of_others(change: dict[str, object]) -> None:
-    """Of a key set only signing keys of the two algorithms are taken, whole and with a name."""
+def test_unsuitable_jwks_are_rejected(change: dict[str, object]) -> None:
+    """A key from a key set must be a complete, named signing key of one of the two algorithms."""
     public = keys()["RS256"].public
     assert public is not None
     with pytest.raises(InvalidKey):

@@ -1,4 +1,4 @@
-"""How often a login may fail."""
+"""Rate limiting of failed logins."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ class Clock:
         return self.now
 
 
-def test_an_address_that_fails_has_to_wait() -> None:
-    """An address may fail so often, then as often as time allows; others are not held up."""
+def test_failed_logins_are_limited_per_address() -> None:
+    """An address may fail a burst of times, then at a fixed rate; others are unaffected."""
     clock = Clock()
     limiter = LoginLimiter(clock)
     for number in range(ADDRESS_BURST):
@@ -46,8 +46,8 @@ def test_an_address_that_fails_has_to_wait() -> None:
         limiter.admit("ana", "10.0.0.1")
 
 
-def test_a_user_that_is_guessed_at_from_everywhere() -> None:
-    """A user may fail so often from all addresses together, then as often as time allows."""
+def test_failed_logins_are_limited_per_user() -> None:
+    """A user's logins may fail a burst of times across all addresses, then at a fixed rate."""
     clock = Clock()
     limiter = LoginLimiter(clock)
     for number in range(USER_BURST):
@@ -58,16 +58,16 @@ def test_a_user_that_is_guessed_at_from_everywhere() -> None:
     limiter.admit("ana", "10.1.0.1")
 
 
-def test_who_succeeds_never_waits() -> None:
-    """A try that turned out well is none that failed."""
+def test_successful_logins_are_never_throttled() -> None:
+    """A successful attempt does not count as a failure."""
     limiter = LoginLimiter(Clock())
     for _ in range(10 * USER_BURST):
         limiter.succeeded(limiter.admit("ana", "10.0.0.1"))
 
 
-def test_one_address_locks_nobody_out() -> None:
-    """Whoever guesses at a user for an hour without a pause, from one address, takes no tries away
-    from the user elsewhere."""
+def test_one_address_cannot_lock_a_user_out() -> None:
+    """An hour of nonstop guessing from one address uses up none of the user's attempts
+    elsewhere."""
     clock = Clock()
     limiter = LoginLimiter(clock)
     tries = 0
@@ -80,9 +80,9 @@ def test_one_address_locks_nobody_out() -> None:
     limiter.admit("ana", "10.0.0.2")
 
 
-def test_where_a_user_has_logged_in_before() -> None:
-    """Guesses from everywhere, and failures of others at its address, do not hold up a user where
-    it has logged in; its own failures there do."""
+def test_only_own_failures_count_at_a_known_address() -> None:
+    """Where a user has logged in before, only its own failures there throttle it, not guesses from
+    elsewhere or failures of others at that address."""
     limiter = LoginLimiter(Clock())
     limiter.succeeded(limiter.admit("ana", "10.0.0.1"))
     for number in range(USER_BURST):
@@ -99,8 +99,8 @@ def test_where_a_user_has_logged_in_before() -> None:
         limiter.admit("ana", "10.0.0.1")
 
 
-def test_a_refused_try_takes_nothing() -> None:
-    """A try that is refused because of the user takes nothing away from the address."""
+def test_a_throttled_attempt_does_not_charge_the_address() -> None:
+    """An attempt that is rejected by the user's limit does not count against the address."""
     limiter = LoginLimiter(Clock())
     for number in range(USER_BURST):
         limiter.admit("ana", f"10.1.{number}.1")
@@ -111,7 +111,7 @@ def test_a_refused_try_takes_nothing() -> None:
 
 
 def test_known_addresses_are_bounded() -> None:
-    """Of the places where users have logged in, the oldest are forgotten."""
+    """The oldest of the addresses from which users have logged in are evicted."""
     limiter = LoginLimiter(Clock())
     for number in range(LOGGED_IN_MAX + 10):
         limiter.succeeded(
@@ -121,7 +121,7 @@ def test_known_addresses_are_bounded() -> None:
 
 
 def test_memory_is_bounded() -> None:
-    """Names that nobody has and addresses without end take no memory, and push nobody out."""
+    """Any number of unknown names and addresses takes no extra memory and evicts no entry."""
     limiter = LoginLimiter(Clock())
     for number in range(ADDRESS_BURST):
         limiter.admit(f"n{number}", "10.0.0.1")
@@ -144,6 +144,6 @@ def test_memory_is_bounded() -> None:
         ("", ""),
     ],
 )
-def test_what_counts_as_one_address(address: str, network: str) -> None:
-    """Of IPv6, the 2^64 addresses that one machine may have count as one."""
+def test_an_ipv6_64_prefix_counts_as_one_address(address: str, network: str) -> None:
+    """The 2^64 IPv6 addresses that one machine may have count as one."""
     assert network_of(address) == network

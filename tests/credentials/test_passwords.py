@@ -1,4 +1,4 @@
-"""Passwords: what is kept of them, and that comparing them says nothing but yes or no."""
+"""Password hashes, and verification that reveals nothing but yes or no."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SALT = bytes(range(16))
 
 
 def test_a_hash_verifies_only_its_password() -> None:
-    """What is kept tells cost and salt, fits the password and no other, and does not hold it."""
+    """A hash records cost and salt, matches only its password, and does not contain it."""
     kept = hash_password("hunter2", SALT, COST)
     assert kept.startswith("scrypt$10$8$3$")
     assert "hunter2" not in kept
@@ -28,14 +28,14 @@ def test_a_hash_verifies_only_its_password() -> None:
 @pytest.mark.parametrize(
     "kept", ["", "hash", "bcrypt$1$2$3$a$b", "scrypt$99$8$1$AA==$AA==", "scrypt$x$8$1$$", "$" * 5]
 )
-def test_an_unknown_hash_fits_no_password(kept: str) -> None:
-    """What is kept in another form fits no password, and breaks nothing."""
+def test_a_hash_of_unknown_format_matches_no_password(kept: str) -> None:
+    """A hash in another format matches no password, and raises no error."""
     assert not verify_password("", kept)
     assert not verify_password("hash", kept)
 
 
-async def test_the_same_work_for_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For a user that does not exist the same function runs with the same cost, and says no."""
+async def test_an_unknown_user_costs_the_same_hashing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For an unknown user the same function runs with the same cost, and verification fails."""
     seen = []
 
     def noted(password: str, salt: bytes, *cost: int) -> bytes:
@@ -55,8 +55,8 @@ async def test_the_same_work_for_nobody(monkeypatch: pytest.MonkeyPatch) -> None
     room.close()
 
 
-async def test_a_right_password_is_quick_the_next_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A password that was right costs no hash again, until it changes; a wrong one always does."""
+async def test_a_correct_password_is_cached(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A correct password is not hashed again until it changes; a wrong one always is."""
     room = Passwords(COST)
     kept, other = await room.hashed("right"), await room.hashed("right")
     assert await room.matches("ana", "right", kept)
@@ -78,7 +78,7 @@ async def test_a_right_password_is_quick_the_next_time(monkeypatch: pytest.Monke
 
 
 async def test_waiting_logins_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Logins beyond those that may wait are refused at once, and take neither thread nor memory."""
+    """Logins beyond the queue's limit are rejected at once, and take neither thread nor memory."""
     monkeypatch.setattr(passwords, "WAITING_MAX", 2)
     room = Passwords(COST)
     tries = [asyncio.ensure_future(room.hashed("pw")) for _ in range(5)]
@@ -88,7 +88,7 @@ async def test_waiting_logins_are_bounded(monkeypatch: pytest.MonkeyPatch) -> No
     room.close()
 
 
-async def test_passwords_that_nobody_can_have() -> None:
+async def test_empty_and_overlong_passwords_are_rejected() -> None:
     """An empty and a very long password are refused, and never compared."""
     room = Passwords(COST)
     for password in ("", "x" * 1025):

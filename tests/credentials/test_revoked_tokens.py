@@ -1,13 +1,13 @@
-"""What is remembered of tokens that are void."""
+"""The list of revoked tokens."""
 
 from __future__ import annotations
 
 from coordinator.credentials.revoked_tokens import PER_USER_MAX, RevokedTokens
 
 
-def test_what_is_remembered_is_bounded_and_forgotten_in_time() -> None:
-    """A user makes the member remember only so many tokens, pushes out none of another's, and none
-    is remembered beyond its time."""
+def test_revoked_tokens_are_bounded_per_user_and_expire() -> None:
+    """The list holds a bounded number of tokens per user, one user evicts none of another's, and no
+    token is kept past its expiry."""
     revoked = RevokedTokens()
     revoked.add("ben", "a.b.c", 2000, 1000)
     for number in range(3 * PER_USER_MAX):
