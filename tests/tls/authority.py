@@ -41,17 +41,17 @@ class Authority:
         now: datetime.datetime | None = None,
         file: str = "",
     ) -> tuple[str, str]:
-        """Make a certificate and its key; give their files."""
+        """Make a certificate and its key; return their files."""
         made = new_certificate(name, hosts, purposes, days, self.pair, now)
         return self.write(made, file or name)
 
     def write(self, pair: Pair, name: str) -> tuple[str, str]:
-        """Write a certificate and its key; give their files."""
+        """Write a certificate and its key; return their files."""
         certificate = self._write(f"{name}.pem", pair.certificate_pem)
         return certificate, self._write(f"{name}.key", pair.key_pem)
 
     def revoke(self, *certificates: str, by: Pair | None = None) -> str:
-        """Write a list of revoked certificates; give its file."""
+        """Write a list of revoked certificates; return its file."""
         now = datetime.datetime.now(datetime.UTC)
         builder = x509.CertificateRevocationListBuilder().issuer_name(self.pair.certificate.subject)
         builder = builder.last_update(now).next_update(now + datetime.timedelta(days=1))
@@ -75,10 +75,10 @@ class Authority:
 def agree(
     server: ssl.SSLContext, client: ssl.SSLContext, host: str = "localhost"
 ) -> tuple[ssl.SSLObject, ssl.SSLObject]:
-    """Let two ends shake hands in memory.
+    """Run a TLS handshake in memory.
 
     Raises:
-        ssl.SSLError: One of them does not want to.
+        ssl.SSLError: One end rejects the handshake.
     """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     one = server.wrap_bio(to_server, to_client, server_side=True)

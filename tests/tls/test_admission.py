@@ -1,4 +1,4 @@
-"""What a port makes of a valid certificate."""
+"""How a port admits a valid certificate."""
 
 from __future__ import annotations
 
@@ -16,9 +16,11 @@ from coordinator.tls.material import read_material
 from tests.tls.authority import Authority
 
 
-def test_odd_names_make_no_noise(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A certificate whose country has three letters, as in etcd's own tests, comes in without a
-    warning on the standard error."""
+def test_a_three_letter_country_causes_no_warning(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A certificate with a three-letter country, as in etcd's own tests, is accepted without a
+    warning on standard error."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         country = x509.NameAttribute(NameOID.COUNTRY_NAME, "USA", _validate=False)

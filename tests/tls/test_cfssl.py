@@ -35,9 +35,9 @@ def made(folder: Path, name: str, command: list[str], request: dict[str, Any]) -
 
 
 @pytest.mark.parametrize("key", [{"algo": "ecdsa", "size": 256}, {"algo": "rsa", "size": 2048}])
-def test_certificates_of_cfssl(tmp_path: Path, key: dict[str, Any]) -> None:
-    """A server, a client and a member agree on TLS with certificates of cfssl; the client's is
-    no member's."""
+def test_cfssl_certificates_work(tmp_path: Path, key: dict[str, Any]) -> None:
+    """A server, a client and a member complete handshakes with cfssl certificates; the client's is
+    not accepted as a member's."""
     if shutil.which("cfssl") is None or shutil.which("cfssljson") is None:
         pytest.skip("CFSSL IS NOT INSTALLED: `make system-deps`")
     (tmp_path / "config.json").write_text(json.dumps(CONFIG))

@@ -1,5 +1,5 @@
-"""Three members with mutual TLS on both ports, as the page builds them, and their certificates
-changed under load."""
+"""Three members with mutual TLS on both ports, set up as documented, and certificate rotation under
+load."""
 
 from __future__ import annotations
 
@@ -167,10 +167,9 @@ def restart(cluster: Cluster, name: str) -> subprocess.Popen[bytes]:
         return subprocess.Popen(command, cwd=cluster.folder, stdout=output, stderr=output)
 
 
-async def test_certificates_change_under_load(cluster: Cluster) -> None:
-    """A cluster with mutual TLS on both ports lives through new authorities and new certificates
-    while clients stay and come and go: no call fails, and in the end the old ones count for
-    nothing."""
+async def test_certificates_rotate_under_load(cluster: Cluster) -> None:
+    """A cluster with mutual TLS on both ports rotates authorities and certificates under long-lived
+    and short-lived clients: no call fails, and afterwards the old ones are rejected."""
     await until_ready(cluster)
     old = cluster.folder / "old"
     await asyncio.to_thread(shutil.copytree, cluster.certs, old)
@@ -210,7 +209,7 @@ def etcdctl(*words: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-async def test_etcdctl_with_certificates(cluster: Cluster) -> None:
+async def test_etcdctl_needs_a_client_certificate(cluster: Cluster) -> None:
     """etcdctl works with a client's certificate; without one or with the members' it is refused."""
     if shutil.which("etcdctl") is None:
         pytest.skip("ETCDCTL IS NOT INSTALLED: `make system-deps`")
@@ -230,9 +229,9 @@ async def test_etcdctl_with_certificates(cluster: Cluster) -> None:
         assert done.returncode != 0
 
 
-async def test_certificates_of_their_own_making(tmp_path: Path) -> None:
-    """Three members of `coordinator-etcd` with --auto-tls and --peer-auto-tls form a cluster over
-    TLS alone, etcdctl works with them, and what they have written is for their owner alone."""
+async def test_members_form_a_cluster_with_auto_tls(tmp_path: Path) -> None:
+    """Three `coordinator-etcd` members with --auto-tls and --peer-auto-tls form a TLS-only cluster,
+    etcdctl works with them, and only the owner can read the files they write."""
     if shutil.which("etcdctl") is None:
         pytest.skip("ETCDCTL IS NOT INSTALLED: `make system-deps`")
     ports = {name: [free_port(), free_port()] for name in ("n1", "n2", "n3")}

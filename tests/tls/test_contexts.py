@@ -1,4 +1,4 @@
-"""Contexts: who agrees with whom, in memory."""
+"""TLS contexts: which handshakes succeed, in memory."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from coordinator.tls.ports import ALPN_CLIENTS
 from tests.tls.authority import Authority, agree
 
 
-def test_both_prove_who_they_are(tmp_path: Path) -> None:
-    """Members of one authority agree on the newest TLS, and each knows the other's name."""
+def test_members_authenticate_each_other(tmp_path: Path) -> None:
+    """Members of one authority negotiate the newest TLS, and each learns the other's name."""
     authority = Authority(tmp_path)
     one = authority.port("peer", authority.issue("one"))
     two = authority.port("peer", authority.issue("two"))
@@ -27,8 +27,8 @@ def test_both_prove_who_they_are(tmp_path: Path) -> None:
     assert certificate_names(client)[0] == "one"
 
 
-def test_nobody_without_a_certificate(tmp_path: Path) -> None:
-    """Where an authority is named, an end without a certificate is refused."""
+def test_a_peer_without_a_certificate_is_rejected(tmp_path: Path) -> None:
+    """Where an authority is configured, a peer without a certificate is rejected."""
     authority = Authority(tmp_path)
     server = server_context(authority.port("client", authority.issue("server", [SERVER])))
     naked = ssl.create_default_context(cafile=authority.file)
@@ -37,7 +37,7 @@ def test_nobody_without_a_certificate(tmp_path: Path) -> None:
         agree(server, naked)
 
 
-def test_strangers_are_refused_by_both(tmp_path: Path) -> None:
+def test_both_sides_reject_a_foreign_authority(tmp_path: Path) -> None:
     """A certificate of another authority is refused, on either side."""
     ours, theirs = Authority(tmp_path / "ours"), Authority(tmp_path / "theirs")
     one = ours.port("peer", ours.issue("one"))
@@ -49,7 +49,7 @@ def test_strangers_are_refused_by_both(tmp_path: Path) -> None:
         agree(server_context(one), client_context(trusting))
 
 
-def test_the_name_of_the_server_counts(tmp_path: Path) -> None:
+def test_the_server_host_name_is_verified(tmp_path: Path) -> None:
     """A certificate that is not for the host that was dialled is refused."""
     authority = Authority(tmp_path)
     port = authority.port("peer", authority.issue("one", hosts=["db1.test"]))
@@ -57,8 +57,8 @@ def test_the_name_of_the_server_counts(tmp_path: Path) -> None:
         agree(server_context(port), client_context(port), host="db2.test")
 
 
-def test_a_certificate_for_servers_is_no_clients(tmp_path: Path) -> None:
-    """On the client port, a certificate that is for servers alone does not open the door."""
+def test_a_server_only_certificate_is_rejected_for_a_client(tmp_path: Path) -> None:
+    """The client port rejects a certificate that is only for servers."""
     authority = Authority(tmp_path)
     port = authority.port("client", authority.issue("server", [SERVER]))
     client = authority.port("client", authority.issue("other", [SERVER]))
@@ -69,8 +69,8 @@ def test_a_certificate_for_servers_is_no_clients(tmp_path: Path) -> None:
     assert certificate_names(server) == ("alice", "localhost")
 
 
-def test_names_only_of_who_was_asked(tmp_path: Path) -> None:
-    """A server that asks nobody for a certificate takes no names from one."""
+def test_no_names_unless_a_certificate_was_requested(tmp_path: Path) -> None:
+    """A server that requests no client certificate takes no names from one."""
     authority = Authority(tmp_path)
     port = authority.port("client", authority.issue("server"), ca_file="")
     client = authority.port("client", authority.issue("alice"))
@@ -82,7 +82,7 @@ def test_names_only_of_who_was_asked(tmp_path: Path) -> None:
     ("low", "high", "agreed"),
     [("TLS1.2", "", "TLSv1.3"), ("TLS1.2", "TLS1.2", "TLSv1.2"), ("TLS1.3", "", "TLSv1.3")],
 )
-def test_versions(tmp_path: Path, low: str, high: str, agreed: str) -> None:
+def test_tls_versions_follow_the_settings(tmp_path: Path, low: str, high: str, agreed: str) -> None:
     """The oldest and the newest version of TLS are what the settings say."""
     authority = Authority(tmp_path)
     files = authority.issue("one")
@@ -96,8 +96,8 @@ def test_versions(tmp_path: Path, low: str, high: str, agreed: str) -> None:
             agree(server_context(port), client_context(old))
 
 
-def test_cipher_suites(tmp_path: Path) -> None:
-    """The suites of TLS 1.2 are those that were named as Go names them."""
+def test_cipher_suites_follow_the_settings(tmp_path: Path) -> None:
+    """The TLS 1.2 suites are those configured, by their Go names."""
     authority = Authority(tmp_path)
     files = authority.issue("one")
     suites = ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",)
@@ -120,7 +120,7 @@ def test_every_suite_is_known_to_openssl() -> None:
 
 
 def test_unknown_suites_are_refused_with_the_list() -> None:
-    """A suite that is not known is refused; the problem lists those that are."""
+    """An unknown suite is rejected; the error lists the known ones."""
     (found,) = problems_of_suites(("TLS_RSA_WITH_RC4_128_SHA",))
     assert "--cipher-suites TLS_RSA_WITH_RC4_128_SHA" in found
     assert "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384" in found
@@ -128,8 +128,8 @@ def test_unknown_suites_are_refused_with_the_list() -> None:
     assert "TLS 1.2 would have no suite" in found
 
 
-def test_protocols_over_tls(tmp_path: Path) -> None:
-    """Who offers both gets HTTP/1.1, and gRPC, which offers the other alone, gets HTTP/2."""
+def test_alpn_prefers_http1_when_both_are_offered(tmp_path: Path) -> None:
+    """A client that offers both protocols gets HTTP/1.1; gRPC offers only HTTP/2 and gets it."""
     authority = Authority(tmp_path)
     port = authority.port("client", authority.issue("one"), alpn=ALPN_CLIENTS)
     for offered, agreed in (["h2", "http/1.1"], "http/1.1"), (["h2"], "h2"), ([], None):
@@ -141,7 +141,7 @@ def test_protocols_over_tls(tmp_path: Path) -> None:
 
 
 def test_a_certificate_may_be_trusted_itself(tmp_path: Path) -> None:
-    """As in Go, whatever stands in the file of authorities is trusted, and so is what it signs."""
+    """As in Go, any certificate in the authorities file is trusted, and so is what it signs."""
     top = Authority(tmp_path)
     one = top.port("peer", top.issue("one"))
     pinned = top.port("peer", top.issue("two"), ca_file=one.cert_file)

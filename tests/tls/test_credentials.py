@@ -1,4 +1,4 @@
-"""Credentials: what is refused at a start, what is let in, and what happens as files change."""
+"""TLS credentials: validation at startup, admission of peers, and reloading of files."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def refused(port: TlsPort) -> str:
     return str(caught.value)
 
 
-def test_files_as_windows_saves_them(tmp_path: Path) -> None:
-    """A member takes certificates, keys and authorities in UTF-16, or indented, as they are."""
+def test_utf16_and_indented_pem_files_are_accepted(tmp_path: Path) -> None:
+    """A member accepts certificates, keys and authorities that are in UTF-16 or indented."""
     authority = Authority(tmp_path)
     certificate, key = authority.issue("one")
     for path in (certificate, authority.file):
@@ -141,7 +141,7 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
 
 
 @pytest.mark.parametrize(("make", "flag", "rule"), WRONG)
-def test_unusable_files(
+def test_unusable_files_are_rejected(
     tmp_path: Path, make: Callable[[Authority], TlsPort], flag: str, rule: str
 ) -> None:
     """Files that can't be used are refused in one sentence with the flag and the rule."""
@@ -151,8 +151,8 @@ def test_unusable_files(
     assert "\n" not in found
 
 
-def test_a_file_that_may_not_be_read(tmp_path: Path) -> None:
-    """What can't be read as a file is named."""
+def test_an_unreadable_file_is_named(tmp_path: Path) -> None:
+    """The error names a path that can't be read as a file."""
     authority = Authority(tmp_path)
     files = authority.issue("one")
     Path(files[1]).unlink()
@@ -170,8 +170,8 @@ def problem(port: TlsPort, other: TlsPort) -> str:
     return ours.rejection_reason(server)
 
 
-def test_a_client_is_no_member(tmp_path: Path) -> None:
-    """A certificate for clients alone is refused on the peer port, though its authority is ours."""
+def test_the_peer_port_rejects_a_client_certificate(tmp_path: Path) -> None:
+    """The peer port rejects a client-only certificate, even one of our own authority."""
     authority = Authority(tmp_path)
     ours = TlsCredentials(authority.port("peer", authority.issue("one")))
     files = authority.issue("alice", [CLIENT])
@@ -184,8 +184,8 @@ def test_a_client_is_no_member(tmp_path: Path) -> None:
     )
 
 
-def test_a_member_is_let_in(tmp_path: Path) -> None:
-    """A certificate for servers and clients is a member's, and so is one that says nothing."""
+def test_the_peer_port_accepts_a_member_certificate(tmp_path: Path) -> None:
+    """A certificate for both servers and clients is a member's; so is one that states no usage."""
     authority = Authority(tmp_path)
     port = authority.port("peer", authority.issue("one"))
     assert problem(port, authority.port("peer", authority.issue("two"))) == ""
@@ -204,10 +204,10 @@ def test_a_member_is_let_in(tmp_path: Path) -> None:
         ({"allowed_hostname": "m1.test"}, "m1.test", ["localhost"], False),
     ],
 )
-def test_allowed_names(
+def test_only_allowed_names_are_accepted(
     tmp_path: Path, rule: dict[str, str], name: str, hosts: list[str], is_let_in: bool
 ) -> None:
-    """Where a common name or a host name is asked for, nobody else is let in."""
+    """Where a common name or a host name is required, other certificates are rejected."""
     authority = Authority(tmp_path)
     port = authority.port("peer", authority.issue("one"), **rule)
     found = problem(port, authority.port("peer", authority.issue(name, hosts=hosts, file="two")))
@@ -215,8 +215,8 @@ def test_allowed_names(
 
 
 @pytest.mark.parametrize("name", ["client", "peer"])
-def test_revoked_certificates(tmp_path: Path, name: str) -> None:
-    """A revoked certificate is refused on either port; one that is not in the list is let in."""
+def test_a_revoked_certificate_is_rejected(tmp_path: Path, name: str) -> None:
+    """A revoked certificate is rejected on either port; one that is not listed is accepted."""
     authority = Authority(tmp_path)
     bad, good = authority.issue("bad"), authority.issue("good")
     crl = authority.revoke(bad[0])
@@ -225,8 +225,8 @@ def test_revoked_certificates(tmp_path: Path, name: str) -> None:
     assert problem(port, authority.port("peer", good)) == ""
 
 
-def test_the_same_number_of_another_authority(tmp_path: Path) -> None:
-    """What one authority has revoked says nothing of another's certificate of the same number."""
+def test_revocation_applies_only_to_its_own_authority(tmp_path: Path) -> None:
+    """A revocation does not affect another authority's certificate with the same serial number."""
     ours, theirs = Authority(tmp_path / "a", "a"), Authority(tmp_path / "b", "b")
     files = ours.issue("one")
     crl = ours.revoke(files[0])
@@ -247,8 +247,9 @@ def touch(*paths: str) -> None:
         os.utime(path, ns=(found.st_atime_ns, found.st_mtime_ns + 1_000_000))
 
 
-def test_changed_files_are_taken_over(tmp_path: Path) -> None:
-    """New certificates and a new authority are shown and trusted from the next connection on."""
+def test_changed_files_are_reloaded(tmp_path: Path) -> None:
+    """New certificates and a new authority are presented and trusted from the next connection
+    on."""
     old, new = Authority(tmp_path / "old", "old"), Authority(tmp_path / "new", "new")
     bundle = tmp_path / "bundle.pem"
     bundle.write_bytes(old.pair.certificate_pem)
@@ -274,7 +275,7 @@ def test_changed_files_are_taken_over(tmp_path: Path) -> None:
 
 
 def test_a_broken_file_changes_nothing(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """A changed file that can't be used is told once; the member goes on, and takes the next."""
+    """An unusable changed file is reported once; the member keeps running and loads the next."""
     authority = Authority(tmp_path)
     files = authority.issue("one")
     ours = TlsCredentials(authority.port("peer", files))
@@ -300,7 +301,7 @@ def test_a_broken_file_changes_nothing(tmp_path: Path, caplog: pytest.LogCapture
     assert (ours.reloads, ours.failures) == (1, 2)
 
 
-def test_a_new_list_of_revocations(tmp_path: Path) -> None:
+def test_a_changed_revocation_list_is_reloaded(tmp_path: Path) -> None:
     """A certificate that is revoked while the member runs is refused from then on."""
     authority = Authority(tmp_path)
     bad = authority.issue("bad")
@@ -315,8 +316,8 @@ def test_a_new_list_of_revocations(tmp_path: Path) -> None:
     assert "revoked" in ours.rejection_reason(server)
 
 
-def test_expiry_is_told_in_time(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """In its last third a certificate is warned of once a day, and after its end as expired."""
+def test_expiry_is_warned_of_in_advance(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """A certificate causes a daily warning in its last third, and is then reported as expired."""
     authority = Authority(tmp_path)
     files = authority.issue("one", days=3)
     now_s = [datetime.datetime.now(datetime.UTC).timestamp()]
@@ -340,8 +341,8 @@ def test_expiry_is_told_in_time(tmp_path: Path, caplog: pytest.LogCaptureFixture
     assert "CN=one expired on" in line
 
 
-def test_metrics_tell_the_expiry(tmp_path: Path) -> None:
-    """Metrics tell when certificates, authorities and lists of revocations expire."""
+def test_metrics_report_expiry_times(tmp_path: Path) -> None:
+    """Metrics report when certificates, authorities and revocation lists expire."""
     authority = Authority(tmp_path)
     ours = TlsCredentials(
         authority.port("peer", authority.issue("one"), crl_file=authority.revoke())

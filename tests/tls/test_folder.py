@@ -1,4 +1,4 @@
-"""`coordctl certs`: what lies in its folder, who trusts whom, and how it is renewed."""
+"""`coordctl certs`: the files that it writes, their trust relations, and renewal."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ def serial(folder: Path, name: str) -> int:
     return x509.load_pem_x509_certificate(content).serial_number
 
 
-def test_one_command_makes_everything(
+def test_one_command_creates_authorities_and_certificates(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """One command makes authorities and certificates that work, for the owner alone, and says
-    which flags take them."""
+    """One command creates working authorities and certificates, readable only by the owner, and
+    prints the flags that take them."""
     monkeypatch.chdir(tmp_path)
     mask = os.umask(0)
     try:
@@ -77,7 +77,7 @@ def test_one_command_makes_everything(
 
 
 def test_a_client_is_never_a_member(tmp_path: Path) -> None:
-    """A client's certificate, and the server's, are not of the members' authority."""
+    """Client and server certificates are not signed by the members' authority."""
     CertificateFolder(tmp_path).create(CertificateRequest())
     peer = port(tmp_path, "peer", "peer", "peer-ca")
     for name in "client", "server":
@@ -93,7 +93,7 @@ def test_a_client_is_never_a_member(tmp_path: Path) -> None:
 
 
 def test_nothing_is_overwritten(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """What is there stays, unless --force is given."""
+    """Existing files are kept unless --force is passed."""
     folder = str(tmp_path)
     assert main(["certs", "--dir", folder]) == 0
     before = serial(tmp_path, "server")
@@ -105,8 +105,8 @@ def test_nothing_is_overwritten(tmp_path: Path, capsys: pytest.CaptureFixture[st
     assert serial(tmp_path, "server") != before
 
 
-def test_a_link_to_a_certificate_stays(tmp_path: Path) -> None:
-    """What a link leads to is written anew, for the owner alone; the link is still one."""
+def test_writing_through_a_symlink_keeps_the_link(tmp_path: Path) -> None:
+    """The target of a symlink is rewritten with mode 0600, and the link remains a link."""
     link, file = tmp_path / "server.pem", tmp_path / "elsewhere.pem"
     file.write_text("old")
     link.symlink_to(file)
@@ -118,7 +118,9 @@ def test_a_link_to_a_certificate_stays(tmp_path: Path) -> None:
     )
 
 
-def test_more_clients(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_further_clients_get_certificates(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     """Further clients get certificates of the same authority, with their names."""
     folder = str(tmp_path)
     assert main(["certs", "client", "alice", "--dir", folder]) == 1
@@ -133,7 +135,7 @@ def test_more_clients(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Non
         assert found.subject.rfc4514_string() == f"CN={name}"
 
 
-def test_renewal(tmp_path: Path) -> None:
+def test_renewal_replaces_keys_and_keeps_names(tmp_path: Path) -> None:
     """Renewed certificates have new keys and the same names, and are trusted as before."""
     folder = CertificateFolder(tmp_path)
     folder.create(CertificateRequest(hosts=["db1.test", "10.0.0.1"]))
@@ -147,9 +149,9 @@ def test_renewal(tmp_path: Path) -> None:
     } - {"peer-ca.pem"}
 
 
-def test_new_authorities_step_by_step(tmp_path: Path) -> None:
-    """With new authorities beside the old ones both kinds of certificates are trusted; the old
-    ones go once nothing is left of theirs."""
+def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
+    """During a rotation, certificates of old and new authorities are trusted; the old authorities
+    are removed once none of their certificates is left."""
     folder = CertificateFolder(tmp_path)
     folder.create(CertificateRequest())
     old = tmp_path / "old"
@@ -190,10 +192,10 @@ def test_new_authorities_step_by_step(tmp_path: Path) -> None:
         (["new-ca"], "there is no such file"),
     ],
 )
-def test_wrong_words(
+def test_invalid_arguments_are_rejected(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], words: list[str], complaint: str
 ) -> None:
-    """What can't be made is refused by name, and nothing is written."""
+    """An invalid argument is rejected by name, and nothing is written."""
     assert main(["certs", "--dir", str(tmp_path / "certs"), *words]) != 0
     assert complaint in capsys.readouterr().err
     assert not (tmp_path / "certs").exists()

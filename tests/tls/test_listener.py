@@ -1,4 +1,4 @@
-"""A real listener: who comes in, who does not, and what they are told."""
+"""A real TLS listener: which connections it accepts, and how it rejects the others."""
 
 from __future__ import annotations
 
@@ -113,8 +113,8 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, text:
     assert await reader.readexactly(len(text)) == text
 
 
-def test_who_proves_itself_comes_in(run: Run, tmp_path: Path) -> None:
-    """Who shows a certificate is served, many at a time, with all that it sends."""
+def test_clients_with_a_certificate_are_served(run: Run, tmp_path: Path) -> None:
+    """Many clients with a certificate are served at once, and all their data arrives."""
 
     async def scene() -> None:
         async with house(tmp_path) as one:
@@ -129,8 +129,8 @@ def test_who_proves_itself_comes_in(run: Run, tmp_path: Path) -> None:
     run(scene())
 
 
-def test_who_speaks_plainly_is_told(run: Run, tmp_path: Path) -> None:
-    """Who does not speak TLS gets the plain answer, and the application hears nothing."""
+def test_a_plaintext_client_gets_a_plaintext_error(run: Run, tmp_path: Path) -> None:
+    """A client without TLS gets the plaintext response, and never reaches the application."""
 
     async def scene() -> None:
         async with house(tmp_path) as one:
@@ -144,8 +144,8 @@ def test_who_speaks_plainly_is_told(run: Run, tmp_path: Path) -> None:
     run(scene())
 
 
-def test_who_may_not_come_in_is_told(run: Run, tmp_path: Path) -> None:
-    """A client's certificate is answered with the reason, and the application never hears of it."""
+def test_a_rejected_certificate_gets_the_reason(run: Run, tmp_path: Path) -> None:
+    """A client certificate on the peer port gets the reason, and never reaches the application."""
 
     async def scene() -> None:
         async with house(tmp_path, "peer") as one:
@@ -158,8 +158,9 @@ def test_who_may_not_come_in_is_told(run: Run, tmp_path: Path) -> None:
     run(scene())
 
 
-def test_who_shows_nothing_stays_outside(run: Run, tmp_path: Path) -> None:
-    """Without a certificate, and with nonsense instead of TLS, nothing is made and all go on."""
+def test_failed_handshakes_never_reach_the_application(run: Run, tmp_path: Path) -> None:
+    """A missing certificate or garbage instead of TLS creates no connection, and affects no
+    other."""
 
     async def scene() -> None:
         async with house(tmp_path) as one:
@@ -183,8 +184,8 @@ def test_who_shows_nothing_stays_outside(run: Run, tmp_path: Path) -> None:
     run(scene())
 
 
-def test_new_certificates_while_connections_go_on(run: Run, tmp_path: Path) -> None:
-    """After new files the next connection is shown the new one, and those that are open go on."""
+def test_a_certificate_reload_keeps_open_connections(run: Run, tmp_path: Path) -> None:
+    """After a reload the next connection gets the new certificate, and open ones continue."""
 
     async def scene() -> None:
         async with house(tmp_path) as one:
@@ -205,8 +206,8 @@ def test_new_certificates_while_connections_go_on(run: Run, tmp_path: Path) -> N
     run(scene())
 
 
-def test_who_says_nothing_is_closed(run: Run, tmp_path: Path) -> None:
-    """Who says nothing, or stops amid the handshake, is closed when the time is up."""
+def test_a_stalled_handshake_times_out(run: Run, tmp_path: Path) -> None:
+    """A client that sends nothing, or stops during the handshake, is closed at the timeout."""
 
     async def scene() -> None:
         async with house(tmp_path, handshake_s=0.05) as one:
@@ -222,8 +223,8 @@ def test_who_says_nothing_is_closed(run: Run, tmp_path: Path) -> None:
     run(scene())
 
 
-def test_the_longest_waiting_makes_room(run: Run, tmp_path: Path) -> None:
-    """When too many say nothing, the one that has done so longest is closed for a new one."""
+def test_the_oldest_silent_connection_is_evicted(run: Run, tmp_path: Path) -> None:
+    """With too many silent connections, the oldest is closed to admit a new one."""
 
     async def scene() -> None:
         async with house(tmp_path, pending_max=2) as one:

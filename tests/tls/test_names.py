@@ -1,4 +1,4 @@
-"""Whom a certificate names."""
+"""The names that are read from a certificate."""
 
 from coordinator.tls.names import certificate_names, names_of
 
@@ -25,6 +25,6 @@ def test_without_a_common_name_the_first_is_empty() -> None:
     assert names_of({**SHOWN, "subject": two})[:2] == ("", "alice.test")
 
 
-def test_who_shows_nothing_has_no_name() -> None:
+def test_a_connection_without_tls_has_no_names() -> None:
     """Without TLS there are no names."""
     assert certificate_names(None) == ()

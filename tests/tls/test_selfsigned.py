@@ -1,4 +1,4 @@
-"""Certificates of a member's own making, and which files a port is set up with."""
+"""Self-signed certificates, and which files a port is set up with."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def settings(folder: Path, **more: str) -> Config:
     return resolve({**flags, **more}, {})
 
 
-def test_a_member_makes_its_own(tmp_path: Path) -> None:
+def test_auto_tls_generates_certificates_for_both_ports(tmp_path: Path) -> None:
     """With --auto-tls both ports get a certificate that is for every host of the member's URLs."""
     config = settings(tmp_path)
     client, peer = client_credentials(config), peer_credentials(config)
@@ -45,8 +45,8 @@ def test_a_member_makes_its_own(tmp_path: Path) -> None:
         assert host in text
 
 
-def test_files_are_for_the_owner_alone(tmp_path: Path) -> None:
-    """What a member writes lies in its data directory, and only its owner may read it."""
+def test_generated_files_are_readable_only_by_the_owner(tmp_path: Path) -> None:
+    """Generated files are in the data directory, and only their owner may read them."""
     mask = os.umask(0)
     try:
         client_credentials(settings(tmp_path))
@@ -64,7 +64,9 @@ def test_files_are_for_the_owner_alone(tmp_path: Path) -> None:
         assert mode == (0o700 if one.is_dir() else 0o600)
 
 
-def test_it_is_used_again(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_generated_certificate_is_reused(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     """A certificate is kept while it is for the same hosts and not in its last third."""
     caplog.set_level(logging.WARNING)
     config = settings(tmp_path)
@@ -84,8 +86,8 @@ def test_it_is_used_again(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> N
     assert file.read_bytes() not in (first, second, old.certificate_pem)
 
 
-def test_given_files_come_first(tmp_path: Path) -> None:
-    """Files that are named are used, though certificates of its own making were asked for."""
+def test_configured_files_take_precedence_over_auto_tls(tmp_path: Path) -> None:
+    """Configured files are used even if self-signed certificates were requested."""
     authority = Authority(tmp_path)
     cert, key = authority.issue("one")
     config = settings(tmp_path, **{"cert-file": cert, "key-file": key})
@@ -95,20 +97,20 @@ def test_given_files_come_first(tmp_path: Path) -> None:
     assert not (tmp_path / "data").exists()
 
 
-def test_a_data_directory_that_cannot_be_made(tmp_path: Path) -> None:
-    """If the place is not there or not ours, the problem names flag and file."""
+def test_an_unwritable_data_directory_is_reported(tmp_path: Path) -> None:
+    """If the directory is missing or not writable, the error names the flag and the file."""
     config = replace(settings(tmp_path), data_dir=str(tmp_path / "no" / "where"))
     with pytest.raises(ConfigError, match="--auto-tls .*cert.pem: can't be written: No such file"):
         client_credentials(config)
 
 
 def test_without_files_there_is_no_tls() -> None:
-    """Without settings of TLS, neither port speaks it."""
+    """Without TLS settings, neither port uses TLS."""
     assert client_credentials(Config()) is None
     assert peer_credentials(Config()) is None
 
 
-def test_the_names_of_flags(tmp_path: Path) -> None:
+def test_files_are_named_by_etcds_flags(tmp_path: Path) -> None:
     """Files are named by the flags of their port, as etcd calls them."""
     authority = Authority(tmp_path)
     cert, key = authority.issue("one")
@@ -153,9 +155,9 @@ def test_the_names_of_flags(tmp_path: Path) -> None:
         ({"listen-client-urls": "https://10.0.0.1:1", "auto-tls": "true"}, "without proving"),
     ],
 )
-def test_settings_that_make_no_sense(flags: dict[str, str], rule: str) -> None:
-    """Settings of TLS that contradict each other are refused by name; a certificate that signs
-    itself does not open a port to other machines."""
+def test_contradictory_tls_settings_are_rejected(flags: dict[str, str], rule: str) -> None:
+    """Contradictory TLS settings are rejected by name; a self-signed certificate does not open a
+    port to other machines."""
     with pytest.raises(ConfigError) as caught:
         resolve(flags, {})
     assert any(rule in one and one.startswith("--") for one in caught.value.problems)
