@@ -1,4 +1,4 @@
-"""A member that notes what its network tells it, and a proxy that can break what lies between."""
+"""A member that records its network's callbacks, and a proxy that can break connections."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ incarnations = itertools.count(1000)
 
 
 class Sink:
-    """Keeps a snapshot in memory, as slowly as it is told.
+    """Keeps a snapshot in memory, at a pace that the test sets.
 
     Attributes:
-        gate: Writes go on only while it is set.
+        gate: Writes proceed only while it is set.
         last_gate: The same for the end.
         is_complete: Whether the end was asked for.
         fails_at: Number of the chunk whose writing fails; -1 is the end.
@@ -152,7 +152,7 @@ class Member:
 
 
 class Proxy:
-    """Forwards TCP connections, until it is told otherwise."""
+    """Forwards TCP connections, until it is frozen or cut."""
 
     def __init__(self, url: str) -> None:
         self._port = int(url.rpartition(":")[2])
@@ -269,7 +269,7 @@ class Machine:
         return proxy
 
     async def raw(self, url: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Connect without any manners."""
+        """Open a TCP connection without a handshake."""
         port = int(url.rpartition(":")[2])
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         self._open.append(writer)

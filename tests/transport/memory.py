@@ -67,10 +67,10 @@ class MemorySwitchboard:
         self._links: dict[MemoryLink, None] = {}
 
     def open(self, place: str, urls: Sequence[str]) -> MemoryNetwork:
-        """Give a member its network; to be called where everything of this member runs.
+        """Return a member its network; to be called where everything of this member runs.
 
         Args:
-            place: The machine it runs on; faults are told by it.
+            place: The machine it runs on; faults refer to it.
             urls: The peer URLs under which others reach it.
         """
         self._places.update(dict.fromkeys(urls, place))
@@ -85,7 +85,7 @@ class MemorySwitchboard:
     # Faults.
 
     def cut(self, source: str, target: str) -> None:
-        """Let nothing through in one direction; only the silence tells of it."""
+        """Let nothing through in one direction; the only symptom is silence."""
         self._cut[source, target] = None
 
     def mend(self, source: str, target: str) -> None:
@@ -149,7 +149,7 @@ class MemorySwitchboard:
         self._listening.update(dict.fromkeys(network.urls, network))
 
     def reach(self, source: str, url: str) -> tuple[bool, MemoryNetwork | None]:
-        """Tell whether there is a way to a URL and back, and who listens there."""
+        """Return whether a URL is reachable both ways, and who listens there."""
         place = self._places.get(url)
         if place is None:
             return True, None
@@ -157,15 +157,15 @@ class MemorySwitchboard:
         return is_open, self._listening.get(url)
 
     def draw(self, seconds: float) -> float:
-        """Give a pause of about that length."""
+        """Return a pause of about that length."""
         return seconds * (0.5 + self.rng.random())
 
     def note(self, link: MemoryLink) -> None:
-        """Take note of a link that has been accepted."""
+        """Record a link that has been accepted."""
         self._links[link] = None
 
     def forget(self, link: MemoryLink) -> None:
-        """Take note that a link is gone."""
+        """Record that a link is gone."""
         self._links.pop(link, None)
 
     def _resume(self) -> None:
@@ -300,13 +300,13 @@ class MemoryNetwork:
         self.loop.call_later(seconds, self.run, call, *args, context=self.context)
 
     def greeting(self, purpose: Purpose, target: int) -> PeerHello:
-        """Give our hello for a connection that we dial."""
+        """Return our hello for a connection that we dial."""
         return msgspec.structs.replace(
             self.handler.hello(), purpose=purpose, target=target, refusal=""
         )
 
     def check_caller(self, hello: PeerHello) -> str:
-        """Tell why whoever dials us is refused, or nothing."""
+        """Return why a dialling member is rejected, if it is."""
         problem = problem_of_caller(hello, self.handler.hello())
         if problem or hello.purpose == Purpose.INQUIRY:
             return problem
@@ -402,7 +402,7 @@ class MemoryNetwork:
             self.later(delay, self._seen_dead, link)
 
     def tell_incarnation(self, dialler: MemoryNetwork, link: MemoryLink) -> None:
-        """Answer somebody who wants to know whether this process is still the same."""
+        """Answer a peer that checks whether this process is still the same."""
         incarnation = self.handler.hello().incarnation
         if incarnation != link.incarnation:
             self.post(dialler, dialler._seen_dead, link)

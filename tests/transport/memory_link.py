@@ -72,7 +72,7 @@ class MemoryLink:
         return True
 
     def resume(self) -> None:
-        """Go on after a cut has been mended."""
+        """Resume after a cut has been mended."""
         if self._frames and self._can_pass():
             self._wake()
 

@@ -1,4 +1,4 @@
-"""Questions and snapshots in memory: connections that are over once they are answered."""
+"""Inquiries and snapshots in memory: connections that are over once they are answered."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The bytes between members, without any socket."""
+"""The framing between members, without sockets."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ frames = st.lists(st.tuples(st.integers(0, 255), st.binary(max_size=300)), max_s
 
 
 @given(frames, st.lists(st.integers(0, 3000)))
-def test_frames_survive_any_cutting(sent: list[tuple[int, bytes]], cuts: list[int]) -> None:
-    """However the stream is cut into pieces, the same frames come out of it."""
+def test_frames_decode_however_the_stream_is_split(
+    sent: list[tuple[int, bytes]], cuts: list[int]
+) -> None:
+    """However the stream is split, it decodes to the same frames."""
     stream = PREAMBLE + b"".join(encode(kind, body) for kind, body in sent)
     places = sorted({0, len(stream), *(cut % (len(stream) + 1) for cut in cuts)})
     reader = FrameReader(300)
@@ -30,8 +32,8 @@ def test_frames_survive_any_cutting(sent: list[tuple[int, bytes]], cuts: list[in
     assert got == sent
 
 
-def test_frames_come_out_byte_by_byte() -> None:
-    """A frame is given as soon as its last byte has come, and not before."""
+def test_a_frame_is_returned_with_its_last_byte() -> None:
+    """A frame is returned as soon as its last byte has arrived, and not before."""
     stream = PREAMBLE + encode(2, b"abc") + encode(1)
     reader = FrameReader(10)
     got = [list(reader.feed(stream[n : n + 1])) for n in range(len(stream))]
@@ -42,7 +44,7 @@ def test_frames_come_out_byte_by_byte() -> None:
 
 
 @given(st.binary(min_size=1, max_size=50), st.data())
-def test_damage_is_found(body: bytes, data: st.DataObject) -> None:
+def test_a_flipped_bit_is_detected(body: bytes, data: st.DataObject) -> None:
     """A flipped bit of kind, checksum or body never yields a frame."""
     frame = bytearray(encode(2, body))
     place = data.draw(st.integers(4 * 8, len(frame) * 8 - 1))
@@ -51,7 +53,7 @@ def test_damage_is_found(body: bytes, data: st.DataObject) -> None:
         list(FrameReader(100).feed(PREAMBLE + frame))
 
 
-def test_the_limit_holds_before_the_body_came() -> None:
+def test_an_oversized_frame_is_rejected_by_its_header() -> None:
     """A frame that is too large is refused by its header alone; the limit may change in between."""
     reader = FrameReader(4)
     got = reader.feed(PREAMBLE + encode(0, b"four") + encode(2, b"fives")[:HEADER_BYTES])
@@ -71,8 +73,8 @@ def test_a_wrong_preamble_is_found_at_once() -> None:
             list(reader.feed(bytes([PREAMBLE[count] ^ 1])))
 
 
-def test_lines_are_counted_not_repeated(caplog: pytest.LogCaptureFixture) -> None:
-    """Within the interval lines are counted only; the next line tells how many."""
+def test_repeated_log_lines_are_rate_limited(caplog: pytest.LogCaptureFixture) -> None:
+    """Log lines within the interval are only counted; the next line reports how many."""
     notices = LogThrottle(10)
     for now in (5.0, 6.0, 14.9, 15.0, 16.0, 30.0):
         notices.warn(f"at {now}", now)

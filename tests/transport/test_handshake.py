@@ -1,4 +1,4 @@
-"""Who is let in, who is not, and what becomes of strangers."""
+"""The handshake between members: which connections are accepted, and which are rejected."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ async def greet(machine: Machine, member: Member, hello: PeerHello) -> PeerHello
     return await answer(reader)
 
 
-async def test_both_sides_say_who_they_are(machine: Machine) -> None:
-    """Each side of a link is shown the hello of the other, with purpose and target."""
+async def test_both_sides_exchange_a_hello(machine: Machine) -> None:
+    """Each side of a link receives the other's hello, with purpose and target."""
     one, two = await machine.pair()
     for here, there in ((one, two), (two, one)):
         dialled = PeerHello(
@@ -52,7 +52,7 @@ async def test_both_sides_say_who_they_are(machine: Machine) -> None:
 
 
 async def test_another_cluster_is_refused(machine: Machine) -> None:
-    """Members whose clusters differ do not link; the reason is told at both ends, once."""
+    """Members of different clusters do not link; each end reports the reason once."""
     one, two = await machine.member(1), await machine.member(2)
     two.cluster = 99
     connect(one, two)
@@ -67,8 +67,8 @@ async def test_another_cluster_is_refused(machine: Machine) -> None:
     await one.until_linked(two)
 
 
-async def test_an_answer_is_judged_as_well(machine: Machine) -> None:
-    """A member that was let in still refuses who answered, if that is not whom it wants."""
+async def test_the_dialler_also_checks_the_hello_it_gets(machine: Machine) -> None:
+    """A dialling member that was accepted still rejects a responder that it does not want."""
     one, two = await machine.member(1), await machine.member(2)
     one.refusal = "its data directory was wiped"
     via(one, (two, [two.url]))
@@ -77,7 +77,7 @@ async def test_an_answer_is_judged_as_well(machine: Machine) -> None:
 
 
 async def test_the_wrong_member_is_refused(machine: Machine) -> None:
-    """Whoever answers at the address of another member is not linked."""
+    """A different member that answers at a peer's address is not linked."""
     one, two = await machine.member(1), await machine.member(2)
     one.network.set_peers({3: [two.url]})
     await one.until_event("refused", 3, "this is member 2, not 3")
@@ -100,8 +100,8 @@ async def test_another_format_is_refused(machine: Machine) -> None:
     assert not two.network.is_linked(1)
 
 
-async def test_hellos_that_make_no_sense_are_refused(machine: Machine) -> None:
-    """An unknown purpose, and a link or a snapshot of nobody, are refused in the answer."""
+async def test_invalid_hellos_are_rejected(machine: Machine) -> None:
+    """An unknown purpose, and a link or snapshot without a member id, are rejected in the reply."""
     one = await machine.member(1)
     odd = msgspec.structs.replace(HELLO, purpose=9)
     assert (await greet(machine, one, odd)).refusal == "purpose 9 is not known here"
@@ -111,8 +111,8 @@ async def test_hellos_that_make_no_sense_are_refused(machine: Machine) -> None:
     assert (await greet(machine, one, HELLO)).refusal == "x" * 500
 
 
-async def test_a_longer_hello_is_understood(machine: Machine) -> None:
-    """A hello with fields that are not known yet is read as far as it is known."""
+async def test_unknown_hello_fields_are_ignored(machine: Machine) -> None:
+    """The known fields of a hello are read even if unknown ones follow."""
     one = await machine.member(1)
     reader, writer = await machine.raw(one.url)
     longer = [*msgspec.structs.astuple(HELLO), "a field of the future"]
@@ -137,10 +137,10 @@ async def test_a_longer_hello_is_understood(machine: Machine) -> None:
         (PREAMBLE + encode(Kind.HELLO, b"abc")[:-1] + b"d", "a frame was damaged on its way"),
     ],
 )
-async def test_strangers_are_sent_away(
+async def test_a_foreign_protocol_is_disconnected(
     machine: Machine, caplog: pytest.LogCaptureFixture, sent: bytes, told: str
 ) -> None:
-    """Whoever speaks another protocol is closed at the first wrong byte, with one line why."""
+    """A client of another protocol is closed at the first wrong byte, with one log line why."""
     one = await machine.member(1, limits=replace(QUICK, handshake_s=600))
     reader, writer = await machine.raw(one.url)
     writer.write(sent)
@@ -151,10 +151,10 @@ async def test_strangers_are_sent_away(
     assert one.events == []
 
 
-async def test_many_strangers_make_few_lines(
+async def test_log_lines_about_foreign_clients_are_rate_limited(
     machine: Machine, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Lines about strangers are limited in rate; the next one counts those left out."""
+    """Log lines about foreign clients are rate limited; the next one counts those suppressed."""
     one = await machine.member(1)
     for _ in range(50):
         reader, writer = await machine.raw(one.url)
@@ -163,8 +163,8 @@ async def test_many_strangers_make_few_lines(
     assert len([r for r in caplog.records if r.name == "coordinator.transport"]) == 1
 
 
-async def test_who_says_nothing_is_closed(machine: Machine) -> None:
-    """A connection without a complete hello ends in time, also one whose sending side is shut."""
+async def test_an_incomplete_hello_times_out(machine: Machine) -> None:
+    """A connection without a complete hello times out, also if it is half-closed."""
     one = await machine.member(1, limits=replace(QUICK, handshake_s=0.05))
     for start in (b"", PREAMBLE[:3], PREAMBLE, PREAMBLE + encode(Kind.HELLO, bytes(99))[:20]):
         reader, writer = await machine.raw(one.url)
@@ -176,7 +176,7 @@ async def test_who_says_nothing_is_closed(machine: Machine) -> None:
         assert await reader.read() in (b"", PREAMBLE)
 
 
-async def test_strangers_are_bounded(machine: Machine) -> None:
+async def test_pending_handshakes_are_bounded(machine: Machine) -> None:
     """Above the limit of connections without a hello new ones are closed at once."""
     limits = replace(QUICK, handshake_s=600, handshakes_max=3)
     one = await machine.member(1, limits=limits)
@@ -212,8 +212,8 @@ async def test_a_link_ends_at_the_first_wrong_frame(machine: Machine, frame: byt
     assert one.frames == [b"good"]
 
 
-async def test_a_network_that_answers_nonsense_is_no_peer(machine: Machine) -> None:
-    """A listener that speaks another protocol, says nothing, or hangs up is not linked."""
+async def test_a_foreign_listener_counts_as_unreachable(machine: Machine) -> None:
+    """A listener that speaks another protocol, stays silent or hangs up counts as unreachable."""
     hung: list[asyncio.StreamWriter] = []
 
     async def http(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -240,7 +240,8 @@ async def test_a_network_that_answers_nonsense_is_no_peer(machine: Machine) -> N
 
 
 async def test_an_inquiry_needs_no_membership(machine: Machine) -> None:
-    """Who is no member yet, or of no cluster, gets the description of whoever it asks."""
+    """A node that is not yet a member, or has no cluster, gets the description of the one it
+    asks."""
     one, two = await machine.member(1), await machine.member(2)
     two.cluster = two.member = 0
     assert await two.network.inquire(one.url) == b"member 1"
@@ -252,8 +253,8 @@ async def test_an_inquiry_needs_no_membership(machine: Machine) -> None:
         await stranger.inquire(one.url)
 
 
-async def test_an_inquiry_may_fail(machine: Machine) -> None:
-    """An inquiry tells an absent member from one that refuses to answer."""
+async def test_an_inquiry_distinguishes_unreachable_from_refused(machine: Machine) -> None:
+    """An inquiry distinguishes an absent member from one that refuses to answer."""
     one, two = await machine.member(1), await machine.member(2)
     one.format = 7
     with pytest.raises(PeerRefused, match="peer format 7"):

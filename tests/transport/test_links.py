@@ -1,4 +1,4 @@
-"""Links between members: order, bounds, breaks and what they mean."""
+"""Links between members: ordering, limits, disconnects and detection of dead processes."""
 
 from __future__ import annotations
 
@@ -45,14 +45,14 @@ async def test_frames_arrive_whole_and_in_order(machine: Machine) -> None:
 
 
 async def test_the_largest_request_fits_into_a_frame() -> None:
-    """Whatever a member may be set to take from a client can go to the others."""
+    """The largest client request that a member can be configured for can be sent to its peers."""
     assert TransportLimits().frame_bytes_max >= 1.5 * RANGES["max_request_bytes"][1]
 
 
-async def test_a_peer_has_an_address_that_swallows_packets(
+async def test_a_blackholed_address_falls_back_to_the_next(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A link comes by the second address of a name while the first one says nothing."""
+    """A link is established by a name's second address while the first does not respond."""
     one, two = await machine.member(1), await machine.member(2)
     port = int(two.url.rpartition(":")[2])
     with silent() as dead:
@@ -61,8 +61,8 @@ async def test_a_peer_has_an_address_that_swallows_packets(
         await one.until_event("linked", 2)
 
 
-async def test_nothing_is_kept_while_a_link_is_down(machine: Machine) -> None:
-    """A frame to a member without a link is dropped, and the sender is told by the result."""
+async def test_frames_are_dropped_while_a_link_is_down(machine: Machine) -> None:
+    """A frame to a member without a link is dropped, and the return value says so."""
     one, two = await machine.member(1), await machine.member(2)
     assert not one.network.send(2, b"unknown")
     via(one, (two, [two.url]))
@@ -75,8 +75,8 @@ async def test_nothing_is_kept_while_a_link_is_down(machine: Machine) -> None:
     assert two.frames == [b"linked"]
 
 
-async def test_what_is_unsent_is_bounded(machine: Machine) -> None:
-    """Above its limit a link drops frames, tells that once, and works again when it has drained."""
+async def test_a_links_send_buffer_is_bounded(machine: Machine) -> None:
+    """Above its limit a link drops frames, reports that once, and recovers when it has drained."""
     limits = replace(QUICK, unsent_bytes_max=1 << 20, silent_pings_max=10_000)
     one, two = await machine.member(1, limits=limits), await machine.member(2, limits=limits)
     proxy = await machine.proxy(two.url)
@@ -99,9 +99,9 @@ async def test_what_is_unsent_is_bounded(machine: Machine) -> None:
     assert one.count("unreachable", 2) == 1
 
 
-async def test_what_goes_over_a_link_is_counted(machine: Machine) -> None:
-    """Frames and bytes are counted on both sides, dropped frames where they were sent; they are
-    forgotten with the member. A link that is up has a round trip, one that is down has none."""
+async def test_link_traffic_is_counted(machine: Machine) -> None:
+    """Frames and bytes are counted on both sides and dropped frames at the sender, until the member
+    is removed. Only a link that is up has a round-trip time."""
     one, two = await machine.member(1), await machine.member(2)
     via(one, (two, [two.url]))
     assert not one.network.send(2, b"not linked yet")
@@ -125,7 +125,7 @@ async def test_what_goes_over_a_link_is_counted(machine: Machine) -> None:
     assert one.network.links() == []
 
 
-async def test_a_link_comes_back_to_a_new_process(machine: Machine) -> None:
+async def test_a_restarted_member_is_linked_again(machine: Machine) -> None:
     """A restarted member is linked again, and gets nothing that was sent to its former process."""
     one, two = await machine.pair()
     one.network.send(2, b"to the first")
@@ -144,7 +144,7 @@ async def test_a_link_comes_back_to_a_new_process(machine: Machine) -> None:
 
 
 async def test_the_next_url_is_tried(machine: Machine) -> None:
-    """A member is found at any of its URLs, also when the first is dead or nonsense."""
+    """A member is reached at any of its URLs, even if the first is dead or invalid."""
     one, two = await machine.member(1), await machine.member(2)
     with socket.create_server(("127.0.0.1", 0)) as taken:
         dead = f"http://127.0.0.1:{taken.getsockname()[1]}"
@@ -152,8 +152,8 @@ async def test_the_next_url_is_tried(machine: Machine) -> None:
     await one.until_event("linked", 2)
 
 
-async def test_peers_come_and_go(machine: Machine) -> None:
-    """A removed peer is neither sent to nor heard any more; what was sent to it before arrives."""
+async def test_a_removed_peer_is_disconnected(machine: Machine) -> None:
+    """No frames pass to or from a removed peer; those sent to it before still arrive."""
     one, two = await machine.pair()
     one.network.send(2, b"you are removed")
     one.network.set_peers({})
@@ -169,15 +169,15 @@ async def test_peers_come_and_go(machine: Machine) -> None:
 
 
 async def test_a_changed_url_is_dialled(machine: Machine) -> None:
-    """A member that is not reached is dialled at once at a URL that is added."""
+    """An unreachable member is dialled at once at a newly added URL."""
     one, two = await machine.member(1), await machine.member(2)
     one.network.set_peers({2: []})
     via(one, (two, [two.url]))
     await one.until_event("linked", 2)
 
 
-async def test_the_end_of_a_process_is_noticed(machine: Machine) -> None:
-    """When a link ends and its member's address refuses, the member has process_died: told once."""
+async def test_a_refused_redial_reports_process_died(machine: Machine) -> None:
+    """When a link ends and the member's address refuses, process_died is reported once."""
     one, two = await machine.pair()
     await two.network.close()
     await one.until_event("process_died", 2)
@@ -188,7 +188,8 @@ async def test_the_end_of_a_process_is_noticed(machine: Machine) -> None:
 
 
 async def test_a_new_process_shows_that_the_old_one_died(machine: Machine) -> None:
-    """When a link ends and another incarnation answers, the former process has process_died."""
+    """When a link ends and another incarnation answers, process_died is reported for the old
+    one."""
     one, two = await machine.member(1), await machine.member(2)
     proxy = await machine.proxy(one.url)
     via(two, (one, [proxy.url]))
@@ -204,8 +205,8 @@ def at_least(member: Member, times: int, *event: Any) -> bool:
     return member.count(*event) >= times
 
 
-async def test_a_cut_is_no_desertion(machine: Machine) -> None:
-    """When only connections are cut, a member is linked again and has not process_died."""
+async def test_a_cut_connection_does_not_report_process_died(machine: Machine) -> None:
+    """When only connections are cut, the member is linked again without process_died."""
     one, two = await machine.member(1), await machine.member(2)
     there, back = await machine.proxy(two.url), await machine.proxy(one.url)
     via(one, (two, [there.url]))
@@ -226,7 +227,7 @@ async def test_a_cut_is_no_desertion(machine: Machine) -> None:
     assert [e for e in one.events + two.events if e[0] == "process_died"] == []
 
 
-async def test_an_unreachable_address_is_no_desertion(machine: Machine) -> None:
+async def test_an_unreachable_address_does_not_report_process_died(machine: Machine) -> None:
     """A redial that meets silence at one URL and a refusal at another is no evidence of death."""
     limits = replace(QUICK, handshake_s=0.1)
     one, two = await machine.member(1, limits=limits), await machine.member(2, limits=limits)
@@ -244,7 +245,7 @@ async def test_an_unreachable_address_is_no_desertion(machine: Machine) -> None:
     assert ("process_died", 2) not in one.events
 
 
-async def test_a_newer_link_takes_the_place_of_the_older(machine: Machine) -> None:
+async def test_a_newer_link_replaces_the_older(machine: Machine) -> None:
     """A second incoming link of a member ends the first, whose later frames are not delivered."""
     one = await machine.member(1)
     links = []
@@ -267,7 +268,7 @@ async def test_a_newer_link_takes_the_place_of_the_older(machine: Machine) -> No
 
 
 async def test_a_silent_peer_is_noticed(machine: Machine) -> None:
-    """A link over which nothing comes back is given up, although its connection is open."""
+    """A link that receives no replies is dropped although its connection is open."""
     one, two = await machine.member(1), await machine.member(2)
     proxy = await machine.proxy(two.url)
     via(one, (two, [proxy.url]))
@@ -281,7 +282,7 @@ async def test_a_silent_peer_is_noticed(machine: Machine) -> None:
 
 
 async def test_an_idle_link_stays(machine: Machine) -> None:
-    """A link on which nobody says anything stays up by its pings."""
+    """Pings keep an idle link up."""
     limits = replace(QUICK, ping_interval_s=0.005, silent_pings_max=100)
     one, two = await machine.pair(limits)
     proxy = await machine.proxy(one.url)
@@ -294,7 +295,7 @@ async def test_an_idle_link_stays(machine: Machine) -> None:
     assert ("unreachable", 2) not in one.events
 
 
-async def test_a_taken_address_is_told(machine: Machine) -> None:
+async def test_an_address_in_use_is_reported(machine: Machine) -> None:
     """An address that is in use is an error which names the flag."""
     one = await machine.member(1)
     port = int(one.url.rpartition(":")[2])
@@ -327,8 +328,8 @@ def has_ipv6() -> bool:
 
 
 @pytest.mark.skipif(not has_ipv6(), reason="NO IPV6 HERE")
-async def test_every_address_of_the_machine(machine: Machine) -> None:
-    """A member that listens on [::] is reached by IPv4 as well, unless that is named beside it."""
+async def test_the_ipv6_wildcard_also_listens_on_ipv4(machine: Machine) -> None:
+    """[::] also accepts IPv4, unless an IPv4 address is listed beside it."""
     one = await machine.member(1)
     two = StreamNetwork([Address("http", "::", 0)], limits=QUICK)
     port = two.bind()[0].port
@@ -357,8 +358,8 @@ async def test_closing_ends_everything(machine: Machine) -> None:
     assert one.events == events
 
 
-async def test_an_address_taken_in_between_is_told(machine: Machine) -> None:
-    """Of two who took the same address before either listened, the later one to start is told."""
+async def test_an_address_taken_between_bind_and_start_is_reported(machine: Machine) -> None:
+    """If two networks bind the same address before either listens, the later start fails."""
     one = await machine.member(1)
     first = StreamNetwork([Address("http", "127.0.0.1", 0)])
     (address,) = first.bind()

@@ -1,4 +1,4 @@
-"""The network in memory: order, faults, and what each side learns of them. In virtual time."""
+"""The in-memory network in virtual time: ordering, faults, and how each side sees them."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def numbered(count: int) -> list[bytes]:
 
 
 def test_frames_arrive_in_order_on_a_link_of_each_direction():
-    """What is sent on a link arrives, in the order in which it was sent."""
+    """Frames on a link arrive in the order in which they were sent."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = await pair(board)
@@ -160,7 +160,7 @@ def test_nothing_is_sent_without_a_link():
     play(scene)
 
 
-def test_cut_delays_what_is_under_way_and_a_long_one_breaks_the_link():
+def test_a_short_cut_delays_frames_and_a_long_one_breaks_the_link():
     """Frames sent into a short cut arrive late; a long cut loses them and breaks the link."""
 
     async def scene(board: MemorySwitchboard) -> None:
@@ -190,7 +190,8 @@ def test_cut_delays_what_is_under_way_and_a_long_one_breaks_the_link():
 
 
 def test_broken_link_loses_its_frames_and_is_dialled_again():
-    """A reset loses what was on its way; both sides learn of it, and the link comes back."""
+    """A reset loses the frames in flight; both sides are notified, and the link is
+    re-established."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = await pair(board)
@@ -206,8 +207,8 @@ def test_broken_link_loses_its_frames_and_is_dialled_again():
     play(scene)
 
 
-def test_end_of_a_process_is_told_as_desertion():
-    """When a process ends, the others hear of it as soon as their redial is refused."""
+def test_a_dead_process_is_reported_to_its_peers():
+    """When a process ends, its peers are notified as soon as their redial is refused."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = await pair(board)
@@ -221,8 +222,8 @@ def test_end_of_a_process_is_told_as_desertion():
     play(scene)
 
 
-def test_end_of_a_machine_is_silent():
-    """When a machine loses power nobody is told, until frames stay unanswered for long."""
+def test_a_power_loss_is_noticed_only_by_timeout():
+    """When a machine loses power, no peer is notified until frames stay unanswered for long."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = await pair(board)
@@ -263,7 +264,7 @@ def test_frames_for_an_earlier_process_never_reach_the_next():
 
 
 def test_fate_drops_repeats_and_reorders():
-    """Single frames can be lost, repeated and overtaken, on demand."""
+    """Single frames can be dropped, duplicated and reordered on demand."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = await pair(board)
@@ -281,7 +282,7 @@ def test_fate_drops_repeats_and_reorders():
     play(scene)
 
 
-def test_refused_member_is_told_why():
+def test_a_rejected_member_gets_the_reason():
     """A member that is not admitted gets no link, and the reason."""
 
     async def scene(board: MemorySwitchboard) -> None:
@@ -302,7 +303,7 @@ def test_refused_member_is_told_why():
 
 
 def test_wrong_target_is_refused():
-    """Whoever answers at an address but is another member than the one meant is not linked."""
+    """A different member that answers at the target's address is not linked."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = Peer(board, 1), Peer(board, 2)
@@ -338,7 +339,7 @@ async def chunks(*parts: bytes) -> AsyncIterator[bytes]:
 
 
 def test_snapshot_travels_on_its_own_connection():
-    """A snapshot arrives whole, and the sender hears of it when it has been taken over."""
+    """A snapshot arrives complete, and the sender is notified once the receiver has taken it."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = await pair(board)
@@ -349,7 +350,7 @@ def test_snapshot_travels_on_its_own_connection():
 
 
 def test_snapshot_that_is_not_wanted_is_refused():
-    """The sender gets the words with which the other side refuses a snapshot or fails over it."""
+    """The sender gets the message with which the receiver rejects a snapshot or fails on it."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = await pair(board)
@@ -377,7 +378,7 @@ async def cut_in_the_middle(board: MemorySwitchboard, fault: Callable[[], None])
 
 
 def test_snapshot_ends_with_the_connection():
-    """A cut, or the end of the receiver, ends a snapshot; the sender hears that it failed."""
+    """A cut or the receiver's death ends a snapshot, and the sender gets an error."""
 
     async def cut(board: MemorySwitchboard) -> None:
         await cut_in_the_middle(board, lambda: board.cut("host1", "host2"))
@@ -408,7 +409,7 @@ def test_snapshot_ends_with_the_connection():
 
 
 def test_inquiry_is_answered():
-    """Whoever listens at a URL tells who it is; nobody there, or no way, is an error."""
+    """The member at a URL identifies itself; no listener or no route is an error."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, _ = await pair(board)
@@ -423,7 +424,7 @@ def test_inquiry_is_answered():
 
 
 def test_close_ends_everything():
-    """After `close` nothing is sent and nobody is called back."""
+    """After `close` nothing is sent and no callback runs."""
 
     async def scene(board: MemorySwitchboard) -> None:
         one, two = await pair(board)

@@ -44,7 +44,7 @@ def has(member: Member, times: int, *event: object) -> bool:
 
 
 async def test_a_killed_process_counts_as_dead(machine: Machine) -> None:
-    """The peer of a killed process is told that it process_died, each time."""
+    """The peer of a killed process is notified of process_died, each time."""
     one = await machine.member(1)
     for times in range(1, 6):
         async with process(one) as other:
@@ -55,7 +55,7 @@ async def test_a_killed_process_counts_as_dead(machine: Machine) -> None:
 
 
 async def test_a_stopped_process_does_not_count_as_dead(machine: Machine) -> None:
-    """A process that stands still is silent, not dead; when it goes on it is linked again."""
+    """A suspended process is silent, not dead; when it resumes it is linked again."""
     one = await machine.member(1)
     async with process(one) as other:
         unreachable = one.count("unreachable", 2)

@@ -1,4 +1,4 @@
-"""Snapshot streams: whole, slow, cut, given up."""
+"""Snapshot streams: complete, slow, interrupted and aborted."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ async def test_a_snapshot_arrives_whole(machine: Machine, count: int) -> None:
 
 
 async def test_a_slow_sink_slows_the_source(machine: Machine) -> None:
-    """The source is asked for no more chunks than may be on their way, in number and in bytes."""
+    """The source is read only as far as the in-flight limits on chunks and bytes allow."""
     one, two = await machine.pair()
     two.prepare = lambda sink: sink.gate.clear()
     source = Source([b"x" * 1000] * 100)
@@ -114,7 +114,7 @@ async def test_a_slow_sink_slows_the_source(machine: Machine) -> None:
 
 
 async def test_the_receiver_bounds_its_memory(machine: Machine) -> None:
-    """A receiver that holds enough reads no more, whatever the sender's bounds are."""
+    """A receiver with a full buffer stops reading, whatever the sender's limits are."""
     limits = replace(QUICK, snapshot_bytes_in_flight_max=1_000_000)
     one, two, _ = await proxied(machine, limits_two=limits)
     two.prepare = lambda sink: sink.gate.clear()
@@ -129,7 +129,7 @@ async def test_the_receiver_bounds_its_memory(machine: Machine) -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-async def test_a_cut_stream_goes_on(machine: Machine, seed: int) -> None:
+async def test_an_interrupted_stream_resumes(machine: Machine, seed: int) -> None:
     """A stream whose connection is cut again and again still arrives whole, each chunk once."""
     one, two, proxy = await proxied(machine)
     chance = random.Random(seed)
@@ -155,7 +155,7 @@ async def test_a_cut_stream_goes_on(machine: Machine, seed: int) -> None:
 
 @pytest.mark.parametrize("is_written", [False, True])
 async def test_no_chunk_is_written_twice(machine: Machine, is_written: bool) -> None:
-    """Chunks that came before a cut, written or not, are neither sent again nor waited for."""
+    """Chunks received before a cut, written or not, are neither resent nor waited for."""
     one, two, proxy = await proxied(machine)
     two.prepare = lambda sink: sink.gate.clear()
     source = Source(some_chunks(60, 1000))
@@ -181,7 +181,7 @@ async def test_no_chunk_is_written_twice(machine: Machine, is_written: bool) -> 
 
 
 async def test_the_answer_survives_a_cut(machine: Machine) -> None:
-    """A sender that lost the connection before the answer comes back and gets it."""
+    """A sender that lost the connection before the reply reconnects and gets it."""
     one, two, proxy = await proxied(machine)
     two.prepare = lambda sink: sink.last_gate.clear()
     sending = asyncio.create_task(send(one, Source([b"a", b"b"])))
@@ -195,8 +195,8 @@ async def test_the_answer_survives_a_cut(machine: Machine) -> None:
     assert [sink.chunks for sink in two.sinks] == [[b"a", b"b"]]
 
 
-async def test_a_silent_stream_is_taken_up_again(machine: Machine) -> None:
-    """A stream whose connection stays open but carries nothing goes on over another one."""
+async def test_a_stalled_stream_resumes_on_a_new_connection(machine: Machine) -> None:
+    """A stream whose connection stays open but carries nothing resumes on another one."""
     one, two, proxy = await proxied(machine)
     source = Source(some_chunks(100))
     two.prepare = lambda sink: proxy.freeze()
@@ -208,8 +208,8 @@ async def test_a_silent_stream_is_taken_up_again(machine: Machine) -> None:
     assert two.sinks[0].chunks == source.chunks
 
 
-async def test_a_sender_that_stays_away_is_given_up(machine: Machine) -> None:
-    """Both ends of a broken stream give up in time: the sink is aborted, the sender told."""
+async def test_a_broken_stream_times_out_at_both_ends(machine: Machine) -> None:
+    """Both ends of a broken stream time out: the sink is aborted and the sender gets an error."""
     limits = replace(QUICK, resume_s=0.1, handshake_s=0.1)
     one, two, proxy = await proxied(machine, limits, limits)
     two.prepare = lambda sink: sink.gate.clear()
@@ -224,8 +224,8 @@ async def test_a_sender_that_stays_away_is_given_up(machine: Machine) -> None:
         await sending
 
 
-async def test_a_forgotten_stream_is_not_begun_anew(machine: Machine) -> None:
-    """A receiver that was restarted in the middle does not take a stream without its beginning."""
+async def test_a_restarted_receiver_rejects_a_resumed_stream(machine: Machine) -> None:
+    """A receiver that restarted midway rejects a stream whose beginning it lacks."""
     one, two = await machine.pair()
     source = Source([b"x"] * 100)
     two.prepare = lambda sink: setattr(sink, "limit", 20)
@@ -268,7 +268,7 @@ async def test_the_sinks_error_reaches_the_sender(
 
 
 async def test_a_failing_source_aborts_the_sink(machine: Machine) -> None:
-    """An error of the source is raised to whoever sends, and the other's sink is aborted."""
+    """An error of the source is raised to the sender, and the receiver's sink is aborted."""
     one, two = await machine.pair()
     with pytest.raises(OSError, match="the source cannot be read"):
         await send(one, Source(some_chunks(100), fails_at=50))
@@ -279,7 +279,7 @@ async def test_a_failing_source_aborts_the_sink(machine: Machine) -> None:
 
 
 async def test_cancelling_aborts_the_sink(machine: Machine) -> None:
-    """Cancelling a snapshot that is sent aborts the other's sink and closes the source."""
+    """Cancelling a send aborts the receiver's sink and closes the source."""
     one, two = await machine.pair()
     two.prepare = lambda sink: sink.gate.clear()
     source = Source([b"x"] * 100)
@@ -294,7 +294,7 @@ async def test_cancelling_aborts_the_sink(machine: Machine) -> None:
     await two.until(lambda: two.sinks[0].end == "aborted")
 
 
-async def test_a_newer_snapshot_takes_the_place_of_an_older(machine: Machine) -> None:
+async def test_a_newer_snapshot_replaces_an_older(machine: Machine) -> None:
     """A second snapshot of a member begins after the sink of the first was aborted."""
     one, two = await machine.pair()
     two.prepare = lambda sink: sink.gate.clear()
@@ -312,8 +312,9 @@ async def test_a_newer_snapshot_takes_the_place_of_an_older(machine: Machine) ->
     assert [sink.end for sink in two.sinks] == ["aborted", "finished"]
 
 
-async def test_a_snapshot_to_nobody_fails(machine: Machine) -> None:
-    """A snapshot to a member that is no peer, is gone or refuses us is told as what it is."""
+async def test_an_undeliverable_snapshot_fails_with_the_cause(machine: Machine) -> None:
+    """A snapshot to a member that is not a peer, is unreachable or refuses fails with that
+    cause."""
     one, two = await machine.pair()
     source = Source([b"x"])
     with pytest.raises(PeerUnreachable, match="no peer"):
@@ -330,7 +331,7 @@ async def test_a_snapshot_to_nobody_fails(machine: Machine) -> None:
 
 
 async def test_a_removed_peer_gets_no_snapshot(machine: Machine) -> None:
-    """A snapshot under way ends at both sides when its member is removed."""
+    """A snapshot in flight ends on both sides when its member is removed."""
     one, two = await machine.pair()
     two.prepare = lambda sink: sink.gate.clear()
     sending = asyncio.create_task(send(one, Source([b"x"] * 100)))

@@ -1,4 +1,4 @@
-"""Peers behind TLS."""
+"""Peer connections over TLS."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ def credentials(folder: Path) -> dict[str, Any]:
     return {"credentials": TlsCredentials(port)}
 
 
-async def test_everything_works_behind_tls(machine: Machine, tmp_path: Path) -> None:
-    """Links, snapshots, inquiries and the signs of death work over TLS as they do without."""
+async def test_the_peer_protocol_works_over_tls(machine: Machine, tmp_path: Path) -> None:
+    """Links, snapshots, inquiries and detection of dead processes work over TLS as without it."""
     settings = credentials(tmp_path)
     one, two = await machine.member(1, **settings), await machine.member(2, **settings)
     assert one.url.startswith("https")
@@ -51,7 +51,9 @@ async def test_everything_works_behind_tls(machine: Machine, tmp_path: Path) -> 
     await one.until_event("process_died", 2)
 
 
-async def test_who_has_no_certificate_stays_outside(machine: Machine, tmp_path: Path) -> None:
+async def test_a_peer_without_a_trusted_certificate_is_rejected(
+    machine: Machine, tmp_path: Path
+) -> None:
     """Neither plain TCP nor TLS without a certificate of the authority gets an answer."""
     settings = credentials(tmp_path)
     one = await machine.member(1, **settings)
@@ -75,9 +77,9 @@ async def test_who_has_no_certificate_stays_outside(machine: Machine, tmp_path: 
     assert one.events == []
 
 
-async def test_a_client_is_no_member(machine: Machine, tmp_path: Path) -> None:
-    """A certificate for clients, of the members' own authority, is refused by those who are dialled
-    and by those who dial."""
+async def test_peers_reject_a_client_certificate(machine: Machine, tmp_path: Path) -> None:
+    """Both the dialled and the dialling side reject a client certificate, even one of the members'
+    own authority."""
     authority = SigningAuthority(tmp_path)
     good = authority.port("peer", authority.issue("member"))
     one = await machine.member(1, credentials=TlsCredentials(good))
