@@ -148,7 +148,9 @@ async def asked(grpc: Grpc, method: str, fields: dict[str, Any]) -> tuple[int, s
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-async def test_answers_are_those_of_etcd(tmp_path: Path, repository: Path, seed: int) -> None:
+async def test_random_requests_get_the_same_responses_as_on_etcd(
+    tmp_path: Path, repository: Path, seed: int
+) -> None:
     """Random puts, ranges, deletions, nested transactions, compactions and leases are answered
     as a real etcd answers them: results, headers, codes and texts."""
     dice = Dice(seed)

@@ -40,7 +40,7 @@ async def outcome(name: str, folder: Path, installed: Path, serve: Sequence[str 
 
 
 @pytest.mark.parametrize("name", APPLICATIONS)
-async def test_an_application_does_what_it_does_on_etcd(
+async def test_an_application_behaves_as_on_etcd(
     name: str, tmp_path: Path, repository: Path, record_property: Callable[[str, object], None]
 ) -> None:
     """Whatever passes on a real etcd passes here."""

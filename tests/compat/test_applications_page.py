@@ -17,7 +17,7 @@ def row(title: str, passed: int, *failed: str) -> Row:
     return Row(title, "1.2", "works", "3.4.23", on_etcd, here)
 
 
-def test_what_was_not_run_keeps_its_row(tmp_path: Path) -> None:
+def test_an_application_that_was_not_run_keeps_its_row(tmp_path: Path) -> None:
     """A later run replaces the rows of what it ran, and leaves the others and the text alone."""
     page = tmp_path / "page.md"
     page.write_text(f"before\n{BEGIN}\n{END}\nafter\n", encoding="utf-8")
@@ -38,7 +38,7 @@ def test_what_was_not_run_keeps_its_row(tmp_path: Path) -> None:
 
 
 def test_the_page_has_a_row_for_each_application(repository: Path) -> None:
-    """Every application that `make compat` runs stands in the manual with its outcome."""
+    """Every application that `make compat` runs is listed in the manual with its outcome."""
     table = (repository / PAGE).read_text(encoding="utf-8").split(BEGIN)[1].split(END)[0]
     titles = [line.split(" | ")[0].removeprefix("| ") for line in table.splitlines()[4:-1]]
     assert sorted(titles) == sorted(application.title for application in APPLICATIONS.values())

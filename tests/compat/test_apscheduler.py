@@ -17,8 +17,8 @@ PROGRAM = Path(__file__).parent / "clients" / "elected_scheduler.py"
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(120)]
 
 
-def test_one_scheduler_of_the_fleet_runs(server: CoordinatorProcess, repository: Path) -> None:
-    """Of two processes the one that leads runs what is due; the other one does after it."""
+def test_only_the_leading_scheduler_runs_jobs(server: CoordinatorProcess, repository: Path) -> None:
+    """Of two processes only the leader runs due jobs; the other takes over after it."""
     folder = Path(os.environ.get("COMPAT_CLIENTS", repository / ".data" / "compat-clients"))
     python = folder / "apscheduler4" / "bin" / "python"
     if not python.is_file():

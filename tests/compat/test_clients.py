@@ -1,4 +1,4 @@
-"""Clients of etcd that others wrote: every call that they offer, against three members."""
+"""Third-party etcd clients: every call that they offer, against three members."""
 
 from __future__ import annotations
 

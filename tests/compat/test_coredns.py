@@ -1,4 +1,4 @@
-"""CoreDNS, as the page on DNS has it, answers for what is registered."""
+"""CoreDNS, configured as on the DNS page, resolves registered services."""
 
 from __future__ import annotations
 
@@ -124,8 +124,9 @@ async def name_server(
         await process.communicate()
 
 
-async def test_services_have_names(tmp_path: Path, repository: Path) -> None:
-    """Whoever takes traffic has an address and a place, alone and with the others, and a text."""
+async def test_coredns_resolves_registered_services(tmp_path: Path, repository: Path) -> None:
+    """Each instance that takes traffic has address, SRV and text records, under its own name and
+    its service's."""
     async with (
         running(tmp_path / "data", domains=apis(), dns_zones=("svc.example",)) as member,
         name_server(member, tmp_path, repository) as dns,
@@ -166,7 +167,7 @@ async def test_services_have_names(tmp_path: Path, repository: Path) -> None:
         assert await dns.ask(name, "A") == (NXDOMAIN, [])
 
 
-async def test_a_user_may_ask(tmp_path: Path, repository: Path) -> None:
+async def test_coredns_works_with_authentication(tmp_path: Path, repository: Path) -> None:
     """With authentication on, CoreDNS logs in as a user whose role may read the records."""
     settings: dict[str, Any] = {"dns_zones": ("svc.example",), "password_cost": 10}
     async with running(tmp_path / "data", domains=apis(), **settings) as member:

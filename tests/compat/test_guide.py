@@ -120,7 +120,9 @@ DAY = {"keys": KEYS, "leases": LEASES, "cluster": CLUSTER, "people": PEOPLE}
 
 @pytest.mark.parametrize("part", sorted(DAY))
 @pytest.mark.parametrize("program", sorted(PROGRAMS))
-async def test_the_first_day(program: str, part: str, tmp_path: Path) -> None:
+async def test_guide_commands_print_what_the_guide_shows(
+    program: str, part: str, tmp_path: Path
+) -> None:
     """Every command of the guide prints what the guide shows."""
     if not PROGRAMS[program][0]:
         pytest.skip("etcdctl is not installed: make system-deps")
@@ -136,8 +138,8 @@ async def test_the_first_day(program: str, part: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("program", sorted(PROGRAMS))
-async def test_an_election(program: str, tmp_path: Path) -> None:
-    """`elect` leads with what it proposes until it is told to end; `elect -l` tells who leads."""
+async def test_elect_campaigns_and_observes(program: str, tmp_path: Path) -> None:
+    """`elect` leads with its proposal until it is stopped; `elect -l` prints the leader."""
     async with running(tmp_path / "data") as member:
         process = await _begun(program, member.port, "elect", "news", "me")
         try:
@@ -153,8 +155,8 @@ async def test_an_election(program: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("program", sorted(PROGRAMS))
-async def test_a_mirror(program: str, tmp_path: Path) -> None:
-    """`make-mirror` copies what is there, and what follows, to another member."""
+async def test_make_mirror_copies_keys_and_changes(program: str, tmp_path: Path) -> None:
+    """`make-mirror` copies existing keys and later changes to another member."""
     async with running(tmp_path / "a") as one, running(tmp_path / "b") as other:
         assert await _run(program, one.port, "put m/before 1", "", tmp_path) == "OK\n"
         to = f"127.0.0.1:{other.port}"
@@ -169,8 +171,8 @@ async def test_a_mirror(program: str, tmp_path: Path) -> None:
             await _ended(process)
 
 
-async def test_a_short_load(tmp_path: Path) -> None:
-    """`check perf` writes for as long as it is told, judges, and leaves nothing behind."""
+async def test_check_perf_runs_and_cleans_up(tmp_path: Path) -> None:
+    """`check perf` writes for the requested time, prints a verdict, and leaves nothing behind."""
     async with running(tmp_path / "data") as member:
         words = "check perf --load=s --duration 2"
         assert "Throughput" in await _run("coordctl", member.port, words, "", tmp_path)

@@ -35,8 +35,8 @@ async def printed(*command: str, folder: Path) -> str:
     return out.decode()
 
 
-async def test_a_static_start(tmp_path: Path) -> None:
-    """Three started with each other's names list each other."""
+async def test_a_static_cluster_starts(tmp_path: Path) -> None:
+    """Three members started with each other's names list each other."""
     async with cluster(tmp_path) as ports:
         for port in ports:
             found = await printed(
@@ -45,8 +45,8 @@ async def test_a_static_start(tmp_path: Path) -> None:
             assert sorted(line.split(", ")[2] for line in found.splitlines()) == ["m0", "m1", "m2"]
 
 
-async def test_a_start_by_discovery(tmp_path: Path) -> None:
-    """Two that know nothing but a token of a third program meet, and list each other."""
+async def test_a_cluster_starts_by_discovery(tmp_path: Path) -> None:
+    """Two members that share only a discovery token of a third server find and list each other."""
     meeting, meeting_port = await _member("meeting", tmp_path)
     members = [meeting]
     try:
@@ -94,7 +94,7 @@ def of_cfssl(folder: Path) -> None:
 
 @pytest.mark.parametrize("maker", ["cfssl", "coordctl"])
 async def test_a_start_with_certificates(maker: str, tmp_path: Path) -> None:
-    """With certificates of cfssl or `coordctl certs`, clients with one are served, others not."""
+    """With certificates of cfssl or `coordctl certs`, only clients that have one are served."""
     folder = tmp_path / "certs"
     folder.mkdir()
     if maker == "cfssl":

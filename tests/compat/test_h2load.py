@@ -1,4 +1,4 @@
-"""h2load of nghttp2, a client of HTTP/2 that is not one of gRPC's, against the gRPC port."""
+"""nghttp2's h2load, an HTTP/2 client that is independent of gRPC, against the gRPC port."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(120)]
 
 
 @pytest.mark.skipif(not H2LOAD, reason="h2load is not installed: make system-deps")
-async def test_no_call_fails(tmp_path: Path) -> None:
+async def test_no_h2load_call_fails(tmp_path: Path) -> None:
     """Durable puts over ten connections, ten at a time on each: none fails, each is applied."""
     put = METHODS["/etcdserverpb.KV/Put"].request(key=b"k" * 256, value=b"v" * 1024)
     payload = put.SerializeToString()

@@ -1,4 +1,4 @@
-"""`coordinator import-etcd`: from a member's own etcd face, and from a real etcd."""
+"""`coordinator import-etcd`: from a member's own etcd API, and from a real etcd."""
 
 from __future__ import annotations
 
@@ -111,20 +111,20 @@ async def brought_over(port: int, tmp_path: Path) -> None:
             assert answer.header.revision > revision
 
 
-async def test_from_a_member(tmp_path: Path) -> None:
-    """Keys, values, leases, users and roles of a member's etcd face are brought over."""
+async def test_import_from_a_member(tmp_path: Path) -> None:
+    """Keys, values, leases, users and roles are imported from a member's etcd API."""
     async with running(tmp_path / "source", password_cost=10) as source:
         await brought_over(source.port, tmp_path)
 
 
-async def test_from_etcd(tmp_path: Path, repository: Path) -> None:
-    """Keys, values, leases, users and roles of a live etcd are brought over."""
+async def test_import_from_etcd(tmp_path: Path, repository: Path) -> None:
+    """Keys, values, leases, users and roles are imported from a live etcd."""
     async with etcd(tmp_path, repository) as port:
         await brought_over(port, tmp_path)
 
 
-async def test_what_cannot_be_read_is_said(tmp_path: Path) -> None:
-    """Nobody there, a wrong password, an address that is none: each is named."""
+async def test_an_unreadable_source_is_reported(tmp_path: Path) -> None:
+    """An unreachable source, a wrong password and an invalid address are each reported."""
     port = free_port()
     with pytest.raises(SourceError, match=f"127.0.0.1:{port}"):
         Source(f"http://127.0.0.1:{port}").read()
@@ -158,10 +158,10 @@ def test_pages_follow_the_size_of_values() -> None:
 
 
 @pytest.mark.parametrize(("flags", "ttls"), [((), [500, 60]), (("--remaining-ttl",), [20, 1])])
-def test_leases_may_be_granted_for_what_is_left(
+def test_leases_get_their_full_or_remaining_ttl(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: tuple[str, ...], ttls: list[int]
 ) -> None:
-    """Leases are granted for all of their time anew, or for what is left of it if wanted."""
+    """Imported leases get their full TTL, or on request only the remaining time."""
     told = {7: {"TTL": "20", "grantedTTL": "500"}, 8: {"grantedTTL": "60"}}
     answers: dict[str, Any] = {
         "kv/range": {"header": {"revision": "1"}},

@@ -1,4 +1,4 @@
-"""What runs in a network of its own leaves nothing behind."""
+"""Processes that run in an isolated network leave nothing behind."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ pytestmark = [
 PROGRAM = "import subprocess, sys; subprocess.run(sys.argv[1:])"
 
 
-def test_everything_ends_with_who_started_it() -> None:
-    """When the starter is killed, so is everything that runs apart, in the background as well."""
+def test_isolated_processes_die_with_their_parent() -> None:
+    """Killing the parent kills every isolated process, including those in the background."""
     command = [*isolated.prefix(), "sh", "-c", "sleep 600 & echo up; exec sleep 600"]
     starter = subprocess.Popen([sys.executable, "-c", PROGRAM, *command], stdout=subprocess.PIPE)
     assert starter.stdout is not None

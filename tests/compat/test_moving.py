@@ -1,4 +1,4 @@
-"""Moving from a real etcd and back with the mirror of etcdctl, as the page about it says."""
+"""Migrating from a real etcd and back with etcdctl's mirror, as documented."""
 
 from __future__ import annotations
 
@@ -68,8 +68,8 @@ async def copied(grpc: Grpc, key: bytes) -> None:
 
 @pytest.mark.parametrize("source", [ETCD, MEMBER])
 async def test_a_mirror_moves_every_key(tmp_path: Path, repository: Path, source: str) -> None:
-    """What is there and what changes is copied, in both directions; leases are not, but what ends
-    with them ends there too, and what the destination had before stays."""
+    """Existing keys and changes are copied in both directions; leases are not, but keys that expire
+    with them are deleted there too, and the destination keeps its earlier keys."""
     command = printed_command(repository / "docs/howto/etcd.md", source)
     put = "/etcdserverpb.KV/Put"
     async with etcd(tmp_path, repository) as port, running(tmp_path / "member") as member:

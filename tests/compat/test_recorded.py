@@ -20,7 +20,7 @@ needs_etcdctl = pytest.mark.skipif(not ETCDCTL, reason="etcdctl is not installed
 
 
 @needs_etcdctl
-async def test_on_one_member(conformance_dir: Path, tmp_path: Path) -> None:
+async def test_recorded_outputs_match_on_one_member(conformance_dir: Path, tmp_path: Path) -> None:
     """etcdctl prints against a member what it printed against etcd: every recorded line."""
     async with running(tmp_path / "data") as member:
         for corpus in corpora(conformance_dir):
@@ -31,8 +31,10 @@ async def test_on_one_member(conformance_dir: Path, tmp_path: Path) -> None:
 
 @needs_etcdctl
 @pytest.mark.process
-async def test_on_three_members(conformance_dir: Path, tmp_path: Path) -> None:
-    """A follower of three makes etcdctl print the same, but for the members themselves."""
+async def test_recorded_outputs_match_on_three_members(
+    conformance_dir: Path, tmp_path: Path
+) -> None:
+    """Against a follower of three, etcdctl prints the same, except about the members themselves."""
     async with cluster(tmp_path) as ports:
         leader = await leader_of(ports)
         follower = next(port for port in ports if port != leader)
@@ -44,7 +46,7 @@ async def test_on_three_members(conformance_dir: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.process
-async def test_with_etcdctl_of_another_release(
+async def test_outputs_match_with_etcdctl_of_another_release(
     conformance_dir: Path, tmp_path: Path, repository: Path
 ) -> None:
     """etcdctl 3.5 prints against a member what it prints against an etcd of its own release, in
@@ -59,8 +61,8 @@ async def test_with_etcdctl_of_another_release(
 
 
 @pytest.mark.process
-async def test_with_coordctl(conformance_dir: Path, tmp_path: Path) -> None:
-    """coordctl ends and prints as etcdctl did, but where that tells etcdctl's own name or usage."""
+async def test_recorded_outputs_match_with_coordctl(conformance_dir: Path, tmp_path: Path) -> None:
+    """coordctl exits and prints as etcdctl did, except for etcdctl's own name and usage."""
     with coordctl_file(tmp_path) as program:
         async with running(tmp_path / "data") as member:
             for corpus in corpora(conformance_dir):

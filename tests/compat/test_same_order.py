@@ -1,4 +1,4 @@
-"""Three faces, one history: what a watch sees does not depend on how it watches."""
+"""A watch sees the same history over all three interfaces."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def _note(events: list[dict[str, object]], seen: Seen) -> None:
         seen.append((kind, key, value))
 
 
-async def test_all_see_the_same_in_the_same_order(tmp_path: Path) -> None:
+async def test_etcdctl_sdk_and_gateway_see_the_same_events(tmp_path: Path) -> None:
     """A watch by etcdctl, one by the SDK and one by the gateway see the same events in order."""
     watchers = (by_etcdctl, by_sdk, by_gateway)
     found: list[Seen] = [[] for _ in watchers]

@@ -1,4 +1,4 @@
-"""PyTorch's elastic launcher, whose agents meet through a member of this program."""
+"""PyTorch's elastic launcher, whose agents rendezvous through a member."""
 
 from __future__ import annotations
 
@@ -27,17 +27,17 @@ def programs(repository: Path) -> Path:
     return programs
 
 
-def test_backend_and_store_do_what_torch_asks(programs: Path, server: CoordinatorProcess) -> None:
-    """State changes by compare and set alone; facts are waited for, and numbers add up."""
+def test_backend_and_store_meet_torchs_contract(programs: Path, server: CoordinatorProcess) -> None:
+    """State changes only by compare-and-set; the store waits for keys and adds to counters."""
     command = [str(programs / "python"), "-B", str(HERE / "drive_rendezvous.py"), str(server.port)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=300)
     assert "all of it works" in done.stdout, done.stderr
 
 
-def test_agents_meet_and_meet_again(
+def test_agents_rendezvous_again_after_a_failure_or_a_join(
     programs: Path, server: CoordinatorProcess, tmp_path: Path
 ) -> None:
-    """Two agents begin, begin again when a worker has died, and once more with a third one."""
+    """Two agents start, restart after a worker dies, and restart again when a third joins."""
     command = [
         str(programs / "torchrun"),
         "--rdzv-backend=coordinator",
