@@ -1,4 +1,4 @@
-"""Finds in a syntax tree what a pure room must not do: iterate sets, hash, use floats, await."""
+"""Finds in a syntax tree what pure code must not do: iterate sets, hash, use floats, await."""
 
 import ast
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ SET_METHODS = {"union", "intersection", "difference", "symmetric_difference"}
 
 
 def impurities(tree: ast.AST) -> Iterator[tuple[int, str]]:
-    """Yield (line, what is wrong) for everything a pure room must not do."""
+    """Yield (line, what is wrong) for everything a pure package must not do."""
     yield from _sets(tree)
     for node in ast.walk(tree):
         match node:

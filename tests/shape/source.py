@@ -74,14 +74,14 @@ def sources(*prefixes: str) -> list[Source]:
 
 
 def is_pure(path: str) -> bool:
-    """Tell whether a file belongs to the rooms without I/O, clock and randomness."""
+    """Return whether a file belongs to the packages without I/O, clock and randomness."""
     if path.startswith("coordinator/domains/"):
         return path.endswith(("/model.py", "/commands.py"))
     return path.startswith(PURE)
 
 
 def pure_sources() -> list[Source]:
-    """Return the Python files of the pure rooms."""
+    """Return the Python files of the pure packages."""
     return [source for source in sources(*PRODUCT) if is_pure(source.path)]
 
 

@@ -1,4 +1,4 @@
-"""ARCHITECTURE.md tells the truth about files and functions."""
+"""ARCHITECTURE.md refers only to files and functions that exist."""
 
 import re
 
@@ -26,7 +26,7 @@ def complaint(path: str, name: str | None) -> str | None:
     return f"{path}:{name}: no such function"
 
 
-def test_what_the_architecture_names_exists() -> None:
+def test_architecture_references_exist() -> None:
     """Every file and function that ARCHITECTURE.md names exists."""
     text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
     found = {complaint(path, name or None) for path, name in REFERENCE.findall(text)}

@@ -1,7 +1,7 @@
 """The import rules of pyproject.toml catch what they are there for: each is broken on purpose.
 
-A skeleton of the house, a file with a docstring per room, is laid out beside the real rules; then
-one forbidden import is planted in it.
+A skeleton of the source tree, one file with a docstring per package, is laid out beside the real
+rules; then one forbidden import is planted in it.
 """
 
 import os
@@ -68,8 +68,8 @@ def lint(
     )
 
 
-def test_the_house_as_drawn_keeps_every_rule(tmp_path: Path) -> None:
-    """A skeleton of the house without a breach keeps every contract."""
+def test_a_clean_skeleton_keeps_every_import_contract(tmp_path: Path) -> None:
+    """A package skeleton without a forbidden import keeps every contract."""
     for rules in ("pyproject.toml", "tools/cycles.toml"):
         result = lint(tmp_path, rules=rules)
         assert result.returncode == 0, result.stdout + result.stderr
@@ -96,7 +96,7 @@ def test_the_house_as_drawn_keeps_every_rule(tmp_path: Path) -> None:
         ("sdk/coordinator_sdk/client.py", "import coordinator.wire", "SDK knows nothing"),
     ],
 )
-def test_a_breach_is_caught(tmp_path: Path, path: str, code: str, rule: str) -> None:
+def test_a_forbidden_import_is_caught(tmp_path: Path, path: str, code: str, rule: str) -> None:
     """A forbidden import breaks the contract that forbids it."""
     result = lint(tmp_path, {path: code})
     assert result.returncode == 1
@@ -105,7 +105,7 @@ def test_a_breach_is_caught(tmp_path: Path, path: str, code: str, rule: str) -> 
 
 
 def test_a_cycle_is_caught(tmp_path: Path) -> None:
-    """Two modules that import each other are found; for types alone they may."""
+    """Two modules that import each other are caught, unless they do so only for types."""
     there = {"coordinator/raft/core.py": "import coordinator.raft.log"}
     back = "import coordinator.raft.core"
     typed = f"from typing import TYPE_CHECKING\nif TYPE_CHECKING:\n    {back}"

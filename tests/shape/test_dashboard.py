@@ -1,4 +1,4 @@
-"""What the dashboard knows of the server is what the server says."""
+"""The dashboard's protocol types match the server, and its source follows the rules."""
 
 import json
 import re
@@ -11,7 +11,7 @@ from tools import dashboard_types
 
 
 def test_the_protocol_types_are_current(tmp_path: Path) -> None:
-    """A change of a struct has the dashboard built anew, with the types of now."""
+    """A change to a struct rebuilds the dashboard with the current types."""
     struct = tmp_path / "sdk/coordinator_sdk/protocol/locks.py"
     types = tmp_path / "dashboards/web/src/lib/protocol.ts"
     for file in (struct, types, tmp_path / "tools/dashboard_types.py"):
@@ -32,14 +32,14 @@ def test_the_protocol_types_are_current(tmp_path: Path) -> None:
     assert sources() != before
 
 
-def test_every_operation_is_known() -> None:
-    """Every operation has a shape to ask with and one that answers."""
+def test_every_operation_has_request_and_response_types() -> None:
+    """Every operation has a request type and a response type."""
     rendered = dashboard_types.render()
     for request in REQUESTS:
         assert f'"{request.__struct_config__.tag}": ["{request.__name__}"' in rendered
 
 
-def test_the_lock_file_names_no_address() -> None:
+def test_the_lock_file_names_no_registry() -> None:
     """The packages are locked with digests and without the address of a registry."""
     lock = json.loads((ROOT / "dashboards/web/package-lock.json").read_text(encoding="utf-8"))
     packages = {path: entry for path, entry in lock["packages"].items() if path}
@@ -50,7 +50,7 @@ def test_the_lock_file_names_no_address() -> None:
 
 
 def test_a_panel_is_a_folder_of_its_name() -> None:
-    """Every page is one folder that says what it is, and no page imports another's files."""
+    """Every page is one folder that describes itself, and no page imports another's files."""
     panels = ROOT / "dashboards/web/src/panels"
     for folder in panels.iterdir():
         assert (folder / "panel.ts").is_file()

@@ -1,4 +1,4 @@
-"""Every dependency has a reason, and a page that tells it."""
+"""Every dependency has a documented reason."""
 
 import json
 import re

@@ -97,8 +97,8 @@ def test_the_wheels_carry_what_they_need(wheels: dict[str, Path]) -> None:
     }
 
 
-def test_without_dashboard_and_manual_there_is_a_server(tmp_path: Path) -> None:
-    """Where they can't be built, the wheel has the page that tells how to get them."""
+def test_the_wheel_builds_without_dashboard_and_manual(tmp_path: Path) -> None:
+    """Where they can't be built, the wheel has a page that explains how to get them."""
     copy_checkout(tmp_path)
     (tmp_path / "dashboards/web/package-lock.json").write_text("no packages")
     (tmp_path / "tools/manual/zensical.toml").write_text("no settings")
@@ -108,8 +108,8 @@ def test_without_dashboard_and_manual_there_is_a_server(tmp_path: Path) -> None:
     assert pages == {"coordinator/_dashboards/plain/index.html"}
 
 
-def test_the_sdk_needs_little(wheels: dict[str, Path]) -> None:
-    """But for its extras, the SDK depends on msgspec and websockets and nothing else."""
+def test_the_sdk_depends_only_on_msgspec_and_websockets(wheels: dict[str, Path]) -> None:
+    """Apart from its extras, the SDK depends only on msgspec and websockets."""
     wheel = zipfile.ZipFile(wheels["coordinator_sdk"])
     metadata = next(n for n in wheel.namelist() if n.endswith(".dist-info/METADATA"))
     text = wheel.read(metadata).decode()
@@ -118,7 +118,7 @@ def test_the_sdk_needs_little(wheels: dict[str, Path]) -> None:
     assert sorted(needed) == ["msgspec", "websockets"]
 
 
-def test_the_servers_wheel_alone_does_the_main_job(installed: Path, tmp_path: Path) -> None:
+def test_the_server_wheel_alone_runs_the_quick_start(installed: Path, tmp_path: Path) -> None:
     """Outside the checkout one wheel migrates, serves, shows the page and runs the quick start."""
     programs = installed / "bin"
     places = "import coordinator as a, coordinator_sdk as b; print(a.__file__, b.__file__)"
@@ -136,7 +136,7 @@ def test_the_servers_wheel_alone_does_the_main_job(installed: Path, tmp_path: Pa
         run(programs / "python", "-c", QUICK_START, url, cwd=tmp_path)
 
 
-def test_the_packages_come_and_go_alone(
+def test_the_packages_install_and_uninstall_independently(
     installed: Path, wheels: dict[str, Path], tmp_path: Path
 ) -> None:
     """Programs use the SDK's own package if there is one, the server never; each can be removed."""

@@ -21,12 +21,12 @@ def test_every_class_is_documented_and_exported() -> None:
     assert [cls.__name__ for cls, _ in tree() if cls.__name__ not in errors.__all__] == []
 
 
-def test_statuses_are_errors() -> None:
+def test_wire_errors_have_an_http_error_status() -> None:
     """Every class that crosses the wire has an HTTP status from 400 to 599."""
     assert [cls.__name__ for cls, _ in tree() if not 400 <= cls.http_status <= 599] == []
 
 
-def test_an_error_crosses_the_wire() -> None:
+def test_errors_round_trip_over_the_wire() -> None:
     """Every class is rebuilt from its code, with message and details."""
     for cls, _ in tree():
         rebuilt = errors.error_from_wire(cls.code, "why", {"field": "ttl"})
@@ -35,11 +35,11 @@ def test_an_error_crosses_the_wire() -> None:
 
 
 def test_the_page_is_in_sync() -> None:
-    """docs/errors.md says what the tree says (`make fix` writes it)."""
+    """docs/errors.md matches the exception tree (`make fix` writes it)."""
     assert (ROOT / PAGE).read_text(encoding="utf-8") == render()
 
 
-def test_texts_of_etcd_stand_once() -> None:
+def test_each_etcd_error_text_is_defined_once() -> None:
     """Each text that etcd's clients match byte for byte is written down in one place."""
     places: dict[str, list[str]] = {}
     for source in sources("coordinator/", "sdk/"):

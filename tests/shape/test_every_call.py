@@ -1,4 +1,4 @@
-"""The program that type checkers look at uses everything that is public in the SDK."""
+"""The sample program for type checkers uses the SDK's whole public API."""
 
 from __future__ import annotations
 
@@ -133,8 +133,8 @@ def test_the_program_uses_everything_public() -> None:
     assert sorted(missing(uses)) == []
 
 
-def test_what_is_missing_is_named() -> None:
-    """A program without a name, a member or an argument is told which."""
+def test_unused_public_api_is_named() -> None:
+    """A name, member or argument that a program does not use is reported."""
     uses = Uses()
     uses.visit(ast.parse("def use(kv: KV) -> None: kv.get('a', revision=1)"))
     left_out = set(missing(uses))
@@ -142,6 +142,6 @@ def test_what_is_missing_is_named() -> None:
     assert not {"KV.get", "KV.get(key=)", "KV.get(revision=)"} & left_out
 
 
-def test_the_program_for_threads_is_the_same() -> None:
+def test_the_synchronous_program_makes_the_same_calls() -> None:
     """`synchronous.py` has the same calls without await (`make fix` writes it)."""
     assert without_await.TARGET.read_text(encoding="utf-8") == without_await.render()

@@ -33,7 +33,7 @@ def examples_of(page: str) -> list[str]:
 
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_every_command_begins_with_an_example(program: str) -> None:
-    """What it does and an example come first: add yours to coordinator/cli/examples.py."""
+    """Help starts with a summary and an example: add yours to coordinator/cli/examples.py."""
     for parser in commands(PROGRAMS[program]):
         page = parser.format_help()
         shown = examples_of(page)
@@ -44,7 +44,7 @@ def test_every_command_begins_with_an_example(program: str) -> None:
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_the_examples_can_be_typed(program: str) -> None:
+def test_the_examples_parse(program: str) -> None:
     """Each example is a command line that its program understands."""
     for parser in commands(PROGRAMS[program]):
         for line in examples_of(parser.format_help()):
@@ -53,8 +53,8 @@ def test_the_examples_can_be_typed(program: str) -> None:
                 PROGRAMS[name].parse_known_args(words)
 
 
-def test_what_empty_pages_offer_can_be_typed() -> None:
-    """A page of the dashboard without contents shows a command that makes some, not a listing."""
+def test_empty_dashboard_pages_suggest_a_valid_command() -> None:
+    """An empty dashboard page shows a command that creates content, not a listing."""
     sources = (ROOT / "dashboards/web/src/panels").rglob("*.svelte")
     text = "\n".join(source.read_text(encoding="utf-8") for source in sources)
     shown = [line for _, line in re.findall(r"""(["`])(coordctl (?:\\.|(?!\1).)+)\1""", text)]

@@ -1,4 +1,4 @@
-"""Links between the pages lead somewhere."""
+"""Links between the documentation pages resolve."""
 
 import re
 from pathlib import Path
@@ -34,7 +34,7 @@ def broken(root: Path, page: str) -> list[str]:
     return wrong
 
 
-def test_links_lead_somewhere() -> None:
+def test_documentation_links_resolve() -> None:
     """Every link of a page to another page, a file or a heading has its target."""
     pages = [path for path in files() if path.endswith(".md")]
     assert [line for page in pages for line in broken(ROOT, page)] == []

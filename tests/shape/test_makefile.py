@@ -1,4 +1,4 @@
-"""The Makefile has the targets that people are told about."""
+"""The Makefile has the documented targets."""
 
 import re
 import subprocess
@@ -15,7 +15,7 @@ TARGETS = dict(re.findall(r"^([a-z-]+):(?:[^#\n]*)##\s*(\S.*)$", MAKEFILE, re.MU
 
 
 def test_every_promised_target_exists() -> None:
-    """Every promised target exists, is phony and tells in one line what it does."""
+    """Every promised target exists, is phony and has a one-line description."""
     assert [target for target in PROMISED if target not in TARGETS] == []
     phony = set(re.findall(r"^\.PHONY: ([a-z-]+)$", MAKEFILE, re.MULTILINE))
     assert sorted(set(TARGETS) - phony) == []
@@ -54,7 +54,7 @@ def test_pages_name_only_targets_that_exist() -> None:
     assert unknown == []
 
 
-def test_recipes_run_what_exists() -> None:
+def test_recipes_run_only_files_that_exist() -> None:
     """Every module and script that a recipe runs is in the checkout."""
     modules = set(re.findall(r"-m ((?:tests|tools|examples)[\w.]*)", MAKEFILE))
     wanted = {script: [script] for script in re.findall(r"\btools/\w+\.(?:sh|py)", MAKEFILE)}
@@ -65,8 +65,8 @@ def test_recipes_run_what_exists() -> None:
     assert sorted(missing) == []
 
 
-def test_pure_rooms_do_not_wait_for_the_dashboard() -> None:
-    """`make test` builds the dashboard first, unless only tests of pure rooms are wanted."""
+def test_tests_of_pure_packages_skip_the_dashboard_build() -> None:
+    """`make test` builds the dashboard first, unless only tests of pure packages are selected."""
     for wanted, is_built in {
         "": True,
         "-k lease -x": True,

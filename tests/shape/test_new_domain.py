@@ -1,4 +1,4 @@
-"""`make new-domain` makes a domain that is whole, and works."""
+"""`make new-domain` generates a complete, working domain."""
 
 import os
 import shutil
@@ -15,23 +15,23 @@ from tests.shape.test_rooms import parts
 from tools.new_domain import make, release_of_format, singular, skeleton
 
 
-def test_every_part_is_made() -> None:
-    """The skeleton has every part that a domain consists of, and finds every list to stand in."""
+def test_every_part_of_a_domain_is_generated() -> None:
+    """The skeleton has every part of a domain, and finds every list that it must be added to."""
     texts = skeleton(ROOT, "gadgets")
     assert [part for part in parts("gadgets") if not any(p.startswith(part) for p in texts)] == []
     assert not any("idget" in text for path, text in texts.items() if "gadget" in path)
 
 
 @pytest.mark.parametrize("name", ["", "Semaphores", "a-b", "locks", "client"])
-def test_a_name_that_will_not_do_is_refused(name: str) -> None:
-    """What is no plural word, or is taken by a module, is refused by name."""
+def test_an_invalid_domain_name_is_rejected(name: str) -> None:
+    """A name that is not a plural word, or is taken by a module, is rejected and quoted."""
     with pytest.raises(ValueError, match=f"NAME={name}: "):
         skeleton(ROOT, name)
 
 
 @pytest.mark.parametrize("about", ["no", 'a "quoted" thing', "two\nlines", "x" * 61])
-def test_a_sentence_that_will_not_do_is_refused(about: str) -> None:
-    """What a domain is for stands in docstrings and tables: it is one short line of plain text."""
+def test_an_invalid_domain_description_is_rejected(about: str) -> None:
+    """A domain's description goes into docstrings and tables, so it is one short plain line."""
     with pytest.raises(ValueError, match="ABOUT="):
         skeleton(ROOT, "gadgets", about)
 
@@ -43,8 +43,8 @@ def test_structs_are_named_in_the_singular() -> None:
     assert [singular(name) for name in names] == singulars
 
 
-def test_the_format_of_a_release_is_no_longer_new(tmp_path: Path) -> None:
-    """Whoever makes a domain hears whether members that are out there have its format already."""
+def test_an_already_released_format_is_detected(tmp_path: Path) -> None:
+    """The generator detects whether a released version already has the domain's format."""
     page = tmp_path / "docs" / "operating.md"
     page.parent.mkdir()
     for version, release in (("0.0.1", "0.0.1"), (__version__, "")):
@@ -54,7 +54,7 @@ def test_the_format_of_a_release_is_no_longer_new(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_a_new_domain_is_whole(tmp_path: Path) -> None:
+def test_a_generated_domain_passes_all_checks(tmp_path: Path) -> None:
     """In a copy of the checkout, a new domain passes the checks of style, types and shape, its own
     tests, and a hunt for the mistake that is planted in it."""
     for path in files():

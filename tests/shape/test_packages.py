@@ -1,4 +1,4 @@
-"""The packages fit each other, and ask no index for one of our own."""
+"""The packages are consistent, and none fetches another from an index."""
 
 import re
 import tomllib
@@ -26,7 +26,7 @@ def test_no_package_asks_an_index_for_another_of_ours() -> None:
         assert [name for one in lists for name in one if name.startswith("coordinator")] == [], path
 
 
-def test_the_server_needs_what_its_sdk_needs() -> None:
+def test_the_server_declares_its_bundled_sdks_requirements() -> None:
     """The server carries the SDK: the same version, dependencies and scheduler for Celery."""
     assert set(SDK["dependencies"]) <= set(SERVER["dependencies"])
     assert coordinator.__version__ == coordinator_sdk.__version__
@@ -34,7 +34,7 @@ def test_the_server_needs_what_its_sdk_needs() -> None:
     assert SERVER["entry-points"][group] == SDK["entry-points"][group]
 
 
-def test_the_metadata_is_whole() -> None:
+def test_package_metadata_is_complete() -> None:
     """Both packages say what they are, for whom, and under which licence; no address is made up."""
     for said in (SERVER, SDK):
         for field in ("description", "readme", "license", "license-files", "authors", "keywords"):

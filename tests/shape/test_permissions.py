@@ -1,4 +1,4 @@
-"""Every command and query of the system says what it needs, and the page tells the same."""
+"""Every command and query declares the permission it needs, and the reference page agrees."""
 
 import re
 
@@ -32,7 +32,7 @@ def rules() -> dict[type, object]:
     return found
 
 
-def test_everything_has_a_rule() -> None:
+def test_every_operation_has_a_permission_rule() -> None:
     """Each request, command and operation has exactly one rule, unless only members propose it."""
     of_members = {
         kind
@@ -51,7 +51,7 @@ OWN = {"topics": ["topics", "consumers", "publishing", "signals"]}
 """Domains whose requests are declared in several modules."""
 
 
-def test_a_domain_rules_over_its_own() -> None:
+def test_a_domain_has_rules_only_for_its_own_requests() -> None:
     """The rules of a domain are for the requests of its own protocol module."""
     for domain in DOMAINS:
         modules = {
@@ -60,8 +60,8 @@ def test_a_domain_rules_over_its_own() -> None:
         assert set(domain.rules) == {kind for kind in REQUESTS if kind.__module__ in modules}
 
 
-def test_what_is_open_is_a_short_list() -> None:
-    """Whoever has not proved to be a user may do exactly what this list says."""
+def test_anonymous_callers_get_only_the_listed_operations() -> None:
+    """An unauthenticated caller may do exactly what this list says."""
     machine = Machine(DOMAINS)
     found = {
         str(kind.__struct_config__.tag) for kind, rule in machine.rules.items() if not rule.allows
@@ -69,14 +69,14 @@ def test_what_is_open_is_a_short_list() -> None:
     assert found == ANYBODY
 
 
-def test_members_own_commands_can_not_be_sent() -> None:
-    """What members propose by themselves is no request of a client."""
+def test_clients_cannot_send_internal_commands() -> None:
+    """Commands that members propose themselves are not client requests."""
     assert not INTERNAL_COMMANDS & set(REQUESTS)
     assert ClientRegister not in REQUESTS
 
 
 def test_the_actions_are_those_that_rules_name() -> None:
-    """Every action is asked for by some rule, and every rule names known ones."""
+    """Every action is required by some rule, and rules name only known actions."""
     text = " ".join(rule.needs for rule in Machine(DOMAINS).rules.values())
     assert set(re.findall(r"`([a-z]+:[a-z-]+)`", text)) == set(auth.ACTIONS)
 

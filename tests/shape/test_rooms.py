@@ -1,4 +1,4 @@
-"""The rooms of the house: what a domain consists of, and what the server sees of the SDK."""
+"""Package structure: the parts of a domain, and what the server imports from the SDK."""
 
 import ast
 import importlib
@@ -69,7 +69,7 @@ def test_the_list_of_domains_is_complete() -> None:
     assert sorted(names) == sorted(folders())
 
 
-def test_a_domain_is_whole() -> None:
+def test_every_domain_has_all_its_parts() -> None:
     """Every domain has model, commands, routes, recipe, protocol, tests, page, panel and a noun."""
     assert [line for name in listed() for line in missing(ROOT, name)] == []
     assert set(DOMAIN_COMMANDS) == set(listed())
@@ -104,7 +104,8 @@ def imported(source: Source) -> Iterator[tuple[int, str]]:
 
 
 def test_the_server_sees_only_the_contract_of_the_sdk() -> None:
-    """The server imports of the SDK protocol, errors, files and connecting; its CLI all."""
+    """The server imports only the SDK's protocol, errors, files and connecting; its CLI,
+    anything."""
     breaches = [
         f"{source.path}:{line}: {name}"
         for source in sources("coordinator/")

@@ -1,4 +1,4 @@
-"""What editors show of the client without await."""
+"""The types and docstrings that editors show for the synchronous client."""
 
 import ast
 import re
@@ -7,12 +7,12 @@ from tools.sync_types import STUB, render
 
 
 def test_the_stub_is_up_to_date() -> None:
-    """`sync.pyi` says what the client without await does (`make fix` writes it)."""
+    """`sync.pyi` matches the synchronous client (`make fix` writes it)."""
     assert STUB.read_text(encoding="utf-8") == render()
 
 
 def test_every_synchronous_call_is_explained() -> None:
-    """Every method and attribute without await has a docstring that stands for itself."""
+    """Every synchronous method and attribute has a self-contained docstring."""
     tree = ast.parse(STUB.read_text(encoding="utf-8"))
     functions = {
         f"{owner.name}.{function.name}": ast.get_docstring(function)

@@ -90,9 +90,9 @@ def test_modules_stay_small() -> None:
     assert outgrown(found, ratchet.LONG_MODULES, MODULE_LINES_MAX) == []
 
 
-def test_folders_tell_the_way() -> None:
-    """A folder has at most 30 modules; more of them get sub-folders. What users import of the SDK
-    has to stay where it is, and does not count."""
+def test_folders_stay_small() -> None:
+    """A folder has at most 30 modules; more go into sub-folders. The SDK's public modules can't
+    move, and do not count."""
     sizes = Counter(
         folder
         for source in sources("coordinator/", "sdk/", "tests/", "tools/")
@@ -110,7 +110,7 @@ def test_exceptions_may_only_shrink() -> None:
     assert outgrown({"a": 79, "b": 70}, {"a": 79}, 70) == []
 
 
-def test_every_module_says_what_it_is() -> None:
+def test_every_module_has_a_docstring() -> None:
     """Every module with code in it begins with a docstring."""
     silent = [
         source.path
@@ -138,7 +138,7 @@ def words(name: str) -> set[str]:
     return {word.lower() for word in re.findall(r"[A-Z]?[a-z0-9]+|[A-Z]+(?![a-z])", name)}
 
 
-def test_names_say_what_a_thing_is() -> None:
+def test_modules_and_classes_avoid_banned_names() -> None:
     """No module or class of ours is named master, manager, helper or utils."""
     named = [
         f"{source.path}: {name}"
@@ -177,7 +177,7 @@ def assigned_names(tree: ast.AST) -> Iterator[tuple[int, str]]:
                 pass
 
 
-def test_names_say_what_they_stand_for() -> None:
+def test_the_product_has_no_vague_names() -> None:
     """Nothing in the product is called `found`, `one` or the like."""
     vague = [
         f"{source.path}:{line}: {name}: say what it is, such as `expired_leases`"
@@ -188,7 +188,7 @@ def test_names_say_what_they_stand_for() -> None:
     assert vague == []
 
 
-def test_a_class_has_one_meaning() -> None:
+def test_class_names_are_unique() -> None:
     """No two classes of the product share a name, but for the SDK's synchronous twins."""
     places: dict[str, set[str]] = {}
     for source in sources("coordinator/", "sdk/"):
@@ -215,8 +215,8 @@ def test_vague_names_are_caught(code: str) -> None:
     assert {name.strip("_") for _, name in assigned_names(ast.parse(code))} & VAGUE_NAMES
 
 
-def test_pure_rooms_are_deterministic() -> None:
-    """Pure rooms neither iterate over sets, nor hash, nor use floats, nor wait."""
+def test_pure_packages_are_deterministic() -> None:
+    """Pure packages do not iterate over sets, hash, use floats or await."""
     found = [
         f"{source.path}:{line}: {what}"
         for source in pure_sources()
@@ -242,7 +242,7 @@ def test_pure_rooms_are_deterministic() -> None:
     ],
 )
 def test_impure_code_is_found(breach: str) -> None:
-    """Each kind of breach of purity, planted, is found."""
+    """Each planted kind of purity violation is found."""
     assert list(impurities(ast.parse(breach)))
 
 
@@ -258,7 +258,7 @@ def test_impure_code_is_found(breach: str) -> None:
     ],
 )
 def test_pure_code_is_left_alone(harmless: str) -> None:
-    """What does not depend on the order of a set is no breach of purity."""
+    """Code that does not depend on the order of a set is not a purity violation."""
     assert list(impurities(ast.parse(harmless))) == []
 
 

@@ -44,8 +44,8 @@ def install(folder: Path, said: str) -> subprocess.Popen[str]:
         ("No matching distribution found", "is the package index reachable"),
     ],
 )
-def test_what_is_missing_is_named(tmp_path: Path, said: str, mends: str) -> None:
-    """A package without a wheel leads to a compiler, an index out of reach to the network."""
+def test_a_failed_install_names_its_cause(tmp_path: Path, said: str, mends: str) -> None:
+    """A package without a wheel points to a compiler, an unreachable index to the network."""
     with install(tmp_path, said) as installing:
         _, lines = installing.communicate()
     assert installing.returncode == 1
@@ -53,8 +53,8 @@ def test_what_is_missing_is_named(tmp_path: Path, said: str, mends: str) -> None
     assert mends in lines.splitlines()[-1]
 
 
-def test_two_terminals_take_turns(tmp_path: Path) -> None:
-    """While packages are installed into a checkout, nobody else installs there."""
+def test_concurrent_installs_are_serialized(tmp_path: Path) -> None:
+    """Only one process at a time installs packages into a checkout."""
     other = os.open(tmp_path, os.O_RDONLY)
     fcntl.flock(other, fcntl.LOCK_EX)
     with install(tmp_path, "the other one has ended") as installing:
