@@ -1,4 +1,4 @@
-"""What today's program makes of requests, calls and flags is what a released one made of them."""
+"""The current program interprets requests, calls and flags as released versions did."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ print(json.dumps({
 """
 
 
-def test_what_is_compared_stays(tmp_path: Path) -> None:
-    """A member tells two tries of a request from two requests by the fields that format 2 has, also
-    where that request has got more since. Otherwise a retry during an upgrade would be refused by
-    some members, and answered by others."""
+def test_retries_are_compared_by_the_released_fields(tmp_path: Path) -> None:
+    """A member distinguishes a retry from a new request by the fields of format 2, even if the
+    request has gained more. Otherwise some members would reject a retry during an upgrade while
+    others answer it."""
     assert DOMAINS
     done = unpack(2, tmp_path / "2").run("-c", FIELDS)
     assert done.returncode == 0, done.stderr
@@ -41,9 +41,9 @@ def test_what_is_compared_stays(tmp_path: Path) -> None:
     assert {tag: compared[tag] for tag in released} == released
 
 
-def test_what_programs_and_scripts_name_stays(tmp_path: Path) -> None:
-    """Calls of the SDK take the arguments that they took in the last release, and want no more;
-    structs only grow at their ends; flags, settings and errors mean the same."""
+def test_sdk_calls_flags_and_errors_stay_compatible(tmp_path: Path) -> None:
+    """SDK calls accept the arguments of the last release and require no more; structs grow only at
+    their ends; flags, settings and errors mean the same."""
     release = unpack(max(FORMATS), tmp_path / "last")
     told = [release.run(SURFACE), run(SURFACE)]
     assert [one.stderr for one in told if one.returncode] == []
@@ -65,9 +65,9 @@ def test_what_programs_and_scripts_name_stays(tmp_path: Path) -> None:
     assert [*changed, *demanded] == []
 
 
-def test_what_counts_as_another_answer() -> None:
-    """Between releases of one format each number and field counts, but for what differs from run to
-    run; otherwise only what is gone, or has become something else."""
+def test_which_response_differences_count_as_changes() -> None:
+    """Between releases of one format every number and field counts, except those that vary between
+    runs; otherwise only fields that are missing or have become something else."""
     known = {"tries": 5, "count": "2", "revision": 7, "created_ms": 1798147529837, "why": "it is 7"}
     assert missing(known, known | {"revision": 9, "created_ms": 1798147560185}, exact=True) == []
     for change in ({"tries": 4}, {"count": "3"}, {"added": 1}):

@@ -1,4 +1,4 @@
-"""What came after a release has a later format than that release."""
+"""Commands added after a release have a later format than that release."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ print(json.dumps({str(kind.__struct_config__.tag): kind.__struct_fields__ for ki
 
 
 def test_nothing_new_has_the_format_of_a_release(tmp_path: Path) -> None:
-    """A command that came after a release, or a field of one, needs a later format, unless members
-    may overlook the field. Else those of the release would meet it in the log, and have to stop."""
+    """A command or field added after a release needs a later format, unless members may ignore the
+    field. Otherwise members of that release would meet it in the log and have to stop."""
     newest = max(FORMATS)
     done = unpack(newest, tmp_path / "newest").run("-c", COMMANDS)
     assert done.returncode == 0, done.stderr

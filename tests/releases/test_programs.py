@@ -39,11 +39,11 @@ def now(release: Release) -> Iterator[CoordinatorProcess]:
         yield server
 
 
-def test_both_sdks_are_told_the_same(
+def test_released_and_current_sdks_get_the_same_results(
     release: Release, then: CoordinatorProcess, now: CoordinatorProcess, tmp_path: Path
 ) -> None:
-    """A program with the released SDK, async and sync, is told by today's server what the server of
-    its time told it; so it is with today's SDK, should it be upgraded before the servers."""
+    """The released SDK, async and sync, gets the same results from today's server as from its own;
+    so does today's SDK, in case it is upgraded before the servers."""
     format = str(release.format)
     before = CoordinatorProcess(tmp_path / "data", options=release.options)
     release.take(before)
@@ -60,10 +60,10 @@ def test_both_sdks_are_told_the_same(
     assert reports[2] == reports[0]
 
 
-def test_the_released_coordctl_is_told_the_same(
+def test_the_released_coordctl_behaves_as_before(
     release: Release, then: CoordinatorProcess, now: CoordinatorProcess
 ) -> None:
-    """Commands of the released coordctl print and end as before."""
+    """Commands of the released coordctl print and exit as before."""
     asked = commands(release.format)
     reports = [
         release.run(RUN_COMMANDS, server.url, stdin=json.dumps(asked)) for server in (then, now)
@@ -82,7 +82,7 @@ def test_the_released_coordctl_is_told_the_same(
 def test_http_answers_as_before(
     release: Release, then: CoordinatorProcess, now: CoordinatorProcess
 ) -> None:
-    """Requests get the status that they got, and an answer that lacks nothing."""
+    """Requests get the same status as before, and a response that lacks no field."""
     for method, path, body in steps(release.format):
         before, after = (ask(server.url, method, path, body) for server in (then, now))
         assert after[0] == before[0], (method, path, after)
@@ -93,7 +93,7 @@ def test_http_answers_as_before(
 def test_a_websocket_answers_as_before(
     release: Release, then: CoordinatorProcess, now: CoordinatorProcess
 ) -> None:
-    """A client of one's own that speaks JSON gets the same arrays, which may have grown."""
+    """A custom JSON client gets the same arrays, which may have grown."""
     before, after = (converse(server.url, release.format) for server in (then, now))
     if not release.can_return:
         after = known_part(before, after)
@@ -113,7 +113,7 @@ async def test_clients_of_etcd_are_answered_as_before(
 def test_routes_and_metrics_are_still_there(
     release: Release, then: CoordinatorProcess, now: CoordinatorProcess
 ) -> None:
-    """Each route takes and gives the fields that it had, and wants no more; each metric has its
+    """Each route accepts and returns its earlier fields and requires no more; each metric keeps its
     kind and labels."""
     for described, exact in ((routes, release.can_return), (metrics, False)):
         before, after = (described(server.url) for server in (then, now))

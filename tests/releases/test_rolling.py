@@ -1,4 +1,4 @@
-"""One command upgrades a cluster of the last release to today's, and nobody notices."""
+"""One command upgrades a cluster from the last release to today's, invisibly to clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replicas of a released version and of today's share a log in another system, there and back."""
+"""Released and current replicas share a log in an external system, in both directions."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ async def etcd(folder: Path, repository: Path) -> AsyncIterator[list[str]]:
 async def test_replicas_of_two_releases_share_a_log(
     engine: Engine, repository: Path, tmp_path: Path
 ) -> None:
-    """What replicas of the last release have written, those of today's show and carry on, with
-    their own data and without; and the other way round."""
+    """Today's replicas serve and continue what the last release's wrote, with and without local
+    data, and vice versa."""
     release = unpack(max(FORMATS), tmp_path / "released")
     async with engine(tmp_path, repository) as options:
         one, other = (

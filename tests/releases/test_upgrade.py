@@ -1,4 +1,4 @@
-"""What came later waits until the last member of a released version has been upgraded."""
+"""Newer commands wait until the last member of a released version has been upgraded."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 async def test_a_later_command_waits_for_the_last_upgrade(release: Release, tmp_path: Path) -> None:
-    """A command that one member does not know is refused by the others, with that member's name;
-    nobody stops. Once the last one is upgraded it works at every member."""
+    """A command that one member does not know is rejected by the others with that member's name,
+    and no member stops. After the last upgrade it works at every member."""
     cluster = ClusterProcess(tmp_path)
     for member in cluster.members:
         release.take(member)
