@@ -1,4 +1,4 @@
-"""Holds members on a shared log to the tests of those that keep their own."""
+"""Runs the tests for members with their own log against members on a shared log."""
 
 import subprocess
 import sys
@@ -46,8 +46,9 @@ def run(repository: Path, cache: Path, *arguments: str) -> None:
     pytest.fail(f"it failed twice:\n{printed}")
 
 
-def test_the_page_tells_what_differs(repository: Path) -> None:
-    """Why tests are left out, and on which releases the others run, stands there for operators."""
+def test_the_page_documents_engine_differences(repository: Path) -> None:
+    """The page explains to operators why tests are skipped, and on which releases the others
+    run."""
     page = (repository / "docs/howto/shared-log.md").read_text(encoding="utf-8")
     differs = page.partition("\n## What differs\n")[2].partition("\n## ")[0]
     assert {*DIFFERENCES.values()} == ON_THE_PAGE.keys()
@@ -56,8 +57,8 @@ def test_the_page_tells_what_differs(repository: Path) -> None:
 
 
 @pytest.mark.timeout(300)
-def test_a_choice_of_the_contract_on_a_log_in_memory(repository: Path, tmp_path: Path) -> None:
-    """Leases, quotas and retries are the same without a log of one's own."""
+def test_part_of_the_contract_holds_on_an_in_memory_log(repository: Path, tmp_path: Path) -> None:
+    """Leases, quotas and retries behave the same on a shared log."""
     run(repository, tmp_path, "--engine=memory", "-m", "not slow", *CHOICE)
 
 
@@ -66,8 +67,10 @@ def test_a_choice_of_the_contract_on_a_log_in_memory(repository: Path, tmp_path:
 @pytest.mark.timeout(1200)
 @pytest.mark.usefixtures("time_for_long_tests")
 @pytest.mark.parametrize("engine", CONTRACT)
-def test_the_contract_on_a_real_system(repository: Path, tmp_path: Path, engine: str) -> None:
-    """It holds on a real etcd and PostgreSQL, but for what `differences.py` lists."""
+def test_the_contract_holds_on_etcd_and_postgresql(
+    repository: Path, tmp_path: Path, engine: str
+) -> None:
+    """The contract holds on a real etcd and PostgreSQL, except for what `differences.py` lists."""
     if engine == "etcd":
         etcd_program(repository)
     else:
