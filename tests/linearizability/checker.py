@@ -31,7 +31,7 @@ class Operation:
         value: What was written, or read.
         expected: What a swap wants to find.
         succeeded: Whether a swap has written.
-        client: Who, for people.
+        client: The client's name, for reports.
     """
 
     kind: str
@@ -93,7 +93,7 @@ def violations(history: Iterable[Operation]) -> list[Violation]:
 
 
 def check_register(operations: list[Operation]) -> list[Operation] | None:
-    """Look for an order; gives None if there is one, else the operations where it gets stuck."""
+    """Look for an order; return None if there is one, else the operations where it gets stuck."""
     search = _Search(simplified(operations))
     return None if search.succeeds() else search.stuck
 
@@ -123,7 +123,7 @@ def simplified(operations: list[Operation]) -> list[Operation]:
 
 
 def step(state: Value, operation: Operation) -> tuple[bool, Value]:
-    """Let an operation happen; tells whether it could answer so, and what is there after it."""
+    """Apply an operation; return whether its result is possible, and the value after it."""
     if operation.kind == PUT:
         return True, operation.value
     if operation.kind == GET:

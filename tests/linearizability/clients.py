@@ -55,7 +55,7 @@ class Registers:
             await self._stack.aclose()
 
     async def finish(self) -> list[Violation]:
-        """Let every client come to its end, and judge the history."""
+        """Wait for every client to finish, and check the history."""
         self._is_ending = True
         await asyncio.gather(*self._tasks)
         return await asyncio.to_thread(violations, self.history)
@@ -94,7 +94,7 @@ class Registers:
     async def _do(
         self, client: Client, kind: str, key: str, value: bytes, seen: dict[str, bytes | None]
     ) -> tuple[bytes | None, bytes | None, bool]:
-        """Do one operation; give value, expected value, and whether it wrote."""
+        """Do one operation; return value, expected value, and whether it wrote."""
         if kind == PUT:
             await client.kv.put(key, value)
             return value, None, True

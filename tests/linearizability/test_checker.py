@@ -129,8 +129,8 @@ def test_bad_histories_are_found(name: str):
     assert check_register(BAD[name])
 
 
-def test_registers_are_checked_by_themselves():
-    """Of many registers the bad one is named, and its operations are told for people."""
+def test_registers_are_checked_separately():
+    """Among many registers the bad one is named, and its operations are printed readably."""
     history = [op(PUT, 0, 1, A), Operation(GET, "other", 2, 3, A)]
     (found,) = violations(history)
     assert found.key == "other"
@@ -180,14 +180,14 @@ def operations(draw: st.DrawFn) -> Operation:
 
 
 @given(st.lists(operations(), max_size=6))
-def test_it_agrees_with_trying_every_order(history: list[Operation]):
+def test_the_checker_agrees_with_brute_force(history: list[Operation]):
     """On small histories the verdict is that of trying every order."""
     assert (check_register(history) is None) == is_linearizable(history)
 
 
 @given(st.lists(operations().filter(lambda one: one.kind in (PUT, GET)), max_size=6))
-def test_it_agrees_where_values_are_distinct(history: list[Operation]):
-    """The same where unknown writes are left out or bounded, which distinct values allow."""
+def test_the_checker_agrees_with_brute_force_on_distinct_values(history: list[Operation]):
+    """The verdict is the same when distinct values let unknown writes be omitted or bounded."""
     count = 0
     distinct = []
     for one in history:
