@@ -256,8 +256,8 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
     add("--hex", action="store_true", help="print bytes as hexadecimal digits")
     add("--namespace", metavar="NAME", help="namespace of services, locks, topics etc. [default]")
     add("--debug", action="store_true", help="show a traceback with an error")
-    add("--cacert", metavar="FILE", help="certificates to trust")
-    add("--cert", metavar="FILE", help="certificate to show")
+    add("--cacert", metavar="FILE", help="CA certificates to trust")
+    add("--cert", metavar="FILE", help="client certificate")
     add("--key", metavar="FILE", help="private key of --cert")
     add("--insecure-skip-tls-verify", action="store_true", help="trust every certificate")
     add("--insecure-transport", action="store_true", help="=false: endpoints are https://")
@@ -272,7 +272,7 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
     add("--token", metavar="TOKEN", help="a bearer token in place of --user")
     add("--api-key", metavar="KEY", help="an API key in place of --user")
     add("-d", "--discovery-srv", metavar="DOMAIN", help="domain whose SRV records list members")
-    add("--discovery-srv-name", metavar="NAME", help="tells clusters of one domain apart")
+    add("--discovery-srv-name", metavar="NAME", help="suffix of the SRV service name")
     add(
         "--insecure-discovery",
         action=argparse.BooleanOptionalAction,
