@@ -112,7 +112,7 @@ def create_zeroed(files: Files, path: str, size: int, pause: Pause | None = None
             files.sync_data(fd)
             offset += len(piece)
         files.sync(fd)
-    except OSError:
+    except Exception:  # Of the disk, or of `pause`.
         files.close(fd)
         files.unlink(path)
         raise

@@ -101,6 +101,20 @@ def test_a_commit_that_needs_the_spare_ends_the_pauses(paced: PacedLog):
     assert paced.pauses == 1
 
 
+def test_dropped_segments_do_not_wait_for_the_spare(
+    paced: PacedLog, monkeypatch: pytest.MonkeyPatch
+):
+    """A segment that is dropped during a pause is removed before the next pause."""
+    paced.begin_second_segment()
+    paced.bench.log.cut(1)
+    paced.bench.settle()
+    assert paced.segments.has_dropped
+    has_dropped: list[bool] = []
+    monkeypatch.setattr(wal, "sleep", lambda _: has_dropped.append(paced.segments.has_dropped))
+    paced.finish_spare()
+    assert has_dropped == [False] * (PIECES - 2)
+
+
 def test_closing_ends_the_pauses(paced: PacedLog):
     """A log that is closed finishes its spare without further pauses."""
     paced.begin_second_segment()
