@@ -23,7 +23,7 @@ class LeaderWait:
 
     Attributes:
         is_needed: Whether there has been no leader for so long that requests are refused.
-        patience_s: How long a request waits.
+        timeout_s: How long a request waits.
     """
 
     def __init__(self, leader_watch: LeaderState, election_timeout_ms: int) -> None:

@@ -45,7 +45,7 @@ class Verdict(NamedTuple):
         entry: Its index.
         sound: Members that have the state of the majority; none if no majority is known.
         wrong: Members with any other state, if a majority is known.
-        parted: Whether states differ and none of them has a majority so far.
+        is_split: Whether states differ and none of them has a majority so far.
     """
 
     entry: int

@@ -135,7 +135,7 @@ class LeaderClock:
         self._expiring.pop(lease, None)
 
     def renew(self, lease: int, now_ms: int) -> int:
-        """Return a lease its full TTL again.
+        """Restart a lease with its full TTL.
 
         Returns:
             The TTL in milliseconds; 0 if there is no such lease, or its expiry has been proposed.

@@ -165,8 +165,8 @@ class SharedOrder:
         """Whether it is time for the next batch."""
         if not self._is_caught_up or not self._appending.is_idle:
             return False
-        is_in_flight = self._is_beat_due or self._claimed_term or self._is_goodbye_due
-        return bool(is_in_flight) or self._outgoing.is_batch_due(self._replica.now_ms)
+        is_requested = self._is_beat_due or self._claimed_term or self._is_goodbye_due
+        return bool(is_requested) or self._outgoing.is_batch_due(self._replica.now_ms)
 
     def requests(self) -> list[LogRequest]:
         """Return the requests to run now. At most one append and one end query are in flight."""

@@ -91,9 +91,9 @@ class Differences:
     """What changes if a backup is restored to an earlier revision instead of its newest one.
 
     Attributes:
-        back: Deleted keys that come back.
-        former: Keys that get an earlier value.
-        gone: Keys that disappear, as they were created later.
+        revived: Deleted keys that come back.
+        reverted: Keys that get an earlier value.
+        removed: Keys that disappear, as they were created later.
         records: System keys that differ, except those that end with a session.
     """
 

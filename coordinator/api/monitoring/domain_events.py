@@ -45,7 +45,7 @@ class DomainEvents:
 
     Attributes:
         operations: The operations whose changes are worth an event, in addition to `EXPIRY`.
-        tells: For each record kind, the function that describes its changes.
+        describers: For each record kind, the function that describes its changes.
         find: Given the member, returns the function that finds problems.
     """
 

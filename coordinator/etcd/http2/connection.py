@@ -47,7 +47,7 @@ class Http2Connection(Http2Sender):
         serving: The state that all connections share.
         make_stream: Makes the stream for a request, given its id and headers.
         client_bytes: Counts the bytes received and sent.
-        everyone: uvicorn's set of all connections; this one adds and removes itself.
+        connections: uvicorn's set of all connections; this one adds and removes itself.
         client: The client's host and port, which the transport no longer reports after a reset.
         slot: This connection's place under the connection limit.
     """
