@@ -76,3 +76,14 @@ def test_the_contract_holds_on_etcd_and_postgresql(
     else:
         programs()
     run(repository, tmp_path, f"--engine={engine}", "-m", "not slow", *CONTRACT[engine])
+
+
+def test_every_difference_names_a_test(repository: Path) -> None:
+    """Each entry of the list of skipped tests still matches a file, and a test in it."""
+    stale = []
+    for entry in DIFFERENCES:
+        path, _, name = entry.partition("::")
+        file = repository / path
+        if not file.exists() or (name and f"def {name}" not in file.read_text(encoding="utf-8")):
+            stale.append(entry)
+    assert stale == []

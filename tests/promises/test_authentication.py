@@ -53,7 +53,7 @@ async def test_39_anonymous_requests_are_rejected(tmp_path: Path):
         assert len(test_walk.guarded_routes(walk)) > 70
         for route in test_walk.guarded_routes(walk):
             assert (await test_walk.asked(house, route, ""))[0] == 401, route
-        await test_walk.test_operations_without_proof(house)
+        await test_walk.test_an_anonymous_websocket_is_denied_every_operation(house)
 
 
 async def test_40_revoked_credentials_are_invalid(tmp_path: Path):

@@ -59,7 +59,7 @@ async def test_32_a_flipped_bit_is_detected(tmp_path: Path):
         except StorageError:
             refused += 1
     assert refused
-    await test_tables.test_every_altered_byte_is_told(tmp_path)
+    await test_tables.test_every_altered_byte_of_a_table_is_detected(tmp_path)
 
 
 @pytest.mark.parametrize("leads", [False, True])
@@ -111,4 +111,4 @@ def test_34_a_full_quota_rejects_only_what_needs_space():
 
 async def test_35_disk_space_is_reclaimed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """A mostly empty state database shrinks while others read and write."""
-    await test_upkeep.test_what_compaction_took_comes_back(tmp_path, monkeypatch)
+    await test_upkeep.test_the_database_shrinks_after_compaction(tmp_path, monkeypatch)

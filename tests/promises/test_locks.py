@@ -309,7 +309,7 @@ async def test_15_leaving_a_body_takes_bounded_time(monkeypatch: pytest.MonkeyPa
     for kind in ("lock", "registration"):
         retry = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
         async with fake_server() as server, Client(server.url, retry=retry) as client:
-            await test_grants.test_no_body_waits_for_a_ttl(server, client, monkeypatch, kind)
+            await test_grants.test_no_body_exit_waits_for_a_ttl(server, client, monkeypatch, kind)
 
 
 def test_16_an_interrupted_program_leaves_nothing_held():
