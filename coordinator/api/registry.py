@@ -177,8 +177,8 @@ class ListQuery(_Operation):
             empty if there is none.
         size_of: Returns the size of an item in bytes, for items that may be large. The list is then
             also paged by size; a page ends with the batch that fills it.
-        is_cached: Whether to cache recent answers. Only for frequent queries whose answer depends on
-            nothing but the records in ``ranges``.
+        is_cached: Whether to cache recent answers. Only for frequent queries whose answer depends
+            on nothing but the records in ``ranges``.
     """
 
     items: Callable[[View, Any], Iterator[list[Any]]]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from ._connection.failures import TRANSIENT_ERRORS
@@ -22,6 +23,12 @@ if TYPE_CHECKING:
 
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 _log = logging.getLogger("coordinator_sdk")
+
+
+def _log_crash(group: str, task: asyncio.Task[None]) -> None:
+    """Log the exception that has ended a handler's task; nobody awaits that task."""
+    if not task.cancelled() and (error := task.exception()) is not None:
+        _log.error("consumer group %r: its handler has stopped", group, exc_info=error)
 
 
 class HandlerCalls(ServingPart):
@@ -91,7 +98,9 @@ class HandlerCalls(ServingPart):
         def register(function: FunctionT) -> FunctionT:
             def start_task() -> asyncio.Task[None]:
                 handling = self._run_handler(function, workers, settings, ttl)
-                return self._link.loop.create_task(handling, name=f"handler-{group}")
+                task = self._link.loop.create_task(handling, name=f"handler-{group}")
+                task.add_done_callback(partial(_log_crash, group))
+                return task
 
             check_function(function, is_async=True)
             self._add_task(start_task)

@@ -482,7 +482,7 @@ class Member:
 
     def handle(self, data: bytes) -> list[bytes]:
         """Serve a client's frame; returns encoded items."""
-        floor, requests, failures, _ = DECODER.decode(data)
+        floor, requests, failures, _ = DECODER.decode_timed(data)
         items = [MSGPACK.encode_failure(id, error) for id, error in failures]
         for request in requests:
             self.seen.append(request.body)

@@ -44,7 +44,9 @@ def test_requests_survive_a_round_trip(codec: Codec, data: st.DataObject) -> Non
     """A frame of any requests is decoded to what was encoded."""
     kinds = data.draw(st.lists(st.sampled_from(REQUESTS), max_size=4))
     bodies = [(at + 1, data.draw(struct_values(kind))) for at, kind in enumerate(kinds)]
-    floor, requests, failures, _ = DECODERS[codec.name].decode(codec.encode_requests(1, bodies))
+    floor, requests, failures, _ = DECODERS[codec.name].decode_timed(
+        codec.encode_requests(1, bodies)
+    )
     assert (floor, failures) == (1, [])
     assert [(request.id, request.body) for request in requests] == bodies
 
@@ -109,7 +111,7 @@ def test_ids_are_digits_in_json() -> None:
 )
 def test_json_accepts_ids_as_digits_or_numbers(given: str, wanted: int) -> None:
     """In JSON an id may be given as digits or as a number that JSON keeps exactly."""
-    _, [request], failures, _ = DECODERS[JSON.name].decode(
+    _, [request], failures, _ = DECODERS[JSON.name].decode_timed(
         f'[1, [[1, ["kv.put", "aw==", "", {given}]]]]'
     )
     assert failures == []
@@ -118,7 +120,7 @@ def test_json_accepts_ids_as_digits_or_numbers(given: str, wanted: int) -> None:
 
 def one_failure(decoder: RequestDecoder, frame: bytes | str) -> CoordinatorError:
     """Decode a frame of one good and one bad request; returns the error of the bad one."""
-    _, requests, failures, _ = decoder.decode(frame)
+    _, requests, failures, _ = decoder.decode_timed(frame)
     assert [request.id for request in requests] == [1]
     [(id, error)] = failures
     assert id == 2
@@ -163,7 +165,7 @@ def test_bytes_that_resemble_an_oversized_number_are_decoded() -> None:
     """Bytes that could begin a number of 2^63 or more are not rejected for that alone."""
     value = b"\xcf" + b"\xff" * 8
     frame = pack((1, [(0x1CF, ["kv.put", b"k", b"v"]), (0x2CF, ["kv.put", value, value, 5])]))
-    floor, requests, failures, _ = DECODERS[MSGPACK.name].decode(frame)
+    floor, requests, failures, _ = DECODERS[MSGPACK.name].decode_timed(frame)
     assert (floor, failures) == (1, [])
     assert [(request.id, request.body) for request in requests] == [
         (0x1CF, kv.Put(b"k", b"v")),
@@ -175,7 +177,7 @@ def test_bytes_that_resemble_an_oversized_number_are_decoded() -> None:
 def test_ids_must_fit_a_signed_64_bit_number(frame: Any) -> None:
     """A floor or an id of 2^63 or more makes the frame malformed."""
     with pytest.raises(InvalidRequest):
-        DECODERS[MSGPACK.name].decode(pack(frame))
+        DECODERS[MSGPACK.name].decode_timed(pack(frame))
 
 
 @pytest.mark.parametrize(
@@ -218,7 +220,7 @@ def test_an_unknown_operation_is_reported(codec: Codec) -> None:
 def test_trailing_fields_are_ignored() -> None:
     """Fields that a later version appends do not hinder an older server."""
     body = ["locks.get", "default", "backup", 0, False, 0, "from the future", [1, 2]]
-    _, [request], failures, _ = DECODERS[MSGPACK.name].decode(pack((1, [(1, body)])))
+    _, [request], failures, _ = DECODERS[MSGPACK.name].decode_timed(pack((1, [(1, body)])))
     assert (request.body, failures) == (locks.LockGet("default", "backup"), [])
 
 
@@ -236,7 +238,7 @@ def test_deep_nesting_is_refused() -> None:
     ]
     for name, data in cases:
         try:
-            _, _, failures, _ = DECODERS[name].decode(data)
+            _, _, failures, _ = DECODERS[name].decode_timed(data)
         except InvalidRequest:
             continue
         assert all(isinstance(error, InvalidRequest) for _, error in failures)
@@ -262,7 +264,7 @@ def test_deep_nesting_is_refused() -> None:
 def test_a_malformed_frame_in_json_is_refused(data: Any) -> None:
     """A malformed JSON frame is rejected as a whole, with a plain error."""
     with pytest.raises(InvalidRequest):
-        DECODERS[JSON.name].decode(data)
+        DECODERS[JSON.name].decode_timed(data)
 
 
 @pytest.mark.parametrize(
@@ -271,7 +273,7 @@ def test_a_malformed_frame_in_json_is_refused(data: Any) -> None:
 def test_a_malformed_frame_is_refused(data: Any) -> None:
     """A malformed MessagePack frame is rejected as a whole, with a plain error."""
     with pytest.raises(InvalidRequest):
-        DECODERS[MSGPACK.name].decode(data)
+        DECODERS[MSGPACK.name].decode_timed(data)
 
 
 ANYTHING = st.recursive(
@@ -296,7 +298,7 @@ def test_the_decoder_survives_any_messagepack(value: Any) -> None:
         except (OverflowError, ValueError, UnicodeEncodeError):
             return
         try:
-            _, _, failures, _ = DECODERS[MSGPACK.name].decode(data)
+            _, _, failures, _ = DECODERS[MSGPACK.name].decode_timed(data)
         except InvalidRequest:
             continue
         assert all(isinstance(error, CoordinatorError) for _, error in failures)
@@ -310,7 +312,7 @@ def test_the_decoders_survive_any_bytes(data: bytes | str) -> None:
         whole = b"\x92\x01\x91\x92\x01" + whole if isinstance(data, bytes) else "[1,[[1," + whole
         for frame in (data, whole):
             try:
-                decoder.decode(frame)
+                decoder.decode_timed(frame)
             except InvalidRequest:
                 continue
 
@@ -324,7 +326,7 @@ def test_a_corrupted_frame_is_decoded_or_rejected(data: st.DataObject) -> None:
         for _ in range(data.draw(st.integers(1, 3))):
             frame[data.draw(st.integers(0, len(frame) - 1))] = data.draw(st.integers(0, 255))
         try:
-            DECODERS[codec.name].decode(bytes(frame))
+            DECODERS[codec.name].decode_timed(bytes(frame))
         except InvalidRequest:
             continue
 
@@ -338,3 +340,8 @@ def test_a_client_survives_any_frame(codec: Codec, data: bytes) -> None:
             codec.decode_frame(frame)
         except (ValueError, RecursionError):
             continue
+
+
+def test_decode_leaves_out_the_time() -> None:
+    """`RequestDecoder.decode` returns the floor, the requests and the failures."""
+    assert DECODERS[JSON.name].decode("[7, [], 1234]") == (7, [], [])

@@ -97,7 +97,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.parts = Parts(self)
         self.large = ConnectionLargeChanges(self, serving.large_change_budget)
         self._first_byte = self._message_max = 0
-        self._decode = serving.decoders[JSON.name].decode
+        self._decode = serving.decoders[JSON.name].decode_timed
         self._buffer = bytearray()
         self._fragments: list[bytes] | None = None
         self._silence_s = self._stalled_s = 0.0
@@ -219,7 +219,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if core.state is not OPEN:
             return
         self.codec = CODECS.get(core.subprotocol or JSON.name, JSON)
-        self._decode = self._serving.decoders[self.codec.name].decode
+        self._decode = self._serving.decoders[self.codec.name].decode_timed
         self._first_byte = 0x82 if self.codec.binary else 0x81
         limits = self.limits
         self._message_max = limits.message_bytes if self.codec.binary else limits.text_bytes

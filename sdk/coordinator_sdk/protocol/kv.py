@@ -7,7 +7,7 @@ All are arrays on the wire; fields are only ever appended.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated
+from typing import Annotated, Union
 
 import msgspec
 from msgspec import Struct
@@ -172,6 +172,10 @@ class Compare(Struct, array_like=True):
     number: int = 0
     value: bytes = b""
     range_end: bytes = b""
+
+
+Op = Union[Put, Range, Delete, "Txn"]
+"""An operation in a branch of a transaction."""
 
 
 class Txn(ChangeRequest["TxnResult"], tag="kv.txn"):

@@ -218,7 +218,7 @@ def test_large_requests_wait_for_frames_of_their_own(wire: Wire) -> None:
         payload = frame(*taken, 0, 1000, wire.session.refuse, wire.session.put_back)
         assert 0 < len(payload) <= 1000
         assert wire.member is not None
-        _, requests, _, _ = DECODER.decode(payload)
+        _, requests, _, _ = DECODER.decode_timed(payload)
         wire.answers.append(wire.member.frame(wire.member.handle(payload)))
         return [type(request.body) for request in requests]
 

@@ -135,3 +135,29 @@ def test_synchronous_handlers_run_in_threads(
             keys = {next(written).kv.key for _ in range(3)}
     assert keys == {b"threads/0", b"threads/1", b"threads/2"}
     assert "comes again: RuntimeError: not now" in caplog.text
+
+
+async def test_a_handler_that_crashes_is_logged(member: CoordinatorProcess) -> None:
+    """An exception that ends a handler's task is logged at once, with its group."""
+
+    class Crash(BaseException):
+        pass
+
+    records = asyncio.Queue[logging.LogRecord]()
+    collector = logging.Handler(logging.ERROR)
+    collector.emit = records.put_nowait  # type: ignore[method-assign,assignment]
+    logging.getLogger("coordinator_sdk").addHandler(collector)
+    try:
+        async with Client(member.url) as client:
+
+            @client.topics.handler("crashes", group="fragile")
+            async def crash(message: ReceivedMessage) -> None:
+                raise Crash
+
+            await client.topics.publish("crashes", "now")
+            record = await records.get()
+    finally:
+        logging.getLogger("coordinator_sdk").removeHandler(collector)
+    assert record.getMessage() == "consumer group 'fragile': its handler has stopped"
+    assert record.exc_info is not None
+    assert pytest.RaisesGroup(Crash).matches(record.exc_info[1])
