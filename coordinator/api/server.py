@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 import uvicorn
 
-from coordinator.api.http.errors import raw_answer
+from coordinator.api.http.errors import raw_error_response
 from coordinator.api.http.protocol import HttpProtocol
 from coordinator.api.serving import Serving
 from coordinator.api.websocket.connection import WebSocketConnection
@@ -191,8 +191,8 @@ class Server(uvicorn.Server):
             handshake_s=self._serving.limits.header_s,
             pending_max=self._serving.limits.handshakes,
             backlog=BACKLOG,
-            plain=raw_answer(InvalidRequest("this address speaks TLS: use https")),
-            refuse=lambda reason: raw_answer(PermissionDenied(reason)),
+            plain=raw_error_response(InvalidRequest("this address speaks TLS: use https")),
+            refuse=lambda reason: raw_error_response(PermissionDenied(reason)),
             warn=lambda text: self._rejection_log.warn(text, time.monotonic()),
         )
         listener.start()

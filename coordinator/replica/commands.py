@@ -12,7 +12,7 @@ from coordinator.keyspace.check import check_id
 from coordinator.keyspace.records import SYSTEM, USER, upper_bound
 from coordinator.replica import membership
 from coordinator.replica.entry import EntryTxn
-from coordinator.replica.grants import check_guard
+from coordinator.replica.fencing import check_fencing_token
 from coordinator.replica.members import Member
 from coordinator.sessions.commands import apply_close, apply_open
 from coordinator.wire.command import (
@@ -56,14 +56,14 @@ LARGE = 1000
 def apply_put(txn: EntryTxn, command: Put) -> PutResult:
     """Write one key."""
     if command.guard is not None:
-        check_guard(txn, command.guard)
+        check_fencing_token(txn, command.guard)
     return execute.put(txn.keys, command)
 
 
 def apply_delete(txn: EntryTxn, command: Delete) -> DeleteResult:
     """Delete a key or range."""
     if command.guard is not None:
-        check_guard(txn, command.guard)
+        check_fencing_token(txn, command.guard)
     return cast("DeleteResult", txn.keys.execute(command))
 
 
@@ -77,7 +77,7 @@ def _check_txn(txn: EntryTxn, command: Txn) -> None:
     """Check what the keyspace does not: the guards and the quota, whichever branch runs."""
     for op in execute.walk(command):
         if not isinstance(op, Range) and op.guard is not None:
-            check_guard(txn, op.guard)
+            check_fencing_token(txn, op.guard)
     if txn.machine.refuses_growth and Put in map(type, execute.walk(command)):
         raise NoSpace(NO_SPACE, limit="quota")
 
@@ -299,7 +299,7 @@ def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
     kind = type(body)
     if kind is Delete or kind is Txn:
         if kind is Delete and body.guard is not None:
-            check_guard(txn, body.guard)
+            check_fencing_token(txn, body.guard)
         if kind is Txn:
             _check_txn(txn, body)
         result = yield from execute.steps(txn.keys, body)

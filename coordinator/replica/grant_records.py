@@ -14,7 +14,7 @@ A grant with several holders differs in these records:
 
 =========================================  ==================================================
 ``(ns, domain, limit, name)``               how many permits there are, and how many are taken
-``(ns, locks, holder, name)``               without a session: the lock is shared
+``(ns, locks, holder, name)``               without a session, it marks the lock as shared
 ``(ns, domain, holder, name, s, owner)``    one co-holder: an owner of session ``s``
 ``(ns, domain, ticket, name, ticket)``      also exists while the ticket is granted
 =========================================  ==================================================
@@ -37,6 +37,10 @@ from coordinator.wire.records import record_encoder
 if TYPE_CHECKING:
     from coordinator.sessions.records import SessionRecord
     from coordinator_sdk.protocol.kv import KeyValue
+
+
+SHARING_FORMAT = 3
+"""The format that brought shared locks, lock sets, deadlock detection and explained timeouts."""
 
 
 class Holder(Struct, array_like=True):
@@ -236,6 +240,11 @@ def permit_key(domain: str, claim: Any) -> bytes:
         claim: A request or guard, which names session and owner.
     """
     return systemkey.pack(claim.namespace, domain, "holder", claim.name, claim.session, claim.owner)
+
+
+def is_shared_marker(held: KeyValue) -> bool:
+    """Return whether a lock's holder record only marks it as shared; such a one has no session."""
+    return not held.lease
 
 
 def is_held_by(held: KeyValue | None, claim: Any) -> TypeGuard[KeyValue]:

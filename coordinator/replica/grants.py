@@ -4,8 +4,8 @@ A lock is a grant, and so is the leadership of an election. Every request for on
 
 * A free grant is given at once. Otherwise the ticket is queued, in log order.
 * When the holder releases, loses its session, or is forced out by an operator, the first waiter is
-  granted in the same entry and revision. Only after a session with very many records can that be
-  some entries later. So nobody polls and nobody overtakes.
+  granted in the same entry and revision. So nobody polls and nobody overtakes. (Ending a very large
+  session takes several entries, which can delay the grant.)
 * A waiter leaves the queue when it times out, its session ends, or its ticket is cancelled.
 * The reason why a ticket was not granted, or a grant was taken away, stays readable for a minute.
 
@@ -24,6 +24,7 @@ from coordinator.replica.domain import DomainTxn, session_record
 from coordinator.replica.grant_records import (
     COUNTED_MAX,
     NOBODY,
+    SHARING_FORMAT,
     Holder,
     PermitTicket,
     PermitWaiter,
@@ -42,13 +43,11 @@ from coordinator.replica.grant_records import (
     holder_of,
     is_held_by,
     order_of,
-    permit_key,
     waiter_fields,
 )
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
     AlreadyExists,
-    GuardFailed,
     NotFound,
     NotHeld,
     WouldDeadlock,
@@ -68,38 +67,19 @@ if TYPE_CHECKING:
     from msgspec import Struct
 
     from coordinator.replica.domain import Records
-    from coordinator_sdk.protocol.kv import Guard, KeyValue
+    from coordinator_sdk.protocol.kv import KeyValue
 
 ENDED_TICKET_KEPT_MS = 60_000
 """How long a ticket stays readable after it was not granted, or its grant was taken away."""
 POSITION_MAX = 1001
 """Positions beyond this are reported as this."""
+_SHARED = 1
+"""The `PermitWaiter.permits` of a waiter that wants to share a lock."""
 
 
 @lru_cache(maxsize=4096)
 def _waiters(domain: str, namespace: str, name: str) -> tuple[bytes, bytes]:
     return systemkey.children(namespace, domain, "waiter", name)
-
-
-def check_guard(txn: DomainTxn, guard: Guard) -> None:
-    """Reject a guarded write unless the guard's grant is still held.
-
-    Raises:
-        GuardFailed: The token is not the live one, or belongs to somebody else.
-    """
-    held = txn.get(holder_key(guard.kind, guard.namespace, guard.name))
-    if (held is None or not held.lease) and 0 < guard.session < 1 << 63:
-        # It may have co-holders, each with its own record. Only such session ids fit in a key.
-        held = txn.get(permit_key(guard.kind, guard)) or held
-    has_no_session = txn.format >= 3 and not guard.session  # A holder record can have no session.
-    if has_no_session or not is_held_by(held, guard):
-        raise GuardFailed(
-            f"the fencing token {guard.token} of {guard.kind}/{guard.namespace}/{guard.name} "
-            "is not the live one; nothing was written",
-            name=guard.name,
-            token=guard.token,
-            live_token=held.create_revision if held else 0,
-        )
 
 
 def not_held(claim: Any, held: KeyValue | None) -> NotHeld:
@@ -190,6 +170,7 @@ class GrantQueue:
             return TicketState(ticket, GRANTED, token=token, reason=reason)
         ticket_record = decode_ticket(record.value)
         if ticket_record.state != QUEUED:
+            # Out of the queue, `order` holds a co-holder's token, or 0.
             token, reason = ticket_record.order, ticket_record.reason
             return TicketState(ticket, ticket_record.state, token, reason=reason)
         return self.queued(records, namespace, name, ticket, ticket_record.order)
@@ -240,6 +221,7 @@ class GrantQueue:
         if earlier is not None:
             return self._existing_ticket(txn, request, earlier.lease)
         owner_key = systemkey.pack(namespace, self.domain, "owner", name, session, owner)
+        # `not held.lease` below is `is_shared_marker(held)`, inlined on this hot path.
         is_holder = held is not None and (
             holder.owner == owner
             if held.lease == session
@@ -249,7 +231,7 @@ class GrantQueue:
             raise WouldDeadlock(f"owner {owner!r} already holds or awaits {name!r}", name=name)
         if held is None:
             # The holder's session may have ended with its hook still to run: waiters come first.
-            held = self._grant_next(txn, namespace, name)
+            held = self._grant_next_waiter(txn, namespace, name)
         elif not held.lease and self.may_share:
             # Likewise, if the session of the last shared holder has ended.
             held = self._stop_sharing(txn, namespace, name)
@@ -263,13 +245,13 @@ class GrantQueue:
             if not is_shared:
                 held = txn.put(held_key, encode(holder), session)
                 return TicketState(ticket, GRANTED, token=held.create_revision)
-            if token := self._join(txn, namespace, name, holder, session):
+            if token := self._join_readers(txn, namespace, name, holder, session):
                 return TicketState(ticket, GRANTED, token=token)
         if timeout_ms is not None and timeout_ms <= 0:
             reason = self._explain_wait(txn, namespace, name) or "held by another owner"
             return TicketState(ticket, EXPIRED, reason=reason)
         fields = waiter_fields(request, client, txn.meta.clock_ms)
-        waiter = PermitWaiter(*fields, 1) if is_shared else Waiter(*fields)
+        waiter = PermitWaiter(*fields, _SHARED) if is_shared else Waiter(*fields)
         return self._enqueue(txn, request, waiter, ticket_key, owner_key)
 
     def _enqueue(
@@ -285,11 +267,11 @@ class GrantQueue:
         waiter_key = start + systemkey.number(order)
         txn.put(waiter_key, encode(waiter), session)
         txn.put(ticket_key, encode(self._ticket_record(QUEUED, order, "")), session)
-        holds = b""
-        if txn.format >= 3 and getattr(request, "holds", False):
+        already_held = b""  # The grants that the waiter keeps meanwhile, for deadlock detection.
+        if txn.format >= SHARING_FORMAT and getattr(request, "holds", False):
             wait = Wait(self.domain, request.namespace, request.name, waiter.ticket)
-            holds = note_holds(txn, wait, request)
-        txn.put(owner_key, holds, session)
+            already_held = note_holds(txn, wait, request)
+        txn.put(owner_key, already_held, session)
         if waiter.timeout_ms is not None:
             txn.set_timer(waiter_key, waiter.timeout_ms)
         position = min(txn.count(start, waiter_key) + 1, POSITION_MAX)
@@ -422,7 +404,7 @@ class GrantQueue:
         """Grant the next waiter, if the session that ended was the holder's."""
         namespace, _, kind, name, *_ = systemkey.unpack(record.key)
         if kind == "holder" and txn.get(record.key) is None:
-            self._grant_next(txn, str(namespace), str(name))
+            self._grant_next_waiter(txn, str(namespace), str(name))
         elif kind == "ticket" or (kind == "waiter" and txn.get(record.key) is None):
             # If the waiter's key exists again, a hand-over has reused it before this hook ran.
             txn.cancel_timer(record.key)
@@ -432,11 +414,11 @@ class GrantQueue:
     def _end_grant(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> Struct:
         """End a grant, and grant the next waiter in the same revision."""
         txn.delete(held.key)
-        self._grant_next(txn, namespace, name)
+        self._grant_next_waiter(txn, namespace, name)
         return self._result(txn.revision, True)
 
-    def _grant_next(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
-        """Give a free grant to the first waiter; return the new holder record, None if none waits.
+    def _grant_next_waiter(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
+        """Hand a free grant over to the first waiter; return its holder record, None if none waits.
 
         If the first waiter wants a lock set that is not free yet, return its waiter record instead.
         """
@@ -446,7 +428,7 @@ class GrantQueue:
         record = first[0]
         waiter = decode_waiter(record.value)
         if waiter.permits or waiter.also:
-            return self._admit(txn, namespace, name)
+            return self._grant_readers_and_sets(txn, namespace, name)
         self._dequeue(txn, namespace, name, record, waiter)
         txn.delete(self.ticket_key(namespace, name, waiter.ticket))
         holder = holder_of(waiter, txn.meta.clock_ms)
@@ -490,12 +472,14 @@ class GrantQueue:
         """
         raise NotImplementedError
 
-    def _join(self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int) -> int:
+    def _join_readers(
+        self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int
+    ) -> int:
         """Add a shared holder at once and return its token; 0 if it has to queue."""
         raise NotImplementedError
 
-    def _admit(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
-        """Grant the leading waiters that share or want a lock set; return as `_grant_next` does."""
+    def _grant_readers_and_sets(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
+        """Grant the leading readers, or a lock set; return like `_grant_next_waiter`."""
         raise NotImplementedError
 
     def _explain_wait(
@@ -505,7 +489,7 @@ class GrantQueue:
 
         ``waiter_key`` is its place in the queue; by default it is behind the last waiter.
         """
-        if txn.format < 3:
+        if txn.format < SHARING_FORMAT:
             return ""
         holders = self.holders(namespace, name)
         # A shared lock's own record has no session; its holders' records follow it.

@@ -26,6 +26,7 @@ from coordinator.replica.domain import session_record
 from coordinator.replica.grant_records import (
     LOCK_SET_HEADER,
     NOBODY,
+    SHARING_FORMAT,
     Holder,
     SetWaiter,
     SoleHolder,
@@ -37,6 +38,7 @@ from coordinator.replica.grant_records import (
     encode,
     holder_of,
     is_held_by,
+    is_shared_marker,
     order_of,
     permit_key,
     waiter_fields,
@@ -91,7 +93,7 @@ class LockQueue(GrantQueue):
                 place = namespace, name, request.token, held.lease, holder.owner
                 keep_holds(txn, Guard(self.domain, *place), token)
             for name in names:
-                self._admit(txn, namespace, name)
+                self._grant_readers_and_sets(txn, namespace, name)
         return TicketState(holder.ticket, GRANTED, token=token)
 
     def force_release(self, txn: DomainTxn, request: Any) -> Struct:
@@ -103,7 +105,7 @@ class LockQueue(GrantQueue):
         """
         namespace, name, token = request.namespace, request.name, request.token
         held = txn.get(self.holder_key(namespace, name))
-        is_shared = held is not None and not held.lease
+        is_shared = held is not None and is_shared_marker(held)
         holders = txn.scan(*self.sharers(namespace, name)) if is_shared else [held] if held else []
         if sharer := self._sharer(txn, request):  # It may lie beyond the limit of the scan.
             holders = [sharer]
@@ -146,7 +148,7 @@ class LockQueue(GrantQueue):
         held = txn.get(self.holder_key(request.namespace, request.name))
         if is_held_by(held, request):
             return held
-        if held is not None and not held.lease:
+        if held is not None and is_shared_marker(held):
             held = txn.get(permit_key(self.domain, request))
             if is_held_by(held, request):
                 return held
@@ -175,7 +177,7 @@ class LockQueue(GrantQueue):
         """Continue admitting shared waiters, or handle a timer as `GrantQueue` does."""
         namespace, _, kind, name, *_ = systemkey.unpack(key)
         if kind == "holder":
-            self._serve_next(txn, str(namespace), str(name))
+            self._grant_if_available(txn, str(namespace), str(name))
         else:
             super().on_timer(txn, key)
 
@@ -187,7 +189,7 @@ class LockQueue(GrantQueue):
             return
         super().on_lease_end(txn, record)
         if kind == "waiter":
-            self._serve_next(txn, str(namespace), str(name))
+            self._grant_if_available(txn, str(namespace), str(name))
 
     # ------------------------------------------------------------- lock sets
 
@@ -231,7 +233,7 @@ class LockQueue(GrantQueue):
             self._check_not_owned(txn, request, name)
         for name in names:  # Hooks for ended sessions may still be pending.
             self._stop_sharing(txn, namespace, name)
-            self._serve_next(txn, namespace, name)
+            self._grant_if_available(txn, namespace, name)
         waiter = SetWaiter(*waiter_fields(request, client, txn.meta.clock_ms), int(request.shared))
         order = txn.revision
         if self._are_available(txn, namespace, names, order, is_shared=request.shared):
@@ -378,7 +380,7 @@ class LockQueue(GrantQueue):
             self._end_set(txn, namespace, name, held)
         elif held.key == self.holder_key(namespace, name):
             txn.delete(held.key)
-            self._grant_next(txn, namespace, name)
+            self._grant_next_waiter(txn, namespace, name)
         else:
             txn.delete(held.key)
             txn.delete(self.ticket_key(namespace, name, decode_holder(held.value).ticket))
@@ -397,7 +399,7 @@ class LockQueue(GrantQueue):
                 txn.delete(self.holder_key(namespace, each))
         for each in names:
             self._stop_sharing(txn, namespace, each)
-            self._serve_next(txn, namespace, each)
+            self._grant_if_available(txn, namespace, each)
 
     def _stop_sharing(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         key = self.holder_key(namespace, name)
@@ -405,7 +407,7 @@ class LockQueue(GrantQueue):
         if held is None or held.lease or txn.scan(*self.sharers(namespace, name), limit=1):
             return held
         txn.delete(key)
-        return self._grant_next(txn, namespace, name)
+        return self._grant_next_waiter(txn, namespace, name)
 
     def _leave(
         self, txn: DomainTxn, namespace: str, name: str, order: int, state: str, reason: str
@@ -415,25 +417,27 @@ class LockQueue(GrantQueue):
         for each in names:
             super()._leave(txn, namespace, each, order, state, reason)
         for each in names:
-            self._serve_next(txn, namespace, each)
+            self._grant_if_available(txn, namespace, each)
 
-    def _serve_next(self, txn: DomainTxn, namespace: str, name: str) -> None:
+    def _grant_if_available(self, txn: DomainTxn, namespace: str, name: str) -> None:
         """Grant the leading waiters if the lock is free, or if it is shared and they share too."""
         held = txn.get(self.holder_key(namespace, name))
-        if held is None and txn.format >= 3:
-            self._grant_next(txn, namespace, name)
-        elif held is not None and not held.lease:
-            self._admit(txn, namespace, name)
+        if held is None and txn.format >= SHARING_FORMAT:
+            self._grant_next_waiter(txn, namespace, name)
+        elif held is not None and is_shared_marker(held):
+            self._grant_readers_and_sets(txn, namespace, name)
 
-    def _join(self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int) -> int:
+    def _join_readers(
+        self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int
+    ) -> int:
         if self.first_waiter(txn, namespace, name) is not None:
             return 0
         return self._add_sharer(txn, namespace, name, holder, session)
 
-    def _admit(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
+    def _grant_readers_and_sets(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         served, pending = 0, [name]
         while pending:
-            names = self._admit_first(txn, namespace, pending[-1])
+            names = self._grant_reader_or_set(txn, namespace, pending[-1])
             if not names:
                 pending.pop()
                 continue
@@ -445,7 +449,7 @@ class LockQueue(GrantQueue):
                 break
         return txn.get(self.holder_key(namespace, name)) or self.first_waiter(txn, namespace, name)
 
-    def _admit_first(self, txn: DomainTxn, namespace: str, name: str) -> list[str]:
+    def _grant_reader_or_set(self, txn: DomainTxn, namespace: str, name: str) -> list[str]:
         """Grant the first waiter if it shares, or if it wants a lock set that is available.
 
         Return the names of the locks that it now shares, whose next waiters may join it.

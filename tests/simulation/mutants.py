@@ -38,14 +38,14 @@ from coordinator.node.serving.watch_catchup import WatchCatchup
 from coordinator.raft import follower, leader
 from coordinator.raft.log import RaftLog
 from coordinator.raft.tracker import ProgressTracker
-from coordinator.replica import commands, deadlocks, formats, grants
+from coordinator.replica import commands, deadlocks, fencing, formats
 from coordinator.replica.deadlines import LeaderClock
 from coordinator.replica.entry import EntryTxn
 from coordinator.replica.grants import GrantQueue
-from coordinator.replica.handover import HandOver
 from coordinator.replica.lock_queue import LockQueue
 from coordinator.replica.machine import Machine
 from coordinator.replica.permits import PermitQueue
+from coordinator.replica.planned_handover import HandOver
 from coordinator.replica.replica import Replica
 from coordinator.replica.requests import RequestTable
 from coordinator.sharedlog.appending import BatchAppender
@@ -311,7 +311,7 @@ MUTANTS: dict[str, Mutant] = {
     ),
     "waiter granted twice": Mutant(GrantQueue, "_dequeue", state.leave_the_waiter_in_the_queue),
     "serve the last first": Mutant(EntryTxn, "scan", state.serve_the_last_first),
-    "pass every guard": Mutant(grants, "check_guard", state.pass_every_guard),
+    "pass every guard": Mutant(fencing, "check_fencing_token", state.pass_every_guard),
     # Hand-over.
     "successor waits its turn": Mutant(
         HandOver, "_put_first", handovers.leave_the_queue_as_it_is, profile=HAND_OVERS
@@ -337,12 +337,14 @@ MUTANTS: dict[str, Mutant] = {
         deadlocks.Search, "find_cycle", circles.refuse_whoever_meets_a_waiter, profile=NESTED_LOCKS
     ),
     # Shared locks.
-    "readers pass a writer": Mutant(LockQueue, "_join", sharing.let_readers_pass, profile=READERS),
+    "readers pass a writer": Mutant(
+        LockQueue, "_join_readers", sharing.let_readers_pass, profile=READERS
+    ),
     "a writer beside readers": Mutant(
         LockQueue, "_stop_sharing", sharing.free_it_with_the_first, profile=READERS
     ),
     "readers left behind": Mutant(
-        LockQueue, "_serve_next", sharing.leave_readers_behind, profile=READERS
+        LockQueue, "_grant_if_available", sharing.leave_readers_behind, profile=READERS
     ),
     # Several locks at once.
     "take what one lock allows": Mutant(
@@ -352,7 +354,7 @@ MUTANTS: dict[str, Mutant] = {
         LockQueue, "_end_set", together.give_back_one_only, profile=SETS
     ),
     "overtake who wants several": Mutant(
-        LockQueue, "_admit", together.free_for_anybody, profile=SETS
+        LockQueue, "_grant_readers_and_sets", together.free_for_anybody, profile=SETS
     ),
     "write beside who has the lock": Mutant(
         transactions, "is_free", together.overlook_holders, profile=SETS
@@ -465,7 +467,7 @@ def planted(name: str) -> Iterator[None]:
     mutant = MUTANTS[name]
     original = getattr(mutant.owner, mutant.name)
     owners = [mutant.owner]
-    if mutant.owner is grants:
+    if mutant.owner is fencing:
         # Those who imported it have their own name for it.
         from coordinator.domains.topics import commands as topics
 

@@ -39,7 +39,7 @@ def answer_error(error: CoordinatorError) -> Response:
     return Response(error_body(error), error.http_status, error_headers(error), JSON_TYPE)
 
 
-def raw_answer(error: CoordinatorError, code: int | None = None) -> bytes:
+def raw_error_response(error: CoordinatorError, code: int | None = None) -> bytes:
     """Build the raw bytes of an error response, after which the connection closes."""
     body = error_body(error)
     status = HTTPStatus(code or error.http_status)

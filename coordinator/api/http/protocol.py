@@ -17,7 +17,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResp
 
 from coordinator.api.auth.origin_check import is_probed
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.errors import raw_answer
+from coordinator.api.http.errors import raw_error_response
 from coordinator.grpc.frames import PREFACE
 from coordinator.grpc.texts import TOO_LARGE
 from coordinator_sdk.errors import (
@@ -388,7 +388,7 @@ class HttpProtocol(HttpToolsProtocol):
             cycle.body = bytearray()
             cycle.message_event.set()
         if not is_responding:
-            self.transport.write(raw_answer(error, status))
+            self.transport.write(raw_error_response(error, status))
         self._is_refused = True
         close_gracefully(self.transport, self.loop)
 

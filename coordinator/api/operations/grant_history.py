@@ -19,7 +19,7 @@ from coordinator.api.operations.audit import authors_of, newest_in_turns
 from coordinator.api.registry import Live, Operation
 from coordinator.keyspace.records import SYSTEM, Version
 from coordinator.replica.grant_records import Holder, decode_ticket
-from coordinator.replica.handover import NOT_LEFT
+from coordinator.replica.planned_handover import NOT_LEFT
 from coordinator.sessions import records as sessions
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol import audit

@@ -1,6 +1,7 @@
 """The commands that change an election, as the state machine applies them. Pure.
 
-The commands are implemented in `coordinator.replica.grants` and `coordinator.replica.handover`.
+They are implemented in `coordinator.replica.grants` and
+`coordinator.replica.planned_handover`.
 """
 
 from __future__ import annotations
@@ -8,7 +9,7 @@ from __future__ import annotations
 from coordinator.access.rules import allowed, listing
 from coordinator.domains.elections.model import ELECTIONS
 from coordinator.replica.domain import Domain, DomainCommand
-from coordinator.replica.handover import HandOver
+from coordinator.replica.planned_handover import HandOver
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,
     ElectionCancel,

@@ -1,6 +1,7 @@
 """The commands that change a lock, as the state machine applies them. Pure.
 
-The commands are implemented in `coordinator.replica.lock_queue` and `coordinator.replica.handover`.
+They are implemented in `coordinator.replica.lock_queue` and
+`coordinator.replica.planned_handover`.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from coordinator.access.rules import allowed, listing
 from coordinator.domains.locks.model import LOCKS
 from coordinator.domains.locks.transactions import RULE, apply_txn
 from coordinator.replica.domain import Domain, DomainCommand
-from coordinator.replica.handover import HandOver
+from coordinator.replica.planned_handover import HandOver
 from coordinator_sdk.protocol.locks import (
     LockAcquire,
     LockCancel,

@@ -120,7 +120,7 @@ class WorkerQueue(GrantQueue):
     def open(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         """Free the lock; return the holder record of the first worker, if one was waiting."""
         txn.delete(self.holder_key(namespace, name))
-        return self._grant_next(txn, namespace, name)
+        return self._grant_next_waiter(txn, namespace, name)
 
     def check_holder(self, txn: DomainTxn, claim: object) -> None:
         """Check by its fencing token that a request is from the running worker.

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.access.rules import Requester, Rule, may_use_guard
 from coordinator.replica.domain import DomainCommand, DomainTxn
-from coordinator.replica.grants import check_guard
+from coordinator.replica.fencing import check_fencing_token
 from coordinator_sdk.errors import NotApplied
 from coordinator_sdk.protocol.publishing import TopicPublishMany, TopicPublishManyResult
 from coordinator_sdk.protocol.topics import TopicPublish
@@ -25,7 +25,7 @@ def apply_publish_many(txn: DomainTxn, command: TopicPublishMany) -> TopicPublis
         SequenceDiffers: The last message of a topic is not the expected one.
     """
     if command.guard is not None:
-        check_guard(txn, command.guard)
+        check_fencing_token(txn, command.guard)
     results = [
         _publish(txn, command, number, draft) for number, draft in enumerate(command.messages)
     ]

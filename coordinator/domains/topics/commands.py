@@ -25,7 +25,7 @@ from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.publish_runs import plain_publishes
 from coordinator.domains.topics.signals import commands as signals
 from coordinator.replica.domain import Domain, DomainCommand, DomainTxn
-from coordinator.replica.grants import check_guard
+from coordinator.replica.fencing import check_fencing_token
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import SequenceDiffers
 from coordinator_sdk.protocol.topics import (
@@ -104,7 +104,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     if command.id and (earlier := _earlier_result(txn, command)) is not None:
         return earlier
     if command.guard is not None:
-        check_guard(txn, command.guard)
+        check_fencing_token(txn, command.guard)
     namespace, topic = command.namespace, command.topic
     record = read_topic(txn, namespace, topic)
     if command.expected_sequence is not None:

@@ -10,8 +10,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.replica import grant_records, grants
+from coordinator.replica.fencing import check_fencing_token
 from coordinator.replica.grant_records import decode_waiter
-from coordinator.replica.grants import ENDED_TICKET_KEPT_MS, check_guard
+from coordinator.replica.grants import ENDED_TICKET_KEPT_MS
 from coordinator_sdk.errors import (
     AlreadyExists,
     GuardFailed,
@@ -258,7 +259,7 @@ def test_a_guard_passes_only_while_the_lock_is_held(machine):
     """A guard passes with the live token, session and owner, and with nothing else."""
     token = acquire(machine, 1, "t1").token
     good = Guard("locks", NS, NAME, token, 1, "o")
-    check_guard(machine, good)
+    check_fencing_token(machine, good)
     for bad in (
         Guard("locks", NS, NAME, token - 1, 1, "o"),
         Guard("locks", NS, NAME, token, 2, "o"),
@@ -267,10 +268,10 @@ def test_a_guard_passes_only_while_the_lock_is_held(machine):
         Guard("elections", NS, NAME, token, 1, "o"),
     ):
         with pytest.raises(GuardFailed):
-            check_guard(machine, bad)
+            check_fencing_token(machine, bad)
     release(machine, 1, token)
     with pytest.raises(GuardFailed):
-        check_guard(machine, good)
+        check_fencing_token(machine, good)
 
 
 def test_locks_are_isolated_by_name_and_namespace(machine):

@@ -16,8 +16,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.replica import lock_queue
+from coordinator.replica.fencing import check_fencing_token
 from coordinator.replica.grant_records import decode_waiter
-from coordinator.replica.grants import check_guard
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
     AlreadyExists,
@@ -69,7 +69,7 @@ def release(machine: FakeMachine, session: int, name: str) -> None:
 def passes(machine: FakeMachine, session: int, name: str, token: int) -> bool:
     """Tell whether a write goes through that is guarded by one lock."""
     try:
-        check_guard(machine, Guard("locks", NS, name, token, session, "o"))
+        check_fencing_token(machine, Guard("locks", NS, name, token, session, "o"))
     except GuardFailed:
         return False
     return True
@@ -486,10 +486,10 @@ class Queues(RuleBasedStateMachine):
 
     def only_they_can_write(self) -> None:
         for guard in [guard for asker in self.holding for guard in asker.guards()]:
-            check_guard(self.machine, guard)
+            check_fencing_token(self.machine, guard)
         for guard in self.ended:
             with pytest.raises(GuardFailed):
-                check_guard(self.machine, guard)
+                check_fencing_token(self.machine, guard)
 
     @invariant()
     def nothing_is_left_behind(self) -> None:

@@ -9,7 +9,7 @@ import pytest
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.replica import lock_queue
-from coordinator.replica.grants import check_guard
+from coordinator.replica.fencing import check_fencing_token
 from coordinator_sdk.errors import (
     AlreadyExists,
     Conflict,
@@ -78,7 +78,7 @@ def shown(machine: FakeMachine) -> LockInfo:
 def passes(machine: FakeMachine, session: int, token: int) -> bool:
     """Tell whether a write goes through that is guarded by a grant."""
     try:
-        check_guard(machine, Guard("locks", NS, NAME, token, session, "o"))
+        check_fencing_token(machine, Guard("locks", NS, NAME, token, session, "o"))
     except GuardFailed:
         return False
     return True
@@ -105,7 +105,7 @@ def test_a_guard_without_an_owner_never_passes(machine):
     token = read(machine, 1).token
     read(machine, 2)
     with pytest.raises(GuardFailed):
-        check_guard(machine, Guard("locks", NS, NAME, token, 0, ""))
+        check_fencing_token(machine, Guard("locks", NS, NAME, token, 0, ""))
 
 
 def test_a_lock_is_free_when_its_last_shared_holder_is_lost(machine):

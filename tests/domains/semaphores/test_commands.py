@@ -10,8 +10,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from coordinator.domains.semaphores.commands import DOMAIN
 from coordinator.domains.semaphores.model import SEMAPHORES, VIEW
 from coordinator.replica import permits
+from coordinator.replica.fencing import check_fencing_token
 from coordinator.replica.grant_records import decode_waiter
-from coordinator.replica.grants import check_guard
 from coordinator_sdk.errors import (
     AlreadyExists,
     GuardFailed,
@@ -292,8 +292,8 @@ def test_an_operator_revokes_permits(machine):
 def test_each_permit_has_a_guard_of_its_own(machine):
     """A guard passes for exactly the owner that has permits, as long as it has them."""
     first, second = acquire(machine, 1).token, acquire(machine, 2).token
-    check_guard(machine, Guard("semaphores", NS, NAME, first, 1, "o"))
-    check_guard(machine, Guard("semaphores", NS, NAME, second, 2, "o"))
+    check_fencing_token(machine, Guard("semaphores", NS, NAME, first, 1, "o"))
+    check_fencing_token(machine, Guard("semaphores", NS, NAME, second, 2, "o"))
     bad = [
         (first, 2, "o"),
         (second, 1, "o"),
@@ -303,11 +303,11 @@ def test_each_permit_has_a_guard_of_its_own(machine):
     ]
     for token, session, owner in bad:
         with pytest.raises(GuardFailed):
-            check_guard(machine, Guard("semaphores", NS, NAME, token, session, owner))
+            check_fencing_token(machine, Guard("semaphores", NS, NAME, token, session, owner))
     release(machine, 1)
     with pytest.raises(GuardFailed):
-        check_guard(machine, Guard("semaphores", NS, NAME, first, 1, "o"))
-    check_guard(machine, Guard("semaphores", NS, NAME, second, 2, "o"))
+        check_fencing_token(machine, Guard("semaphores", NS, NAME, first, 1, "o"))
+    check_fencing_token(machine, Guard("semaphores", NS, NAME, second, 2, "o"))
 
 
 class Sharing(RuleBasedStateMachine):
@@ -431,7 +431,7 @@ class Sharing(RuleBasedStateMachine):
         assert info.taken == sum(holder.permits for holder in info.holders)
         for holder in info.holders:
             guard = Guard("semaphores", NS, NAME, holder.token, holder.session, holder.owner)
-            check_guard(self.machine, guard)
+            check_fencing_token(self.machine, guard)
 
 
 TestSharing = Sharing.TestCase

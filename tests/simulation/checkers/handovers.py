@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.keyspace.records import SYSTEM
 from coordinator.replica.grant_records import decode_sole_holder, decode_ticket, decode_waiter
-from coordinator.replica.handover import NOT_LEFT
+from coordinator.replica.planned_handover import NOT_LEFT
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.locks import LockHandOver
 

@@ -17,7 +17,7 @@ def free_it_with_the_first(stop_sharing: Any) -> Any:
 
     def mutant(self: Any, txn: Any, namespace: str, name: str) -> None:
         if txn.delete(self.holder_key(namespace, name)) is not None:
-            self._grant_next(txn, namespace, name)
+            self._grant_next_waiter(txn, namespace, name)
 
     return mutant
 

@@ -20,7 +20,7 @@ def give_back_one_only(end_set: Any) -> Any:
 
     def mutant(self: Any, txn: Any, namespace: str, name: str, held: Any) -> None:
         txn.delete(held.key)
-        self._serve_next(txn, namespace, name)
+        self._grant_if_available(txn, namespace, name)
 
     return mutant
 

@@ -23,6 +23,7 @@ from coordinator.replica.grant_records import (
     decode_waiter,
     encode,
     encode_sole_holder,
+    is_shared_marker,
     order_of,
 )
 from coordinator.wire import systemkey
@@ -61,7 +62,7 @@ class HandOver:
         """
         namespace, name = request.namespace, request.name
         held = txn.get(self._queue.holder_key(namespace, name))
-        if held is not None and not held.lease:
+        if held is not None and is_shared_marker(held):
             raise Conflict(
                 f"{name!r} is shared: only a lock that somebody holds alone can be handed over",
                 name=name,
