@@ -11,7 +11,8 @@ from .errors import InvalidRequest
 from .protocol.kv import FROM_KEY, Guard, prefix_end
 
 CLOCK_SKEW_SECONDS = 60
-"""How far in the future a time may be that another host has read from its clock."""
+"""How far in the future ``since`` may be, as it may come from another host's clock."""
+_TEN_YEARS_SECONDS = 315_360_000
 
 Bytes = str | bytes | bytearray | memoryview
 """Text is encoded as UTF-8."""
@@ -56,7 +57,7 @@ def key_range(
     """
     if prefix is not None:
         if key is not None or range_end is not None:
-            raise InvalidRequest("prefix: excludes key and range_end", field="prefix")
+            raise InvalidRequest("prefix: not allowed with key or range_end", field="prefix")
         start = to_bytes(prefix, "prefix")
         return (start, prefix_end(start)) if start else (FROM_KEY, FROM_KEY)
     if key is None:
@@ -75,7 +76,7 @@ def to_guard(guard: Guarding | Guard | None) -> Guard | None:
         return guard
     if not isinstance(guard, Guarding):
         raise InvalidRequest(
-            f"guard: expected what is held, such as a lock, got {guard!r}", field="guard"
+            f"guard: expected a lock or another grant, got {guard!r}", field="guard"
         )
     return guard.guard()
 
@@ -110,7 +111,7 @@ def to_milliseconds(seconds: float, name: str) -> int:
     """
     if isinstance(seconds, bool) or not isinstance(seconds, int | float):
         raise InvalidRequest(f"{name}: expected seconds, got {seconds!r}", field=name)
-    if not 0 <= seconds <= 315_360_000:
+    if not 0 <= seconds <= _TEN_YEARS_SECONDS:
         raise InvalidRequest(f"{name}: {seconds!r} is out of range", field=name)
     return max(1, round(seconds * 1000)) if seconds else 0
 
@@ -131,7 +132,7 @@ def since_ms(since: datetime | timedelta) -> int:
             field="since",
         )
     if past_ms > (time.time() + CLOCK_SKEW_SECONDS) * 1000:
-        raise InvalidRequest(f"since: {since!s} is still to come", field="since")
+        raise InvalidRequest(f"since: {since!s} is in the future", field="since")
     return max(1, past_ms)
 
 
@@ -146,7 +147,7 @@ def to_str_list(values: Any, name: str) -> list[str]:
             f"{name}: expected a list, got {values!r}: write [{values!r}]", field=name
         )
     if isinstance(values, bytes) or not isinstance(values, Iterable):
-        raise InvalidRequest(f"{name}: expected a list of texts, got {values!r}", field=name)
+        raise InvalidRequest(f"{name}: expected a list of strings, got {values!r}", field=name)
     return list(values)
 
 

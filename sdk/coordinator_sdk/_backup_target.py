@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 PIECE_BYTES: Final = 4096
 """A pipe that is writable accepts this many bytes without blocking."""
 POLL_SECONDS: Final = 0.1
-LINKS_MAX: Final = 40
+LINKS_MAX: Final = 40  # As many symbolic links as Linux follows.
 _DESCRIPTOR: Final = re.compile(r"/(?:dev|proc/(?:self|[0-9]+))/fd/([0-9]+)")
 
 

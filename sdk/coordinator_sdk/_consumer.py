@@ -63,7 +63,7 @@ class _ReadyStream(ClientStream[MessagesReady]):
     def __init__(self, consumer: Consumer) -> None:
         super().__init__()
         self._consumer = consumer
-        self.is_armed = True
+        self.is_armed = True  # Whether the server has credit for one notice.
 
     def request(self) -> BaseRequest[Any]:
         return ConsumerGroupFollow(
@@ -123,7 +123,7 @@ class Consumer(WarnsIfUnused):
         self._joining: asyncio.Task[None] | None = None
         self._topics: list[str] = []
         self._may_have_more = False
-        self._taken_in_row = 0
+        self._fetches_since_notice = 0
         self._gaps_logged_at = -GAPS_LOGGED_EVERY
         self._backoffs = 0
         """Consecutive fetches that the cluster refused as overloaded."""
@@ -146,7 +146,7 @@ class Consumer(WarnsIfUnused):
         if not self._is_closed:
             await self._open()
         if self._is_closed:
-            raise ClientClosed(f"the consumer of consumer group {self.group!r} was closed")
+            raise ClientClosed(f"the consumer of group {self.group!r} was closed")
         return self
 
     async def _open(self) -> None:
@@ -157,7 +157,9 @@ class Consumer(WarnsIfUnused):
                 joined = await self._link.call(self._settings)
                 self._ack_within, self._tries = joined.ack_within_ms / 1000, joined.tries
                 for difference in joined.differences:
-                    _log.warning("consumer group %r: %s: set here", self.group, difference)
+                    _log.warning(
+                        "consumer group %r: %s: changed by this consumer", self.group, difference
+                    )
                 await self._join()
                 if not self._is_closed:
                     self._stream = _ReadyStream(self)
@@ -190,7 +192,7 @@ class Consumer(WarnsIfUnused):
     async def handle(
         self, function: Callable[[ReceivedMessage], Awaitable[object]], *, workers: int = 1
     ) -> None:
-        """Call a function with each message, until the caller is cancelled.
+        """Call a function with each message, until this call is cancelled.
 
         The function runs inside the ``async with`` of its message. If it raises, the error is
         logged, the message returns to the group, and the next one is handled. If a message has no
@@ -237,7 +239,7 @@ class Consumer(WarnsIfUnused):
             "consumer group %r: %s %s: %s",
             self.group,
             message._title,
-            "is a dead letter" if message._is_dead_letter else "comes again",
+            "is a dead letter" if message._is_dead_letter else "will be redelivered",
             error_text(error),
             exc_info=error,
         )
@@ -345,7 +347,7 @@ class Consumer(WarnsIfUnused):
 
     def _messages_ready(self, topics: list[str]) -> None:
         self._topics, self._may_have_more = topics or self._topics, True
-        self._taken_in_row = 0
+        self._fetches_since_notice = 0
         self._advance()
 
     def _take(self, session: Session) -> None:
@@ -354,9 +356,9 @@ class Consumer(WarnsIfUnused):
         per_second = self._handled / max(moment - self._handled_since, 0.001)
         self._handled, self._handled_since = 0, moment
         limit = min(TAKE_MAX, max(waiting, int(per_second * PREFETCH_SECONDS)))
-        self._taken_in_row += 1
+        self._fetches_since_notice += 1
         # Busy topics must not starve others that have got messages meanwhile.
-        topics = self._topics if self._taken_in_row % ANY_TOPIC_EVERY else []
+        topics = self._topics if self._fetches_since_notice % ANY_TOPIC_EVERY else []
         body = MessageTake(
             self._namespace, self.group, session.id, limit, topics, min(waiting, limit)
         )
@@ -392,13 +394,12 @@ class Consumer(WarnsIfUnused):
         self._advance()
 
     def _record_gaps(self, gaps: list[TopicGap]) -> None:
-        """Record the messages that retention removed, and log them at a limited rate."""
         self.gaps.extend(gaps)
         if gaps and now() >= self._gaps_logged_at + GAPS_LOGGED_EVERY:
             self._gaps_logged_at = now()
             _log.warning(
                 "consumer group %r: retention removed messages of topic %r that nobody had "
-                "handled; what is left begins with %d",
+                "handled; the oldest remaining sequence is %d",
                 self.group,
                 gaps[0].topic,
                 gaps[0].first_sequence,
@@ -427,6 +428,7 @@ class Consumer(WarnsIfUnused):
         unwanted: list[GivenBack] = []
         for delivery in taken.deliveries:
             number = delivery.number
+            # The cluster counts the first `begun` as started: return those beyond the readers.
             if not delivery.message.revision:  # retention has just removed it
                 gone.append(number)
             elif self._is_closed or not waiting or waiting <= number < begun:
@@ -464,13 +466,11 @@ class Consumer(WarnsIfUnused):
         return answer
 
     def _forget(self, batch: ReceivedBatch) -> None:
-        """Forget a batch that has no unsettled messages left."""
         self._batches.pop(batch, None)
         if self._is_closed:
             self._detach_session()
 
     def _on_batch_lost(self, batch: ReceivedBatch) -> None:
-        """Drop a lost batch and its buffered messages."""
         self._ready = deque(message for message in self._ready if message._batch is not batch)
         self._forget(batch)
 
@@ -491,7 +491,6 @@ class Consumer(WarnsIfUnused):
         self._wake()
 
     def _wake(self, count: int | None = None) -> None:
-        """Wake up to ``count`` waiting readers; all by default."""
         for _ in range(len(self._readers) if count is None else min(count, len(self._readers))):
             reader = self._readers.popleft()
             if not reader.done():

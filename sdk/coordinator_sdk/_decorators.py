@@ -54,8 +54,8 @@ def wrap_in_async_with(
         raise returns_early_error(function, title, "async with")
     if not wraps_coroutine_function(function):
         raise InvalidRequest(
-            f"{title}: {function!r} is not asynchronous: what `coordinator_sdk.sync.Client` gives "
-            "decorates ordinary functions"
+            f"{title}: {function!r} is not asynchronous: use `coordinator_sdk.sync.Client` "
+            "to decorate ordinary functions"
         )
 
     @functools.wraps(function)

@@ -73,7 +73,7 @@ class Download:
         self._is_stopped.set()
         with contextlib.suppress(OSError):
             if self._connection.sock is not None:
-                self._connection.sock.shutdown(2)
+                self._connection.sock.shutdown(2)  # SHUT_RDWR
 
     def run(self, target: str | os.PathLike[str] | BinaryIO) -> SnapshotInfo:
         """Download, verify and store the backup.
@@ -91,7 +91,7 @@ class Download:
             with opened(target, self._is_stopped.is_set) as sink:
                 return self._transfer(sink)
         except GivenUp:
-            raise ConnectFailed("the backup was given up") from None
+            raise ConnectFailed("the backup was cancelled") from None
 
     def _transfer(self, file: BackupSink) -> SnapshotInfo:
         try:
@@ -129,7 +129,7 @@ class Download:
         except (OSError, HTTPException) as error:
             reason = str(error) or type(error).__name__
             raise ConnectFailed(
-                f"{self._endpoint.url}: the backup did not come: {reason}"
+                f"{self._endpoint.url}: the backup download failed: {reason}"
             ) from error
 
     def _check(self, response: HTTPResponse) -> None:
@@ -154,7 +154,7 @@ class Download:
             if not chunk:
                 break
             if self._is_stopped.is_set():
-                raise ConnectFailed("the backup was given up")
+                raise ConnectFailed("the backup was cancelled")
             file.write(chunk)
             received += len(chunk)
             tail += chunk

@@ -121,9 +121,7 @@ class HandlerCalls(ServingPart):
             except CoordinatorError as error:
                 if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
                     name = settings.name
-                    _log.error(
-                        "consumer group %r: nothing is handled here any more: %s", name, error
-                    )
+                    _log.error("consumer group %r: its handler has stopped: %s", name, error)
                     return
                 attempt += 1
                 await asyncio.sleep(link.policy.pause(attempt, random.random))

@@ -60,12 +60,12 @@ def to_draft(
         check_non_negative_int(expected_sequence, "expected_sequence")
     delay_ms, at_ms = to_milliseconds(delay, "delay"), 0 if at is None else _unix_ms(at)
     if delay_ms and at_ms:
-        raise InvalidRequest("delay: not together with at", field="delay")
+        raise InvalidRequest("delay: not allowed with `at`", field="delay")
     if delay_ms > DELAY_MS_MAX:
         raise InvalidRequest("delay: at most 366 days", field="delay")
     if (delay_ms or at_ms) and expected_sequence is not None:
         raise InvalidRequest(
-            "expected_sequence: only for what is published at once", field="expected_sequence"
+            "expected_sequence: not allowed with `delay` or `at`", field="expected_sequence"
         )
     return MessageDraft(
         topic,
@@ -86,7 +86,7 @@ def _unix_ms(at: datetime) -> int:
         raise InvalidRequest(f"at: expected a datetime, got {at!r}", field="at") from None
     if not has_zone:
         raise InvalidRequest(
-            "at: needs its zone, as in datetime.now(UTC) + timedelta(hours=1)", field="at"
+            "at: needs a time zone, as in datetime.now(UTC) + timedelta(hours=1)", field="at"
         )
     return max(1, round(at.timestamp() * 1000))
 

@@ -1,4 +1,4 @@
-"""Messages that a consumer has received, and how they are acknowledged, returned or lost."""
+"""Messages that a consumer has received; each is *settled* (acknowledged or returned) or lost."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class ReceivedMessage:
         self._lost: asyncio.Event | None = None
         self._is_lost = False
         self._reason_lost = ""
-        self._is_begun = False
+        self._is_begun = False  # Whether the cluster is told that work on it has started.
         self._is_settled = False
         self._is_ack_awaited = True
         """Whether the body's end waits for the acknowledgement even without attached writes."""
@@ -317,7 +317,6 @@ class ReceivedMessage:
         self._batch.report(back=[back])
 
     def _lose(self, reason: str) -> None:
-        """Mark the message as lost, and cancel its body."""
         if self._is_lost:
             return
         self._is_lost, self._reason_lost = True, reason
@@ -344,7 +343,7 @@ class ReceivedMessage:
 
 
 class ReceivedBatch:
-    """Messages fetched together; their outcomes of one turn of the loop go in one request."""
+    """Messages fetched together; outcomes from the same turn of the loop share one request."""
 
     def __init__(self, consumer: Consumer, session: Session) -> None:
         self.consumer = consumer

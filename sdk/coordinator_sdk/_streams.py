@@ -89,7 +89,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
     def _advance_seen(self, item: topics.TopicMessages) -> None:
         """Advance `seen_revision`; more messages of the item's own revision may still follow."""
         seen = item.revision - 1 if item.messages else item.revision
-        # Until the last message of each topic has come, an older one may follow a newer one.
+        # With `LAST`, the initial messages (one for each topic) are not in revision order.
         if self._start != topics.LAST or seen >= self._position:
             self.seen_revision = max(seen, self.seen_revision)
 
@@ -122,15 +122,14 @@ class MessageStream(ClientStream[topics.TopicMessage]):
 
 
 def _describe_gap(gap: topics.TopicGap) -> str:
-    """Return the error message for a gap."""
     last, seen = gap.first_sequence - 1, gap.after_sequence
     if seen > last:
         return (
             f"topic {gap.topic!r} ends with message {last}, but {seen} was seen: it was restored "
-            "or made anew, or `after` is wrong"
+            "or recreated, or `after` is wrong"
         )
     return (
-        f"messages {seen + 1} to {last} of topic {gap.topic!r} are gone, by retention or with a "
+        f"messages {seen + 1} to {last} of topic {gap.topic!r} were removed by retention or a "
         "restore"
     )
 

@@ -38,14 +38,14 @@ class WarnsIfUnused:
     def __del__(self) -> None:
         if self._creation_site is None or self._is_finalizing():
             return
-        (code, line, variables, is_sync), self._creation_site = self._creation_site, None
+        (code, line, module_globals, is_sync), self._creation_site = self._creation_site, None
         if self._may_be_kept and not _is_executing(code, line):
             return
         text = self._unused_warning()
         if is_sync:
             text = text.replace("async ", "")
-        registry = variables.setdefault("__warningregistry__", {})
-        name = variables.get("__name__")
+        registry = module_globals.setdefault("__warningregistry__", {})
+        name = module_globals.get("__name__")
         self._warn(text, RuntimeWarning, code.co_filename, line, name, registry)
 
 

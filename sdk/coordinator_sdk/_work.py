@@ -36,7 +36,7 @@ class Work:
             function.close()
             raise _invalid_work(
                 f"got the coroutine {function.__name__}(): pass the function itself, without "
-                "brackets; it is called only where the job runs"
+                "parentheses; it is called only where the job runs"
             )
         if not callable(function):
             raise _invalid_work(f"expected a function, got {function!r}")
@@ -79,8 +79,8 @@ class Work:
         awaitable = self.call(run)
         if not isinstance(awaitable, Awaitable):
             raise _invalid_work(
-                f"{self.name} gave {type(awaitable).__name__}, which cannot be awaited: it has to "
-                "give a coroutine, such as `asyncio.to_thread(function)`"
+                f"{self.name} returned {type(awaitable).__name__}, which cannot be awaited: it "
+                "must return a coroutine, such as `asyncio.to_thread(function)`"
             )
         return await awaitable
 
@@ -196,7 +196,6 @@ def _without_partials(function: Any) -> Any:
 
 
 def _unwrap(function: Any) -> Any:
-    """Strip `functools.partial` and decorators from a function."""
     return inspect.unwrap(_without_partials(function))
 
 
@@ -215,9 +214,9 @@ def is_coroutine_function(function: Any) -> bool:
 
 
 def wraps_coroutine_function(function: Any) -> bool:
-    """Return whether a function is asynchronous, or is a decorated one that was.
+    """Return whether a function is asynchronous, or is a decorator's wrapper around one that is.
 
-    A decorated function may be either: the decorator can await the original, or block on it.
+    Such a wrapper need not be asynchronous itself: it may block on the original.
     """
     return is_coroutine_function(function) or is_coroutine_function(_unwrap(function))
 
@@ -244,7 +243,7 @@ def _takes_run(function: Callable[..., Any], name: str) -> bool:
         return bool(arguments)
     raise _invalid_work(
         f"{name}{signature} needs more than one argument: it is called without any, or with the "
-        "run; give it the others with `functools.partial`"
+        "run; bind the others with `functools.partial`"
     )
 
 
@@ -277,7 +276,7 @@ class _EnclosingJobs:
         """
         if any(job[:2] == (namespace, name) for job in self._jobs.get() & self._live):
             raise WouldDeadlock(
-                f"job {name!r} is run by the work that asks for it: that would wait for itself",
+                f"job {name!r} is requested by its own work, and would wait for itself",
                 name=name,
             )
 

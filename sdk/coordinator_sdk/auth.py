@@ -240,9 +240,11 @@ class Auth(ClientPart):
             InvalidRequest: The access or the keys are invalid.
         """
         if access not in ACCESS:
-            raise InvalidRequest(f"access: is {', '.join(ACCESS)}; not {access!r}", field="access")
-        right = KeyPermission(ACCESS[access], *key_range(key, prefix, range_end))
-        return await self._change(RoleGrant(role, right))
+            raise InvalidRequest(
+                f"access: expected {', '.join(ACCESS)}; got {access!r}", field="access"
+            )
+        permission = KeyPermission(ACCESS[access], *key_range(key, prefix, range_end))
+        return await self._change(RoleGrant(role, permission))
 
     async def disallow_keys(
         self,
@@ -258,8 +260,8 @@ class Auth(ClientPart):
             NotFound: There is no such role.
             Conflict: It has no permission on exactly these keys.
         """
-        right = KeyPermission(Access.READ, *key_range(key, prefix, range_end))
-        return await self._change(RoleRevoke(role, right))
+        permission = KeyPermission(Access.READ, *key_range(key, prefix, range_end))
+        return await self._change(RoleRevoke(role, permission))
 
     async def allow(self, role: str, action: str, namespace: str = "*", name: str = "*") -> int:
         """Let a role perform an action other than reading and writing keys.
@@ -274,8 +276,8 @@ class Auth(ClientPart):
             NotFound: There is no such role.
             InvalidRequest: There is no such action, or a ``*`` is not at the end.
         """
-        right = DomainPermission(action, namespace, name)
-        return await self._change(RoleGrant(role, None, right))
+        permission = DomainPermission(action, namespace, name)
+        return await self._change(RoleGrant(role, None, permission))
 
     async def disallow(self, role: str, action: str, namespace: str = "*", name: str = "*") -> int:
         """Revoke exactly this permission from a role; see `allow`.
@@ -284,8 +286,8 @@ class Auth(ClientPart):
             NotFound: There is no such role.
             Conflict: It has no permission with exactly these arguments.
         """
-        right = DomainPermission(action, namespace, name)
-        return await self._change(RoleRevoke(role, None, right))
+        permission = DomainPermission(action, namespace, name)
+        return await self._change(RoleRevoke(role, None, permission))
 
     async def role(self, role: str) -> RoleInfo:
         """Read a role and its permissions.

@@ -16,9 +16,7 @@ from ._consumer import Consumer
 from ._grants.queries import Grants
 from ._pages import fetch_all_pages
 from ._received import ReceivedMessage
-from .errors import (
-    InvalidRequest,
-)
+from .errors import InvalidRequest
 from .protocol.consumers import (
     ConsumerGroupGet,
     ConsumerGroupInfo,
@@ -58,11 +56,11 @@ def start_position(start: str, since: datetime | timedelta | None) -> tuple[str,
         InvalidRequest: One of them is invalid.
     """
     if start not in (EARLIEST, LATEST):
-        raise InvalidRequest(f"start: is {EARLIEST!r} or {LATEST!r}", field="start")
+        raise InvalidRequest(f"start: must be {EARLIEST!r} or {LATEST!r}", field="start")
     if since is None:
         return start, 0
     if start != EARLIEST:
-        raise InvalidRequest("since: takes the place of start", field="since")
+        raise InvalidRequest("since: not allowed with start", field="since")
     return TIME, since_ms(since)
 
 
@@ -248,7 +246,7 @@ class Consumers(Grants[ConsumerGroupInfo]):
 
             await client.consumers.rewind("billing", since=timedelta(hours=1))
 
-        Its members keep running, but the messages that they hold become void: others may get them
+        Its members keep running, but lose the messages that they hold: others may get those
         meanwhile, and the writes attached to them are refused.
 
         Args:

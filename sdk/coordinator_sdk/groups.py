@@ -107,7 +107,7 @@ class Groups(Grants[GroupInfo]):
         Raises:
             InvalidRequest: ``parts`` is out of range.
         """
-        check_parts(parts or -1)
+        check_parts(parts or -1)  # The protocol allows 0, for a group without parts.
         return warn_if_unused(Share(self, name, parts, ttl, reason))
 
     def latch(self, name: str, parties: int | Iterable[str]) -> Latch:
@@ -143,5 +143,5 @@ class Groups(Grants[GroupInfo]):
         """
         change = await self._link.call(GroupRemove(self._namespace, name, ticket, reason))
         if not change.changed:
-            raise NotFound(f"ticket {ticket!r} is no member of group {name!r}", name=name)
+            raise NotFound(f"ticket {ticket!r} is not a member of group {name!r}", name=name)
         return change

@@ -136,7 +136,7 @@ class Run(Held):
                 session._end(str(error))
                 continue
             except NoSpace:
-                job = await self._follow(0)
+                job = await self._follow(0)  # no run has token 0, so this returns at once
                 if job.state != DONE:  # reading a finished job needs no space
                     raise
                 return job
@@ -286,8 +286,8 @@ class Run(Held):
 
     def _lost_error(self) -> JobLost:
         return JobLost(
-            f"the run of job {self.name!r} was lost: {self.reason_lost or 'it has ended'}; whoever "
-            "asks next gets the outcome, if that arrived in time, or runs the job again",
+            f"the run of job {self.name!r} was lost: {self.reason_lost or 'it has ended'}; the "
+            "next call gets the outcome if it was stored in time, or runs the job again",
             name=self.name,
             reason=self.reason_lost,
         )

@@ -196,7 +196,7 @@ class KV(ClientPart):
         start, end = key_range(key, prefix, range_end)
         if sort_by not in (None, *SORT_TARGETS):
             words = ", ".join(SORT_TARGETS)
-            raise InvalidRequest(f"sort_by: is one of {words}; not {sort_by!r}", field="sort_by")
+            raise InvalidRequest(f"sort_by: expected {words}; got {sort_by!r}", field="sort_by")
         order = SortOrder.NONE
         if sort_by is not None or descending:
             order = SortOrder.DESCEND if descending else SortOrder.ASCEND
@@ -216,7 +216,7 @@ class KV(ClientPart):
             serializable,
             to_milliseconds(max_staleness, "max_staleness"),
             self._link.conversation.revision,
-            1 if system else 0,
+            1 if system else 0,  # `space`: system keys or user keys
         )
         return await self._link.call(body)
 
@@ -364,7 +364,7 @@ class KeyWatch(Reader[Event]):
         super().__init__(link, stream)
         self._body, self._credit = body, credit
         self._resync, self._puts, self._deletes = resync, puts, deletes
-        self._revisions: dict[bytes, int] | None = None
+        self._revisions: dict[bytes, int] | None = None  # For a resync: each key's mod_revision.
         self._synthetic: deque[Event] = deque()
         self._stream: EventStream = stream
         self._resumed_before = 0

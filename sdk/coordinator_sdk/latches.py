@@ -98,7 +98,7 @@ class Latch:
         def has_opened(state: LatchState) -> bool:
             nonlocal first
             first = first or state
-            return state.is_open or state.opened > first.opened
+            return state.is_open or state.opened > first.opened  # or it opened, and was reset
 
         try:
             async with asyncio.timeout(timeout):
@@ -106,7 +106,7 @@ class Latch:
         except TimeoutError:
             raise AcquireTimeout(
                 f"latch {self.name!r}: not all {self.count} have arrived within {timeout:g} s; "
-                f"`coordctl latch show {self.name}` tells who has",
+                f"`coordctl latch show {self.name}` lists the arrivals",
                 name=self.name,
             ) from None
 

@@ -66,6 +66,8 @@ __all__ = ["Lock", "LockSet", "Locks", "Semaphore"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+_UNUSED_TOKEN = 1
+"""A fencing token that no grant has."""
 
 
 class _Acquirable(Grant):
@@ -174,7 +176,7 @@ class Lock(_Acquirable, Replaceable):
     _ticket_request = LockTicket
     shared = False
     _is_shared_now = False
-    _is_set = False
+    _is_lock_set = False
 
     async def share(self) -> None:
         """Downgrade an exclusive lock to a shared one.
@@ -248,16 +250,18 @@ class Lock(_Acquirable, Replaceable):
         return await self._run_txn(Txn(list(compare), list(success), list(failure)))
 
     async def _run_txn(self, txn: Txn, caller: object = None) -> TxnResult:
-        """Run `txn` on behalf of a task or thread; the current task by default."""
+        """Implement `Lock.txn` for a task or thread; the current task by default."""
         self._creation_site = None
-        is_one_step = self._state == FREE and not self.shared and self._health is None
-        if is_one_step and is_of_single_keys(txn):
+        may_skip_queue = self._state == FREE and not self.shared and self._health is None
+        if may_skip_queue and is_of_single_keys(txn):
             request = LockTxn(self._namespace, self.name, txn, list(self._names[1:]))
             try:
                 return await self._link.call(request)
             except UnknownOperation:
                 pass  # The member runs an older release.
             except Conflict as error:
+                # Queue below if the lock is busy (a plain `Conflict`), or the cluster is too old
+                # for this request. Other subclasses are errors of the transaction itself.
                 if type(error) not in (Conflict, UpgradeNeeded):
                     raise
         await self._acquire(caller=caller)
@@ -274,25 +278,25 @@ class Lock(_Acquirable, Replaceable):
     def _as_upgrade_needed(self, error: Exception) -> Exception:
         if isinstance(error, UnknownOperation):
             return UpgradeNeeded(
-                f"{self._full_name} can't be shared, or taken with others: the member is of an "
-                "older release",
+                f"{self._full_name}: the connected member runs an older release without shared "
+                "locks and sets of locks",
                 name=self.name,
             )
         return error
 
     def _advice(self, holder: Grant) -> str:
-        if self._is_set or isinstance(holder, LockSet):
+        if self._is_lock_set or isinstance(holder, LockSet):
             return "; take it once, at the outermost place that needs it"
         if isinstance(holder, Lock) and holder._is_shared_now and not self.shared:
-            return "; take it alone from the start, and `share` it once that is enough"
-        return "; make both with `reentrant=True` if one body may take it again"
+            return "; acquire it exclusively first, and downgrade it later with `share`"
+        return "; create both with `reentrant=True` to allow nesting"
 
     def _make_acquire(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
         self._is_shared_now, hello = self.shared, self._link.hello
-        needs_shared_locks = self.shared or self._is_set
+        needs_shared_locks = self.shared or self._is_lock_set
         if needs_shared_locks and hello is not None and SHARED_LOCKS not in hello.features:
             # An older member would ignore the new fields: send a request that it rejects instead.
-            return LockShare(self._namespace, self.name, session, self._owner, 1)
+            return LockShare(self._namespace, self.name, session, self._owner, _UNUSED_TOKEN)
         return LockAcquire(
             self._namespace,
             self.name,
@@ -321,7 +325,7 @@ class LockSet(Lock):
     """
 
     names: tuple[str, ...] = ()
-    _is_set = True
+    _is_lock_set = True
 
     def __getitem__(self, name: str) -> Guard:
         """Return the guard of one of the locks, for `KV.put` and other writes.
@@ -427,8 +431,8 @@ class ReentrantLock(Lock):
         """
         if self._reentries or self._nested:
             raise WouldDeadlock(
-                f"lock {self.name!r} was taken more than once, and the body around may still need "
-                "it alone: share it there",
+                f"lock {self.name!r} was acquired more than once, and an enclosing block may still "
+                "need it exclusively: share it there",
                 name=self.name,
             )
         await super().share()
@@ -612,7 +616,7 @@ class Locks(HandsOver[LockInfo]):
         """
         if not names or not all(isinstance(name, str) for name in names):
             raise InvalidRequest(
-                'names: write them one by one, as in `all("anna", "ben")` or `all(*names)`',
+                'names: pass them as separate strings, as in `all("anna", "ben")` or `all(*names)`',
                 field="names",
             )
         check_set(names, "names")
@@ -683,8 +687,8 @@ class Locks(HandsOver[LockInfo]):
         hello = self._link.hello
         knows_tickets = hello is not None and SHARED_LOCKS in hello.features
         if ticket and not token and not knows_tickets:
-            # Older members ignore the ticket, but not the token. No grant has token 1.
+            # Older members ignore the ticket, but not the token; 0 would mean any holder.
             state = await self._link.call(LockTicket(self._namespace, name, ticket))
-            token = state.token or 1
+            token = state.token or _UNUSED_TOKEN
         request = LockForceRelease(self._namespace, name, reason, token, ticket)
         return await self._link.call(request)

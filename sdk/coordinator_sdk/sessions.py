@@ -37,11 +37,11 @@ class Dependent(Protocol):
         """Its description in reports of a loss; empty if it has nothing to lose."""
 
     def session_lost(self, reason: str) -> asyncio.Future[Any] | None:
-        """Handle the loss; return a future if it is moving to another session."""
+        """Handle the loss; if it moves to another session, return the future of that move."""
 
 
 class OpenSession(Protocol):
-    """A session as returned by `Sessions.open`, of either client."""
+    """A session from `Sessions.open` of the asynchronous or the synchronous client."""
 
     @property
     def id(self) -> int:
@@ -151,7 +151,6 @@ class Session:
             self._close_if_moved()
 
     def _report_loss(self, lost: list[str]) -> None:
-        """Report the loss of the session, and of what it held, to the client's journal."""
         self._link.journal.report(
             "session_lost",
             f"a session was lost{describe_also_lost(lost)}: {self.reason}",
@@ -249,7 +248,7 @@ def session_or_ttl(session: OpenSession | None, ttl: float) -> Session | float:
         return ttl
     if not isinstance(session, Session):
         raise InvalidRequest(
-            f"session: expected what `client.sessions.open` gives, got {session!r}", field="session"
+            f"session: expected one from `client.sessions.open`, got {session!r}", field="session"
         )
     return session
 
@@ -342,8 +341,8 @@ class Sessions:
         ]
         if openings or closing:
             _, late = await asyncio.wait([*openings, *closing], timeout=within)
-            for task_or_close in late:
-                task_or_close.cancel()
+            for unfinished in late:
+                unfinished.cancel()
             for done in closing:
                 done.add_done_callback(note_failure)
 
@@ -359,7 +358,7 @@ class Sessions:
         application, host, pid = process_facts()
         body = SessionOpen(
             to_milliseconds(ttl, "ttl"),
-            0,
+            0,  # the cluster chooses the id
             application,
             host,
             pid,

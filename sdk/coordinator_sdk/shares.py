@@ -38,7 +38,7 @@ def division(parts: int, members: int) -> tuple[frozenset[int], ...]:
         The parts of each member, by rank; members beyond the number of parts get none.
     """
     shares = [list(range(parts))]
-    sizes = [(-parts, 0)]
+    sizes = [(-parts, 0)]  # A heap of (-size, rank): the largest share comes first.
     for rank in range(1, min(parts, members)):
         taken = []
         for _ in range(parts // (rank + 1)):
@@ -97,7 +97,7 @@ class _Holdings:
         self._member._parts, self._member._reason = parts, reason
         self._member.on_change = self._on_change
         self._parts: dict[int, _PartLock] = {}
-        self._leaving: list[_PartLock] = []
+        self._leaving: list[_PartLock] = []  # Dropped from the last set, but not yet released.
         self._tasks: dict[_PartLock, asyncio.Task[None]] = {}
         self._published: OwnParts | None = None
         self._change = asyncio.Event()
@@ -133,6 +133,7 @@ class _Holdings:
             if self._failure is not None:
                 failure, self._failure = self._failure, None
                 raise failure
+            # Yield only once every part is held or has its place in a queue.
             if all(part.held or part.position for part in self._parts.values()):
                 held = {number: part for number, part in self._parts.items() if part.held}
                 if is_due or last is None or held.keys() != last.keys():
@@ -227,7 +228,7 @@ class _Holdings:
 
 
 class Share(WarnsIfUnused):
-    """Yields all parts of this process after every change; created by `Groups.share`.
+    """Yields this process's parts after every change; created by `Groups.share`.
 
     Use it in ``async for``. The parts are released when it is closed: at the end of ``async with``,
     by `close`, or when the iterator is garbage collected.
@@ -240,7 +241,7 @@ class Share(WarnsIfUnused):
         self._is_begun = False
 
     def _unused_warning(self) -> str:
-        return f"share of {self._name!r} was never asked for: use it in `async for`"
+        return f"share of {self._name!r} was never iterated over: use it in `async for`"
 
     async def __anext__(self) -> OwnParts:
         self._creation_site, self._is_begun = None, True

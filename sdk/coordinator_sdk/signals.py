@@ -175,7 +175,7 @@ class Question:
 
     async def _send(self, answer: TopicReply) -> None:
         if self._is_answered:
-            raise NotHeld(f"the request in {self.topic!r} has its answer", topic=self.topic)
+            raise NotHeld(f"the request in {self.topic!r} is already answered", topic=self.topic)
         remaining = self.remaining
         if remaining:
             try:
@@ -242,7 +242,7 @@ class Questions(Reader[Question]):
     async def handle(
         self, function: Callable[[Question], Awaitable[Bytes | None]], *, workers: int = 1
     ) -> None:
-        """Answer each request with the result of a function, until the caller is cancelled.
+        """Answer each request with the result of a function, until this call is cancelled.
 
         If the function raises, the error is logged, the requester gets `AnswerFailed` with its
         text, and the next request is handled.

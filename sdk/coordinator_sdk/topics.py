@@ -189,11 +189,13 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
     async def _publish_drafts(
         self, drafts: list[MessageDraft], guard: Guarding | Guard | None
     ) -> TopicPublishManyResult:
-        """Publish with a request that older members reject; they would ignore the new fields."""
+        """Publish with `TopicPublishMany`: older members reject it rather than ignore options."""
         try:
             return await self._link.call(TopicPublishMany(self._namespace, drafts, to_guard(guard)))
         except UnknownOperation as error:
-            raise UpgradeNeeded("the member has to be upgraded to publish like this") from error
+            raise UpgradeNeeded(
+                "the member has to be upgraded for publish_many, id, expected_sequence, delay or at"
+            ) from error
 
     async def planned(self, pattern: str = ">") -> list[PlannedMessage]:
         """List the messages that are planned for later, sorted by topic and id.
@@ -287,14 +289,14 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             connection, without gaps or duplicates.
         """
         if on_gap not in ("raise", "continue"):
-            raise InvalidRequest("on_gap: is 'raise' or 'continue'", field="on_gap")
+            raise InvalidRequest("on_gap: must be 'raise' or 'continue'", field="on_gap")
         check_non_negative_int(credit, "credit")
         body = TopicSubscribe(
             self._namespace, pattern, start, position, dict(after or {}), credit, 0, name
         )
         if since is not None:
             if start != LATEST or position:
-                raise InvalidRequest("since: takes the place of start and position", field="since")
+                raise InvalidRequest("since: not allowed with start or position", field="since")
             body.start, body.position = TIME, since_ms(since)
         body.headers = to_str_dict(headers, "headers")
         return warn_if_unused(Subscription(self._link, body, credit, on_gap == "continue"))

@@ -8,7 +8,7 @@ a job when it sees that the caller no longer waits for it.
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures.thread  # noqa: F401 - the event loop would import it, see `reaching`
+import concurrent.futures.thread  # noqa: F401 - or the loop imports it later; see `reaching`
 import contextlib
 import sys
 import threading
@@ -143,7 +143,7 @@ def closed_error() -> ClientClosed:
 
 
 class ClientThread(threading.Thread):
-    """The thread of a client."""
+    """A client's background thread; the class tells it from the program's threads at exit."""
 
 
 class Background:
@@ -154,7 +154,7 @@ class Background:
     Attributes:
         loop: Its event loop.
         thread: The thread.
-        generation: Identifies the process that it belongs to.
+        generation: Identifies the process that created it; a forked child has another one.
         jobs: The jobs that threads are waiting for.
         is_stopped: Whether the loop has stopped accepting work.
     """
@@ -251,7 +251,7 @@ class Background:
             referent: The object to track.
             cleanup: The function to call.
             is_in_use: Returns whether it may be dropped at any moment, so that sweeping must
-                continue.
+                continue; by default never.
         """
         ref = CleanupRef(referent, self._collected.append)
         ref.cleanup, ref.is_in_use = cleanup, is_in_use

@@ -73,12 +73,12 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
         """See the asynchronous method."""
         values = self._inner.changes()
 
-        async def following() -> T:
+        async def next_value() -> T:
             return await anext(values)
 
         while True:
             try:
-                value = self._portal.run(following)
+                value = self._portal.run(next_value)
             except StopAsyncIteration:
                 return
             except ClientClosed:

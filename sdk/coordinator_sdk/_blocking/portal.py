@@ -51,7 +51,7 @@ class Portal:
         self.is_entered = False
         self.generation = PROCESS.generation
         self.registrations: list[Callable[[Client], object]] = []
-        """Register schedules and handlers again in the child of an unconnected parent."""
+        """Functions that register schedules and handlers, for a child forked before connecting."""
         self._make = make
 
     def renew_after_fork(self) -> None:
@@ -94,7 +94,7 @@ class Portal:
         return background
 
     def _start_thread(self, client: Client) -> None:
-        """Start the client's thread, all or nothing; in a connected parent's child, connect too."""
+        """Start the client's thread, or clean up; a forked child connects if its parent had."""
         if sys.is_finalizing():
             raise ClientClosed("the interpreter is shutting down: nothing can be sent any more")
         background = Background()
@@ -112,7 +112,7 @@ class Portal:
                 background.loop.close()
             background.end(client.close)
             if isinstance(error, RuntimeError):  # say, in a process that is exiting
-                raise ClientClosed(f"the client has no thread: {error}") from None
+                raise ClientClosed(f"cannot start the client's thread: {error}") from None
             raise
 
     def connect(self) -> None:

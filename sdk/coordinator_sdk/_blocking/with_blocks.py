@@ -224,8 +224,8 @@ class OpenedWrapper(SyncWrapper[InnerT]):
 
     def _prepare(self) -> None:
         background = self._portal.background()
-        close: Any = self._wrapped
-        self._block = OpenedWithBlock(background, self, partial(close.__aexit__, None, None, None))
+        inner: Any = self._wrapped
+        self._block = OpenedWithBlock(background, self, partial(inner.__aexit__, None, None, None))
         self._next_exit = self._block.exits.pop
         background.start_sweeping()
 
@@ -309,7 +309,6 @@ class SyncStream(SyncIterator[T], Generic[T]):
 
 
 async def _open(stream: Any, **options: Any) -> None:
-    """Open something, and close it again if that fails."""
     try:
         await stream.open(**options)
     except BaseException:

@@ -69,8 +69,8 @@ class SyncWrapper(Generic[InnerT]):
             self._portal.renew_after_fork()
             if self._factory is None:
                 raise ClientClosed(
-                    f"this {type(self).__name__.lower()} belongs to the process that was forked: "
-                    "open one in each process"
+                    f"this {type(self).__name__.lower()} belongs to the parent of this forked "
+                    "process: open one in each process"
                 )
             self._wrapped, self._generation = self._factory(), PROCESS.generation
         if isinstance(self._wrapped, WarnsIfUnused):
@@ -272,7 +272,7 @@ class Attribute(Generic[T]):
 
 
 class Signal(SyncWrapper[Any]):
-    """An event of the background loop, such as the loss of a lock."""
+    """An `asyncio.Event` that threads can wait for, such as the loss of a lock."""
 
     def is_set(self) -> bool:
         """Return whether the event is set."""

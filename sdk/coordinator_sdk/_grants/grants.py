@@ -53,7 +53,7 @@ GRACE_SECONDS = 1.0
 """How long the client waits for an answer beyond the timeout that the cluster enforces."""
 
 FOLLOW_GRANT_AFTER_SECONDS = 0.05
-"""How long a grant is held before a member without `GRANTS` is asked to report its end."""
+"""Delay before a second stream follows a grant, on a member without the feature `GRANTS`."""
 OWNER_PREFIX_BYTES_MAX = 200
 """Leaves room for the serial number: an owner's name has at most 256 bytes."""
 
@@ -141,8 +141,8 @@ class Held:
 
     def _not_held_error(self) -> NotHeld:
         return NotHeld(
-            f"{self._full_name} is not held by this object; another object is another "
-            "owner, and only the one that took it can give it back",
+            f"{self._full_name} is not held by this object; each object is a separate "
+            "owner, and only the one that acquired it can release it",
             name=self.name,
         )
 
@@ -186,6 +186,7 @@ class Grant(Held, WarnsIfUnused):
 
         self._state = FREE
         self._is_unanswered = False
+        """Whether the last try timed out without an answer from the cluster."""
         self._holds: list[Guard] = []
         """What the caller already holds, for the cluster's deadlock detection."""
         self._blocked_by: Grant | None = None
@@ -206,7 +207,7 @@ class Grant(Held, WarnsIfUnused):
         # The `async with` or `with` that holds it: a task, or the id of a thread.
         self._caller: object = None
         self._task: asyncio.Task[object] | None = None
-        self._cancelling = 0
+        self._cancelling = 0  # `Task.cancelling()` on entry, to tell our cancellation from others
         self._has_cancelled_body = False
 
     # ------------------------------------------------------------- public attributes
@@ -234,7 +235,7 @@ class Grant(Held, WarnsIfUnused):
     # ------------------------------------------------------------- acquiring
 
     def _unused_warning(self) -> str:
-        return f"{self._full_name} was never asked for: use it in `async with`"
+        return f"{self._full_name} was never acquired: use it in `async with`"
 
     def _make_acquire(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
         """Build the request that joins the queue and follows the ticket."""
@@ -297,7 +298,7 @@ class Grant(Held, WarnsIfUnused):
                     await asyncio.sleep(check.every)
         except TimeoutError:
             raise AcquireTimeout(
-                f"{self._full_name} was not asked for, as its health check fails: {reason}",
+                f"{self._full_name} was not requested, as its health check fails: {reason}",
                 name=self.name,
             ) from None
         finally:
@@ -328,7 +329,7 @@ class Grant(Held, WarnsIfUnused):
             self._holds = guards[-HOLDS_MAX:]
         if self._state != FREE:
             raise WouldDeadlock(
-                f"{self._full_name} is {self._state} by this object already: "
+                f"{self._full_name} is in use by this object ({self._state}): "
                 "make one object for each task",
                 name=self.name,
             )
@@ -353,7 +354,7 @@ class Grant(Held, WarnsIfUnused):
         """Build the error for a caller that would wait for ``holder``, which it holds itself."""
         name = next(name for name in self._names if name in holder._names)
         return WouldDeadlock(
-            f"{self._noun} {name!r} is held by the body around this one: "
+            f"{self._noun} {name!r} is held by an enclosing block: "
             f"waiting for it would never end{self._advice(holder)}",
             name=name,
         )
@@ -434,15 +435,15 @@ class Grant(Held, WarnsIfUnused):
         if (holder := self._blocked_by) is not None:
             common = next(name for name in self._names if name in holder._names)
             what = "it" if len(self._names) == 1 else repr(common)
-            why = f": the body around this one holds {what}{self._advice(holder)}"
+            why = f": an enclosing block holds {what}{self._advice(holder)}"
         within = "" if timeout is None else f" within {timeout:g} s"
         return AcquireTimeout(f"{self._full_name} was not granted{within}{why}", name=self.name)
 
     # ------------------------------------------------------------- ticket updates
 
     def _ticket_changed(self, ticket: TicketState) -> None:
-        """Handle a new state of the ticket."""
         self._position = ticket.position
+        # A granted ticket has a reason while its holder is asked to leave.
         if ticket.state == GRANTED and (ticket.reason or self._leave_request):
             self._on_leave_request(ticket.reason)
         if self._outcome is not None and not self._outcome.done():
@@ -457,14 +458,13 @@ class Grant(Held, WarnsIfUnused):
         """Handle a hand-over request; an empty reason withdraws it."""
 
     def _ticket_failed(self, error: Exception) -> None:
-        """Handle the failure of the ticket's stream."""
         if self._outcome is not None and not self._outcome.done():
             self._outcome.set_exception(error)
         elif isinstance(error, NotFound):
             self._lose_soon("the cluster does not know the grant any more")
 
     def _lose_soon(self, reason: str) -> None:
-        """Lose the grant, but let a task that is still waiting for it take it first."""
+        """Lose the grant; if `_acquire` has yet to wake up and mark it as held, let it do so."""
         if self._state == _WAITING:
             self._link.loop.call_soon(self._lose, reason)
         else:
@@ -523,7 +523,6 @@ class Grant(Held, WarnsIfUnused):
                 self._cancel_body()
 
     def _cancel_body(self) -> None:
-        """Cancel the body, if it still runs."""
         if self._task is not None and not self._task.done():
             self._has_cancelled_body = True
             self._task.cancel(f"{self._full_name} was lost: {self.reason_lost}")
@@ -554,7 +553,7 @@ class Grant(Held, WarnsIfUnused):
                 self._link, self._make_release(session), lambda: session.alive
             )
         except NotHeld as error:
-            if self._is_token_in_doubt:
+            if self._is_token_in_doubt:  # A cancel names the ticket, and needs no token.
                 return await send_release(self._link, self._make_cancel(), lambda: session.alive)
             self.reason_lost = self.reason_lost or str(error)
             self.lost.set()
@@ -671,8 +670,8 @@ class TicketStream(ClientStream[TicketState]):
     def request(self) -> BaseRequest[Any]:
         if self.mode == CHANGE and self._acquire is not None:
             return self._acquire()
-        grant = self._grant
-        return grant._ticket_request(grant._namespace, grant.name, grant._ticket, True)
+        grant, follow = self._grant, True
+        return grant._ticket_request(grant._namespace, grant.name, grant._ticket, follow)
 
     def answered(self, revision: int, value: Any) -> None:
         self._update(value)

@@ -31,7 +31,7 @@ RETRY_SECONDS: Final = 0.5
 ENDED_MAX: Final = 100
 """Most ended batches that one request can report."""
 OFFLINE_POLL_SECONDS: Final = 0.05
-"""How often waiters are checked for release while the cluster may be unreachable."""
+"""How often to check whether the cluster is unreachable, and waiters may proceed without it."""
 
 
 class LimitRate(Struct, frozen=True):
@@ -147,8 +147,8 @@ class BatchPool:
         self._pace = pace
         """The declared rate, unless the cluster reported that an operator has lowered it."""
         self._refund_seconds = pace.burst_seconds / 2
-        """How long a batch stays open for refunds. Open batches may hold at most the burst, as
-        their units can be returned; half of its refill time leaves enough for other clients."""
+        """How long a batch stays open for refunds. All open batches together may hold at most the
+        burst, so closing after half of its refill time leaves enough for other clients."""
         self._continues_offline = continues_offline
         self._batch: Batch | None = None
         """The batch that is being spent."""
@@ -272,7 +272,7 @@ class BatchPool:
         return min(units, most)
 
     def _begin(self, batch: Batch) -> None:
-        """Start spending a new batch."""
+        """Start spending a new batch, and update the rate to keep while offline."""
         at, last, pace = now(), self._last, self._pace
         if last is None:
             per_second = batch.units / pace.burst_seconds
@@ -362,7 +362,7 @@ class BatchPool:
     # ------------------------------------------------------------- while the cluster is unreachable
 
     def _serve_offline(self) -> None:
-        """Release waiters at the recent rate if the cluster is unreachable or has no leader."""
+        """Let waiters pass at the recent rate if the cluster is unreachable or has no leader."""
         self._offline_timer = None
         if not self._waiting:
             return
@@ -370,6 +370,7 @@ class BatchPool:
             at = now()
             while self._waiting and self._per_second and self._next_at <= at:
                 demand = self._waiting.popleft()
+                # Idle time is made up for by one second at most.
                 self._next_at = max(self._next_at, at - 1) + demand.units / self._per_second
                 if demand.answer is not None and not demand.answer.done():
                     demand.answer.set_result(None)

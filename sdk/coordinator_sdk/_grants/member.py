@@ -133,8 +133,8 @@ class GroupMember(Grant):
                 await self._pass_barrier(name)
         except TimeoutError:
             raise AcquireTimeout(
-                f"barrier {name!r} of group {self.name!r}: not all {self.size} members have come "
-                f"within {timeout:g} s; `coordctl group show` tells who is missing",
+                f"barrier {name!r} of group {self.name!r}: not all {self.size} members arrived "
+                f"within {timeout:g} s; `coordctl group show` lists the missing ones",
                 name=self.name,
             ) from None
         finally:
@@ -228,7 +228,7 @@ class GroupMember(Grant):
     def _incomplete_error(self, timeout: float | None) -> AcquireTimeout:
         return AcquireTimeout(
             f"group {self.name!r} did not have {self._wanted_size or 'any'} members within "
-            f"{timeout:g} s; `coordctl group show` tells who is there",
+            f"{timeout:g} s; `coordctl group show` lists the current members",
             name=self.name,
         )
 
@@ -237,17 +237,17 @@ class GroupMember(Grant):
     async def _pass_barrier(self, name: str) -> None:
         session, generation, number = self._session, self.generation, self._barriers_passed + 1
         assert session is not None
-        former = self._arrival
+        previous = self._arrival
         if (
-            former is not None
-            and (former.generation, former.number) == (generation, number)
-            and former.barrier != name
+            previous is not None
+            and (previous.generation, previous.number) == (generation, number)
+            and previous.barrier != name
         ):
             raise Conflict(
-                f"this member has arrived at barrier {former.barrier!r} of group {self.name!r} and "
-                f"has not waited for the others: wait there before barrier {name!r}",
+                f"this member has arrived at barrier {previous.barrier!r} of group {self.name!r} "
+                f"and has not waited for the others: wait there before barrier {name!r}",
                 name=self.name,
-                barrier=former.barrier,
+                barrier=previous.barrier,
             )
         self._arrival_error = None
         self._arrival = GroupArrive(
@@ -294,8 +294,8 @@ class GroupMember(Grant):
 
     def _changed_error(self) -> GenerationChanged:
         return GenerationChanged(
-            f"the members of group {self.name!r} are not those of generation {self.generation} any "
-            "more: `regroup` goes on with those there are",
+            f"the members of group {self.name!r} have changed since generation {self.generation}: "
+            "call `regroup` to continue with the current ones",
             name=self.name,
         )
 

@@ -19,7 +19,7 @@ InfoT = TypeVar("InfoT")
 class Listing(ClientPart, Generic[InfoT]):
     """Provides ``list`` for `Client.locks`, `services`, `jobs` and the like."""
 
-    _kind: ClassVar[str]
+    _kind: ClassVar[str]  # The field of the list answer that holds the items.
     _list_request: Callable[[str, str, int, bool, int], RepeatableRequest[Any]]
 
     async def list(
