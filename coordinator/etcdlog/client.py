@@ -56,8 +56,8 @@ _REFUSALS: Final = (
 _NO_TLS: Final = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE")
 _REMEDIES: Final = {
     NO_SPACE: "compact and defragment it, or raise its quota; then `etcdctl alarm disarm`",
-    PERMISSION_DENIED: "our user needs a role with readwrite on all of --etcd-prefix",
-    USER_EMPTY: "it wants to know who we are, by --etcd-user or --etcd-cert",
+    PERMISSION_DENIED: "the etcd user needs a role with readwrite on all of --etcd-prefix",
+    USER_EMPTY: "authenticate with --etcd-user or --etcd-cert",
 }
 """Advice for operators, by etcd's error message."""
 
@@ -230,7 +230,7 @@ class EtcdClient:
 
     async def _connect(self) -> GrpcConnection:
         """Connect to the first usable member."""
-        problems: dict[str, bool] = {}
+        problems: dict[str, bool] = {}  # Each with whether it is permanent.
         for _ in range(len(self._addresses)):
             address = self._addresses[0]
             try:
@@ -243,7 +243,7 @@ class EtcdClient:
                 problems[f"{address}: {_describe(error)}"] = self._is_refusal(error)
             self._addresses.rotate(-1)
         kind = LogRefused if all(problems.values()) else LogUnreachable
-        raise kind(f"no member of etcd will do: {'; '.join(problems)}")
+        raise kind(f"no member of etcd is usable: {'; '.join(problems)}")
 
     async def _connect_to(self, address: Address) -> GrpcConnection:
         """Connect to a member, log in, and check its release."""
@@ -258,7 +258,7 @@ class EtcdClient:
                 raise connection.error from failure
             raise _log_error(failure) from failure
         except BaseException:
-            connection.close("the member will not do")
+            connection.close("the member is not usable")
             raise
         return connection
 
@@ -279,7 +279,7 @@ class EtcdClient:
             if self._context is None:
                 raise LogRefused(str(error)) from error
             # The files may be in the middle of being replaced.
-            logger.warning("%s; the former files are used", error)
+            logger.warning("%s; keeping the certificates loaded before", error)
         return self._context
 
     async def _log_in(self, connection: GrpcConnection) -> None:
@@ -351,7 +351,7 @@ def _describe(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason in _NO_TLS:
-        return "it does not speak TLS; is it reached by http?"
+        return "it does not speak TLS; should its URL be http?"
     if isinstance(error, ssl.SSLError):
         return f"TLS fails: {str(error.reason or error).replace('_', ' ').lower()}"
     return str(getattr(error, "strerror", None) or error).removeprefix("etcd: ")

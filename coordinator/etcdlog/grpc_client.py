@@ -76,7 +76,7 @@ class OutgoingCall:
         self._body = bytearray()
         self._answers: deque[tuple[Message, int]] = deque()
         self._unread_bytes = 0
-        self._uncredited_bytes = 0
+        self._uncredited_bytes = 0  # Received, and not yet given back by a WINDOW_UPDATE.
         self._waiter: asyncio.Future[None] | None = None
         self._has_ended = False
         self._failure: CallFailed | None = None
@@ -113,7 +113,7 @@ class OutgoingCall:
         self._uncredited_bytes += len(payload)
         body = self._body
         body += payload
-        while len(body) >= 5:
+        while len(body) >= 5:  # A message's prefix: the compression flag and the size.
             is_compressed, size = struct.unpack_from(">BL", body)
             if is_compressed:
                 self.cancel()  # We did not offer any compression.
@@ -172,8 +172,8 @@ class GrpcConnection(asyncio.Protocol):
         self._decoder = HpackDecoder(HEADER_BYTES_MAX)
         self._request_blocks: dict[str, bytes] = {}
         self._answer_blocks: dict[bytes, dict[bytes, bytes]] = {}
-        self._rest = b""
-        self._continued: tuple[int, int, bytes] | None = None
+        self._rest = b""  # The start of an incomplete frame.
+        self._continued: tuple[int, int, bytes] | None = None  # Headers awaiting CONTINUATION.
         self._uncredited_bytes = 0
         self._has_settings = False
         self._pongs = b""
@@ -201,8 +201,8 @@ class GrpcConnection(asyncio.Protocol):
         Raises:
             CallFailed: The connection is closed.
         """
-        if self._next_stream > frames.WINDOW_MAX:
-            self.close("all numbers of calls are used up")
+        if self._next_stream > frames.WINDOW_MAX:  # Stream ids have 31 bits, like windows.
+            self.close("the connection has run out of stream ids")
         if not self.is_open:
             raise CallFailed(Code.UNAVAILABLE, "the connection is closed")
         stream, self._next_stream = self._next_stream, self._next_stream + 2
@@ -225,7 +225,7 @@ class GrpcConnection(asyncio.Protocol):
         try:
             answer = await call.answer()
             if answer is None or await call.answer() is not None:
-                raise CallFailed(Code.INTERNAL, "a call has one answer")
+                raise CallFailed(Code.INTERNAL, "a unary call must have exactly one response")
             return answer
         finally:
             call.cancel()
@@ -261,7 +261,7 @@ class GrpcConnection(asyncio.Protocol):
                 (":authority", self._authority),
                 ("content-type", "application/grpc"),
                 ("te", "trailers"),
-                ("hasleader", "true"),
+                ("hasleader", "true"),  # A member without a leader then fails the call at once.
             ]
             if self._token and path != LOGIN:
                 headers.append(("token", self._token))
@@ -305,7 +305,7 @@ class GrpcConnection(asyncio.Protocol):
         self.error = self.error or error
         why = f"the connection broke: {error}" if error else "the server closed the connection"
         if not self._has_settings:
-            why += " before it said anything; is it reached by https?"
+            why += " before it said anything; should its URL be https?"
         self._end(CallFailed(Code.UNAVAILABLE, why))
 
     def data_received(self, data: bytes) -> None:
@@ -313,7 +313,7 @@ class GrpcConnection(asyncio.Protocol):
         data = self._rest + data if self._rest else data
         at, end = 0, len(data)
         try:
-            while self.is_open and end - at >= 9:
+            while self.is_open and end - at >= 9:  # The size of a frame header.
                 stop = at + 9 + int.from_bytes(data[at : at + 3], "big")
                 kind, flags = data[at + 3], data[at + 4]
                 if not self._has_settings and kind != frames.SETTINGS:
@@ -426,7 +426,7 @@ def _failure_of(headers: dict[bytes, bytes]) -> CallFailed | None:
         return None
     if status is None:
         http_status = headers.get(b":status", b"no").decode("latin-1")
-        return CallFailed(Code.UNAVAILABLE, f"no answer of gRPC, but HTTP status {http_status}")
+        return CallFailed(Code.UNAVAILABLE, f"not a gRPC response: HTTP status {http_status}")
     code = int(status) if status.isdigit() else Code.UNKNOWN
     message = unquote(headers.get(b"grpc-message", b"").decode("latin-1"))
     return CallFailed(Code(code) if code <= max(Code) else Code.UNKNOWN, message)

@@ -40,7 +40,7 @@ class LogKeys:
         log: The common prefix of the head and the batches.
         head: Its version is the last position.
         batches: The prefix of the batches.
-        nothing: A key that is never written.
+        nothing: A key that never exists; deleting it is a write without effect.
         current_snapshot: Describes the current snapshot.
         pieces: The prefix of the pieces of all snapshots.
     """

@@ -93,8 +93,7 @@ class EtcdLog:
         self._keys = LogKeys(settings.prefix)
         self._last: tuple[int, bytes] = 0, b""
         """Position and key of the last batch known to be in the log."""
-        self._began_at = 0
-        """The revision of etcd at which the log was created."""
+        self._created_revision = 0
 
     async def open(self) -> int:
         """Connect, create the log if it does not exist, and return the cluster id."""
@@ -112,8 +111,8 @@ class EtcdLog:
             raise LogRewound("etcd lacks what was just written")
         facts = msgspec.json.decode(answer.kvs[0].value, type=ClusterFacts)
         if facts.format > FORMAT:
-            raise LogRefused("the log in etcd was begun by a newer release of Coordinator")
-        self._began_at = answer.kvs[0].mod_revision
+            raise LogRefused("the log in etcd was created by a newer release of Coordinator")
+        self._created_revision = answer.kvs[0].mod_revision
         return int(facts.cluster, 16)
 
     async def close(self) -> None:
@@ -162,9 +161,8 @@ class EtcdLog:
         position, has_last = (_version(part.response_range) for part in answer.responses)
         if position < max(reached, seen):
             raise _rewound(max(reached, seen), position)
-        if (
-            last and not has_last and position < reached + WINDOW
-        ):  # Too recent to have been trimmed.
+        # Within the window, the batch is too recent to have been trimmed.
+        if last and not has_last and position < reached + WINDOW:
             raise LogRewound(f"the log in etcd lacks the batch that it had at position {reached}")
         return Appended(position, is_new=False)
 
@@ -228,8 +226,8 @@ class EtcdLog:
 
     async def snapshot(self) -> SnapshotManifest | None:
         """Return the current snapshot; None if there is none yet."""
-        place, _ = await self._current_snapshot()
-        return place
+        current, _ = await self._current_snapshot()
+        return current
 
     async def publish_snapshot(
         self, new: SnapshotManifest, former: SnapshotManifest | None
@@ -240,11 +238,11 @@ class EtcdLog:
             False if ``former`` is no longer the current snapshot, or pieces of ``new`` are missing.
         """
         keys = self._keys
-        place, revision = await self._current_snapshot()
-        if place == new:
+        current, revision = await self._current_snapshot()
+        if current == new:
             return True  # An earlier attempt has published it.
         pieces = await self._list_keys(keys.pieces_of(new.name))
-        if place != former or len(pieces) != new.pieces:
+        if current != former or len(pieces) != new.pieces:
             return False
         conditions = [{"key": keys.current_snapshot, "target": "MOD", "mod_revision": revision}]
         # Pieces are only deleted together, so if the first is unchanged, none is missing.
@@ -269,10 +267,10 @@ class EtcdLog:
     async def discard_snapshots(self) -> None:
         """Remove snapshots begun before the current one was published; they can't succeed it."""
         keys = self._keys
-        place, revision = await self._current_snapshot()
-        if place is None:
+        current, revision = await self._current_snapshot()
+        if current is None:
             return
-        own = keys.pieces_of(place.name)
+        own = keys.pieces_of(current.name)
         outdated = {
             piece.key.rpartition(b"/")[0] + b"/"
             for piece in await self._list_keys(keys.pieces)
@@ -289,12 +287,13 @@ class EtcdLog:
         """
         status = await self._client.call("Maintenance/Status", {})
         if status.dbSize >= WARN_BYTES:
+            # This read raises if the revision has been compacted.
             await self._client.call(
-                "KV/Range", {"key": self._keys.about, "revision": self._began_at}
+                "KV/Range", {"key": self._keys.about, "revision": self._created_revision}
             )
             logger.warning(
-                "etcd has %d MiB, and nobody has compacted it since this log began: have it do so "
-                "by itself, with --auto-compaction-retention",
+                "etcd has %d MiB, and nobody has compacted it since this log began: start etcd "
+                "with --auto-compaction-retention",
                 status.dbSize >> 20,
             )
 
@@ -349,13 +348,13 @@ class EtcdLog:
             if index.end < max(after, reached):
                 raise _rewound(max(after, reached), index.end)
         request = _range(self._keys.batches) | {"revision": index.revision, "count_only": True}
-        removed = index.end - (await self._client.call("KV/Range", request)).count
-        if after < removed:
-            raise LogTrimmed(f"the log in etcd begins behind position {removed}")
-        if reached > removed and reached >= after and index.key(reached) != last:
+        trimmed = index.end - (await self._client.call("KV/Range", request)).count
+        if after < trimmed:
+            raise LogTrimmed(f"the log in etcd is trimmed up to position {trimmed}")
+        if reached > trimmed and reached >= after and index.key(reached) != last:
             raise LogRewound(f"the log in etcd has another batch at position {reached}")
         # The earlier part of the listing may have gaps.
-        return index._replace(keys=index.keys[max(after - 1, removed) - index.end :])
+        return index._replace(keys=index.keys[max(after - 1, trimmed) - index.end :])
 
     async def _position_of(self, key: bytes, seen: int) -> int:
         """Return the position of a batch; 0 if it is not there."""
@@ -431,11 +430,10 @@ class EtcdLog:
         answer = await self._client.call("KV/Range", {"key": self._keys.current_snapshot})
         if not answer.kvs:
             return None, 0
-        place = msgspec.json.decode(answer.kvs[0].value, type=SnapshotManifest)
-        return place, answer.kvs[0].mod_revision
+        current = msgspec.json.decode(answer.kvs[0].value, type=SnapshotManifest)
+        return current, answer.kvs[0].mod_revision
 
     async def _list_keys(self, prefix: bytes) -> list[Message]:
-        """List the keys that begin with a prefix."""
         answer = await self._client.call("KV/Range", _range(prefix) | {"keys_only": True})
         return list(answer.kvs)
 
@@ -451,9 +449,9 @@ def _version(answer: Message) -> int:
 
 
 def _rewound(reached: int, end: int) -> LogRewound:
-    return LogRewound(f"the log in etcd ends at position {end}, and had {reached}")
+    return LogRewound(f"the log in etcd ends at position {end}, but had reached {reached}")
 
 
 def _require_size(what: str, data: bytes, bytes_max: int) -> None:
     if len(data) > bytes_max:
-        raise LogRefused(f"{what} has {len(data)} bytes, {bytes_max} at most")
+        raise LogRefused(f"{what} has {len(data)} bytes; the limit is {bytes_max}")

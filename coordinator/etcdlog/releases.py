@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 OLDEST: Final = (3, 4)
 """The oldest release line with all required features."""
-NEVER: Final = 1 << 30
+NEVER: Final = 1 << 30  # In `fixed_in`: no patch release of that line has the fix.
 
 
 class ReleaseFault(NamedTuple):
@@ -45,11 +45,11 @@ FAULTS: Final = (
         {"3.4": 38, "3.5": 23, "3.6": 5},
     ),
     ReleaseFault(
-        "a member that was paused may answer reads with the past",
+        "a member that was paused may serve stale reads",
         {"3.4": 42, "3.5": 28, "3.6": 9},
     ),
     ReleaseFault(
-        "who may read one key can watch all keys behind it",
+        "a user who may read one key can watch all keys after it",
         {"3.4": NEVER, "3.5": 33, "3.6": 14, "3.7": 1},
         needs_users=True,
     ),
@@ -81,11 +81,11 @@ def check_release(release: str, *, has_users: bool) -> ReleaseVerdict:
         return verdict
     major, minor, patch = map(int, numbers.groups())
     if (major, minor) < OLDEST:
-        verdict.refusals.append(f"etcd {release} is too old: 3.4 is the oldest that will do")
+        verdict.refusals.append(f"etcd {release} is too old: 3.4 or newer is needed")
     for fault in FAULTS:
         fixed_in = fault.fixed_in.get(f"{major}.{minor}", 0)
         if patch < fixed_in and (has_users or not fault.needs_users):
-            cure = "a newer line" if fixed_in == NEVER else f"{major}.{minor}.{fixed_in}"
+            cure = "a newer minor release" if fixed_in == NEVER else f"{major}.{minor}.{fixed_in}"
             texts = verdict.refusals if fault.loses_writes else verdict.warnings
-            texts.append(f"etcd {release}: {fault.effect}; {cure} mends it")
+            texts.append(f"etcd {release}: {fault.effect}; fixed in {cure}")
     return verdict

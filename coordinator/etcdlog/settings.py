@@ -58,7 +58,7 @@ class EtcdSettings:
             if is_plain and (self.ca_file or self.cert_file):
                 yield f"--etcd-endpoints {url}: https is needed with --etcd-cacert or --etcd-cert"
         if not _PREFIX.fullmatch(self.prefix):
-            yield f"--etcd-prefix {self.prefix}: ASCII without blanks that ends with a slash"
+            yield f"--etcd-prefix {self.prefix}: must be ASCII without spaces, ending with a slash"
         if bool(self.cert_file) != bool(self.key_file):
             yield "--etcd-cert and --etcd-key: one needs the other"
         if self.user and not self.password:

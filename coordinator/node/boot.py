@@ -108,8 +108,8 @@ async def boot(
         opened.callback(directory.close)
         log, contents = await directory.open_log(asyncio.get_running_loop().call_soon_threadsafe)
         opened.push_async_callback(asyncio.to_thread, log.close)
-        for place in contents.strays:
-            _log.error("the disk altered unused space of log segment %s: look after it", place)
+        for segment in contents.strays:
+            _log.error("the disk altered unused space of log segment %s: replace the disk", segment)
         origin: Origin | None = None
         if directory.identity is None:
             origin = await find_origin(config, draw, inquire)
@@ -160,7 +160,7 @@ async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberId
             raise error from None
         if not any(voter != identity.member_id for voter in machine.conf_state.voters):
             raise
-        _log.error("%s: this member is to be rebuilt from the others", error)
+        _log.error("%s: this member will be rebuilt from the others", error)
     machine.mark_damaged()
     return machine
 
@@ -217,7 +217,7 @@ async def _begin_group(
         )
     metadata = first_snapshot(ids, contents)
     if metadata.conf_state.voters != ids:
-        raise StateDamaged(f"the state database is empty, and so are the members; {REMEDY}")
+        raise StateDamaged(f"the state database is empty, so the member list is lost; {REMEDY}")
     machine.begin(metadata.index, metadata.term, metadata.conf_state)
     if members:
         # The database is written first: it is authoritative, and the log starts after it.

@@ -124,7 +124,7 @@ class SystemEnvironment:
     def __init__(self) -> None:
         self.random: random.Random = random.SystemRandom()
         self.monotonic_ns = time.monotonic_ns
-        self.boottime_ns = _clock_that_never_sleeps()
+        self.boottime_ns = _boottime_clock()
         self.sync_times = Histogram(DISK_BOUNDS)
         self.commit_times = Histogram(DISK_BOUNDS)
 
@@ -145,7 +145,7 @@ class SystemEnvironment:
         return time.time_ns() // 1_000_000
 
 
-def _clock_that_never_sleeps() -> Callable[[], int]:
+def _boottime_clock() -> Callable[[], int]:
     """Return the monotonic clock that includes suspended time; staleness is measured with it."""
     # Where CLOCK_BOOTTIME is missing, as on macOS, CLOCK_MONOTONIC includes suspended time, though
     # `time.monotonic` does not.

@@ -54,6 +54,7 @@ class TurnLoop:
         on_tick: Called several times a second.
         persistence: Reports whether the disk is behind, or full.
         on_failure: Called once with a fatal error.
+        tick_ms: The interval of *beats*: the ticks that also advance Raft's clock.
     """
 
     def __init__(
@@ -136,9 +137,9 @@ class TurnLoop:
         if self._next_tick <= now + CHECK_MS / 1000:
             self._ticker = self._loop.call_at(self._next_tick, self._tick)
         else:
-            # However far apart heartbeats are: leases and requests end in time.
-            look = partial(self._tick, is_beat=False)
-            self._ticker = self._loop.call_later(CHECK_MS / 1000, look)
+            # Tick between distant beats, so that leases and requests still end in time.
+            extra_tick = partial(self._tick, is_beat=False)
+            self._ticker = self._loop.call_later(CHECK_MS / 1000, extra_tick)
         if self._expiry_timer is None:
             self._schedule_expiry_poll()
 
@@ -183,12 +184,12 @@ class TurnLoop:
             for work in due:
                 try:
                     work()
-                except Exception as error:  # One client's trouble, not the member's.
-                    context = {"message": "an answer broke", "exception": error}
+                except Exception as error:  # It affects one client, so the member goes on.
+                    context = {"message": "sending an answer failed", "exception": error}
                     self._loop.call_exception_handler(context)
 
     def guarded(self, step: Callable[[], None]) -> None:
-        """Do a step of the replica; any exception is a broken invariant: stop, never limp."""
+        """Run a step of the replica; any exception is a broken invariant and stops the member."""
         try:
             step()
         except Exception as error:
@@ -239,13 +240,13 @@ class TurnLoop:
         if not self._writes and (not needs_disk or self._write_now(append)):
             self._replica.order.persisted(append)
             return
-        state = [not needs_disk]
-        self._writes.append((append, state))
+        durable_flag = [not needs_disk]
+        self._writes.append((append, durable_flag))
         if needs_disk:
             batch = LogBatch(None, append.entries, append.hard_state)
-            # On a full disk only essential commands are proposed; they may use the reserve.
+            # On a full disk only essential commands are proposed; they may use reserved space.
             reserve = self._persistence.is_disk_full
-            self._log.submit(batch, partial(self._written, state), reserve=reserve)
+            self._log.submit(batch, partial(self._written, durable_flag), reserve=reserve)
 
     def _write_now(self, append: Append) -> bool:
         """Make a few entries durable in this thread, if the disk is quick enough for that."""
@@ -257,12 +258,12 @@ class TurnLoop:
     def _write_snapshot(self, append: Append) -> None:
         """Record a snapshot in the log, then install it in place of the state."""
         assert append.snapshot is not None
-        state = [False]
-        self._writes.append((append, state))
+        durable_flag = [False]
+        self._writes.append((append, durable_flag))
 
-        def noted(error: StorageError | None) -> None:
+        def recorded(error: StorageError | None) -> None:
             if error is not None or self._is_stopped:
-                self._written(state, error)
+                self._written(durable_flag, error)
                 return
             self._installing = asyncio.ensure_future(self._commit(append))
             self._installing.add_done_callback(installed)
@@ -273,10 +274,10 @@ class TurnLoop:
             if error is not None and not self._is_stopped:
                 self._fail(error)
             elif error is None:
-                self._written(state, None)
+                self._written(durable_flag, None)
 
         batch = LogBatch(append.snapshot.metadata, append.entries, append.hard_state)
-        self._log.submit(batch, noted, reserve=self._persistence.is_disk_full)
+        self._log.submit(batch, recorded, reserve=self._persistence.is_disk_full)
 
     async def settle(self) -> None:
         """Wait until a snapshot that is being installed is complete."""
@@ -287,14 +288,14 @@ class TurnLoop:
         self.stop()
         self._on_failure(error)
 
-    def _written(self, state: list[bool], error: StorageError | None) -> None:
+    def _written(self, durable_flag: list[bool], error: StorageError | None) -> None:
         """Handle the result of a write: report durable appends in order, or fail."""
         if self._is_stopped:
             return
         if error is not None:
             self._fail(error)
             return
-        state[0] = True
+        durable_flag[0] = True
         writes = self._writes
         while writes and writes[0][1][0]:
             self.guarded(partial(self._replica.order.persisted, writes.popleft()[0]))

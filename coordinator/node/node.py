@@ -104,7 +104,7 @@ class Node:
         self.on_tick: list[Callable[[], None]] = []
         """Called several times a second."""
         self.on_changes: Callable[[int, Events], None] | None = None
-        """Called with each revision and its events, except for revisions of plain commands."""
+        """Called with each revision and its events, except those that `Replica.on_run` gets."""
         self._loop: TurnLoop
         self.refusal: NotApplied | None = None
         """The error that all requests get at the moment; None while the member serves them."""
@@ -215,11 +215,11 @@ class Node:
         if await self._wait_for_leader():
             await self._publish_member()
         else:
-            _log.warning("%s; serving what this member has until then", self.awaited())
+            _log.warning("%s; serving this member's local state until then", self.awaited())
             self._publishing = asyncio.create_task(self._publish_member())
 
     async def _wait_for_leader(self) -> bool:
-        """Wait until reads and writes work; False if leaderless for long, but with a state."""
+        """Wait until reads and writes work; False if a restarted member stays leaderless."""
         while True:
             answer: asyncio.Future[CoordinatorError | None] = _future()
             self.read(partial(_resolve, answer))

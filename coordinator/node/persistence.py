@@ -55,7 +55,7 @@ SAVE_SECONDS: Final = 0.5
 """How long changes are buffered for one transaction, unless there are many."""
 REVISIONS_ROWS: Final = 2_000
 TIMES_EVERY_MS: Final = 60_000
-"""How often the samples of revision times are saved."""
+"""How often the (time, revision) samples, which map ages to revisions, are saved."""
 TIMES_MAX: Final = 600
 """Number of saved samples, evenly chosen from the larger set in memory."""
 
@@ -95,7 +95,7 @@ class Persistence:
         self._was_full = False
         self._times_due_ms = self._machine.clock_ms + TIMES_EVERY_MS
         self._seen_durable = self._machine.index
-        self._revisions: deque[tuple[int, int]] = deque()
+        self._revisions: deque[tuple[int, int]] = deque()  # (index, revision) per queued batch.
         self._pins: dict[Hashable, int] = {}
         self._on_failure = on_failure
         self._is_released = False
@@ -131,11 +131,11 @@ class Persistence:
         """Record whether the database has disk space."""
         self._lacks_space = not has_space
 
-    def _log_space(self) -> None:
+    def _report_space(self) -> None:
         if self._was_full:
             _log.warning(
-                "the disk is full: only what frees space or must go on is taken until there is "
-                "space again"
+                "the disk is full: until there is space again, only commands that free space or "
+                "are essential are accepted"
             )
         else:
             _log.info("the disk has space again")
@@ -149,7 +149,7 @@ class Persistence:
         """Queue all collected changes for writing, and cut the log to what has become durable."""
         if self.is_disk_full != self._was_full:
             self._was_full = not self._was_full
-            self._log_space()
+            self._report_space()
         if self._machine.index != self._collected_index:
             self._queue_batch()
         if self._write_behind.durable_index != self._seen_durable:
@@ -194,7 +194,6 @@ class Persistence:
             self._cut(log, recent, durable_index)
 
     def _count_entries(self, recent: ReplicaLog) -> None:
-        """Add the size of new entries to the growth since the last check."""
         last = recent.last_index()
         first = max(self._counted_index + 1, recent.first_index())
         if first <= last:
@@ -222,7 +221,6 @@ class Persistence:
 
     @property
     def _has_followers(self) -> bool:
-        """Whether there are other members, which may need entries from the log."""
         group = self._machine.conf_state
         return len({*group.voters, *group.voters_outgoing, *group.learners}) > 1
 
@@ -246,7 +244,7 @@ class Persistence:
             StorageError: The database failed, or a snapshot is replacing it.
         """
         if self._is_released:
-            raise StorageClosed("a snapshot takes the place of the state database")
+            raise StorageClosed("a snapshot is replacing the state database")
         self._queue_batch()
         await self._write_behind.flush()
         return self._write_behind.durable_index

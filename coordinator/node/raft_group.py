@@ -74,7 +74,6 @@ class RaftGroup(Group):
         )
 
     def _build_forwarding(self, draw: random.Random) -> None:
-        """Build the parts that forward requests to the leader, and replace a dead leader."""
         timeout_ms = 2 * self._election_timeout_ms + LEADER_WAIT_MS
         self._forwarding = Forwarding(
             self._replica,
@@ -90,7 +89,6 @@ class RaftGroup(Group):
         self._failover = Failover(self._raw, draw, call_later=call_later, schedule=self._schedule)
 
     def _build_snapshots(self, host: GroupHost) -> None:
-        """Build the parts that send, receive and install snapshots, and rebuild a wrong state."""
         replica, raw = self._replica, self._raw
         self._sender = SnapshotSender(
             self._network,
@@ -104,7 +102,7 @@ class RaftGroup(Group):
         self._receiver = SnapshotReceiver(
             self._booted.directory,
             host.domains,
-            # A frozen member must also accept a snapshot at the index that it already has.
+            # A member that is frozen for a rebuild also accepts a snapshot at its own index.
             applied_index=lambda: replica.machine.index - (1 if replica.is_frozen else 0),
             offer=self._installation.offer,
         )

@@ -34,11 +34,11 @@ if TYPE_CHECKING:
 LONG_SECONDS: Final = 30.0
 """Timeout of statements that may move much data."""
 OWN_MAX: Final = 8
-"""Own batches cached for `follow`."""
+"""How many batches that this process appended are cached for `follow`."""
 
 _log = logging.getLogger("coordinator.postgres")
-_encode_place = msgspec.msgpack.Encoder().encode
-_decode_place = msgspec.msgpack.Decoder(SnapshotManifest).decode
+_encode_manifest = msgspec.msgpack.Encoder().encode
+_decode_manifest = msgspec.msgpack.Decoder(SnapshotManifest).decode
 
 
 class PostgresLog:
@@ -90,9 +90,9 @@ class PostgresLog:
                 await self._make_tables()
             rows = await self._snapshots.fetch(self._statements.cluster)
             if not rows:
-                raise LogRefused(f"{self._server.name}: the table cluster is empty")
+                raise LogRefused(f"{self._server.name}: the table 'cluster' is empty")
             self._cluster = rows[0]["id"]
-        # It was opened before it was known whether there is a pooler, so it caches no statements.
+        # Reconnect: this connection caches no statements, as a pooler was not yet ruled out.
         self._snapshots.disconnect()
         return self._cluster
 
@@ -191,11 +191,11 @@ class PostgresLog:
     async def _read(self, after: int) -> tuple[list[LoggedBatch], int]:
         """Return the next batches after a position, and the end of the log."""
         newest = self._newest
-        proof = self._cluster, newest.position, newest.name
-        rows = await self._follower.fetch(self._statements.read, *proof, after)
+        expected = self._cluster, newest.position, newest.name
+        rows = await self._follower.fetch(self._statements.read, *expected, after)
         first = self._first_row(rows, newest, self._follower)
         if first["trimmed"] > after:
-            raise LogTrimmed(f"the log was removed up to {first['trimmed']}")
+            raise LogTrimmed(f"the log was trimmed up to {first['trimmed']}")
         batches = [
             LoggedBatch(row["position"], row["name"], row["seen"], row["data"])
             for row in rows
@@ -223,8 +223,8 @@ class PostgresLog:
     async def snapshot(self) -> SnapshotManifest | None:
         """Return the current snapshot; None if there is none yet."""
         (row,) = await self._snapshots.fetch(self._statements.snapshot)
-        place = row["snapshot_place"]
-        return _decode_place(place) if place is not None else None
+        manifest = row["snapshot_place"]
+        return _decode_manifest(manifest) if manifest is not None else None
 
     async def publish_snapshot(
         self, new: SnapshotManifest, former: SnapshotManifest | None
@@ -232,7 +232,7 @@ class PostgresLog:
         """Atomically make a snapshot the current one, and remove the former one."""
         row = await self._snapshots.write(
             self._statements.publish_snapshot,
-            *(new.name, _encode_place(new), new.pieces, former.name if former else None),
+            *(new.name, _encode_manifest(new), new.pieces, former.name if former else None),
             seconds=LONG_SECONDS,
         )
         return bool(row["is_new"])

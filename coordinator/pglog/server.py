@@ -109,6 +109,7 @@ class PostgresServer:
         except BaseException:
             connection.terminate()
             raise
-        is_other = greeting["process"] != connection.get_server_pid()
-        self.is_pooled = is_other or self.loses_statements
+        # A pooler announces another process id than that of the session behind it.
+        has_other_pid = greeting["process"] != connection.get_server_pid()
+        self.is_pooled = has_other_pid or self.loses_statements
         return connection

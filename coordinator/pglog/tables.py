@@ -14,7 +14,7 @@ from coordinator.pglog.server import DURABLY
 from coordinator.sharedlog.ports import BATCH_BYTES_MAX, WINDOW
 
 LAYOUT: Final = 1
-"""Version of the tables and functions. Two releases use them at once, so they are only extended."""
+"""Version of the tables and functions. Only extend them: two releases share them in an upgrade."""
 READ_BYTES: Final = 4 * BATCH_BYTES_MAX
 READ_ROWS: Final = 1000
 TRIM_ROWS: Final = 2000
@@ -39,7 +39,7 @@ CREATE TABLE $schema.cluster (
     snapshot_place bytea
 );
 COMMENT ON TABLE $schema.cluster IS
-    'One row. Who appends to the log locks it; trimmed: up to where the log was removed';
+    'One row, locked by every append. trimmed: the last position removed from the log';
 
 CREATE TABLE $schema.log (
     position bigint PRIMARY KEY,
@@ -48,7 +48,7 @@ CREATE TABLE $schema.log (
     data bytea NOT NULL
 );
 ALTER TABLE $schema.log ALTER data SET STORAGE EXTERNAL;
-COMMENT ON TABLE $schema.log IS 'What Coordinator has been told to do, in batches';
+COMMENT ON TABLE $schema.log IS 'The commands of Coordinator, in batches';
 
 CREATE TABLE $schema.snapshots (
     name text,
@@ -58,7 +58,7 @@ CREATE TABLE $schema.snapshots (
     PRIMARY KEY (name, number)
 );
 COMMENT ON TABLE $schema.snapshots IS
-    'The state of Coordinator in pieces. cluster.snapshot counts; former: which did at that time';
+    'Pieces of snapshots. cluster.snapshot names the current one; former: its value at the write';
 
 CREATE FUNCTION $schema.append_batch(
     cluster_id bigint, last_position bigint, last_name text,
@@ -67,8 +67,8 @@ CREATE FUNCTION $schema.append_batch(
 ) LANGUAGE plpgsql AS $body$
 BEGIN
     PERFORM $durably, set_config('lock_timeout', '2s', true);
-    -- Writers take turns here until they have committed. A row that counts would leave a dead
-    -- version behind with each batch, and while somebody makes a dump nobody could remove them.
+    -- Writers take turns here until they have committed. The row is locked, not updated: a counter
+    -- would leave a dead row version per batch, which VACUUM cannot remove during a dump.
     SELECT $same(cluster_id, last_position, last_name) INTO is_same
         FROM $schema.cluster FOR UPDATE;
     is_same := coalesce(is_same, false);
@@ -107,7 +107,7 @@ BEGIN
     IF is_new THEN
         RETURN;  -- An earlier try was successful.
     END IF;
-    -- Removing comes first, as it takes long, and writers wait once the row is changed.
+    -- Delete first: it takes long, and appends block once the cluster row is updated.
     DELETE FROM $schema.snapshots WHERE name = former_name;
     UPDATE $schema.cluster SET snapshot = new_name, snapshot_place = new_place
         WHERE snapshot IS NOT DISTINCT FROM former_name;

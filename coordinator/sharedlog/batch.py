@@ -89,7 +89,7 @@ def decode_batch(data: bytes) -> BatchContents:
     try:
         return _decode_batch(data)
     except msgspec.MsgspecError as error:
-        raise LogRefused(f"the log holds what no replica has written: {error}") from error
+        raise LogRefused(f"the log holds data that no replica has written: {error}") from error
 
 
 def facts_of(place: LogPlace) -> dict[str, object]:

@@ -35,7 +35,7 @@ class SharedClock(LeaderClock):
         on_expired: Called with the command that ends an expired lease, and its outcome callback.
 
     Attributes:
-        lag_ms: Extra delay before this replica expires leases and fires timers.
+        lag_ms: Jitter: an extra delay before this replica expires leases and fires timers.
         is_on_duty: Whether this replica also proposes the upkeep commands.
     """
 
@@ -147,22 +147,22 @@ class WallClocks:
     """
 
     def __init__(self) -> None:
-        self._ahead: dict[int, tuple[int, int]] = {}
+        self._offsets: dict[int, tuple[int, int]] = {}
         """By replica: its wall clock's offset from the local monotonic clock, and when measured."""
 
     def observe(self, member: int, wall_ms: int, now_ms: int) -> None:
         """Record a reading of a replica's wall clock."""
-        self._ahead[member] = (wall_ms - now_ms, now_ms)
+        self._offsets[member] = (wall_ms - now_ms, now_ms)
 
     def time_ms(self, own: int, wall_ms: int, now_ms: int) -> int:
         """Return the median time, given this replica's own wall clock."""
-        if len(self._ahead) < 2 and (not self._ahead or own in self._ahead):
-            return wall_ms
-        ahead = [wall_ms - now_ms]
-        for member, (ahead_ms, at_ms) in list(self._ahead.items()):
+        if len(self._offsets) < 2 and (not self._offsets or own in self._offsets):
+            return wall_ms  # No other replica's clock is known.
+        offsets = [wall_ms - now_ms]
+        for member, (offset_ms, at_ms) in list(self._offsets.items()):
             if at_ms < now_ms - CLOCK_VALID_MS:
-                del self._ahead[member]
+                del self._offsets[member]
             elif member != own:
-                ahead.append(ahead_ms)
-        ahead.sort()
-        return now_ms + ahead[(len(ahead) - 1) // 2]
+                offsets.append(offset_ms)
+        offsets.sort()
+        return now_ms + offsets[(len(offsets) - 1) // 2]

@@ -18,11 +18,11 @@ DUTY_BEAT_MS: Final = 1000
 BEAT_MS: Final = 60_000
 """Heartbeat interval of the other replicas."""
 SILENT_MS: Final = 2000
-"""Silence of the replica on duty after which another takes over; each adds its own lag."""
+"""Silence of the replica on duty after which another takes over, plus that one's jitter."""
 GONE_MS: Final = 600_000
 """Silence after which a replica is removed from the cluster."""
 PAUSE_MS: Final = 10_000
-"""A longer gap between two checks means that this replica was not listening: all timers restart."""
+"""A longer gap between two checks means that this replica was not listening: silences restart."""
 
 
 class ReplicaLiveness:
@@ -46,11 +46,11 @@ class ReplicaLiveness:
         else:
             self._left.pop(member, None)
 
-    def is_silent(self, duty_replica: int, now_ms: int, lag_ms: int) -> bool:
-        """Return whether to take over: the replica on duty is absent, has left, or is silent."""
+    def is_duty_vacant(self, duty_replica: int, now_ms: int, jitter_ms: int) -> bool:
+        """Return whether no replica is on duty, or the one on duty has left or is silent."""
         if duty_replica == 0 or duty_replica in self._left:
             return True
-        return now_ms - self._heard_ms.setdefault(duty_replica, now_ms) > SILENT_MS + lag_ms
+        return now_ms - self._heard_ms.setdefault(duty_replica, now_ms) > SILENT_MS + jitter_ms
 
     def successor(self) -> int:
         """Return the other replica that wrote most recently; 0 if there is none."""
@@ -65,16 +65,16 @@ class ReplicaLiveness:
         Call it more often than `PAUSE_MS`.
         """
         heard_ms, left = self._heard_ms, self._left
-        missed_ms = now_ms - self._checked_ms
+        gap_ms = now_ms - self._checked_ms
         self._checked_ms = now_ms
         for member in [*heard_ms, *configured]:
-            if missed_ms > PAUSE_MS or member not in heard_ms:
+            if gap_ms > PAUSE_MS or member not in heard_ms:
                 heard_ms[member] = now_ms
             elif heard_ms[member] < now_ms - GONE_MS and member != self._member:
                 left[member] = None
         gone = [member for member in configured if member in left]
-        here = [member for member in heard_ms if member not in left and member not in configured]
+        new = [member for member in heard_ms if member not in left and member not in configured]
         for member in [member for member in left if member not in configured]:
             del left[member]
             heard_ms.pop(member, None)
-        return ReplicasChange(here, gone) if here or gone else None
+        return ReplicasChange(new, gone) if new or gone else None

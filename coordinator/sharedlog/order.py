@@ -86,8 +86,8 @@ class SharedOrder:
             the state database's metadata, or ``LogPlace()`` for a new machine after `begin`.
         member: Id of this replica.
         writer: A 62-bit number that is unique to this process among all runs of all replicas.
-        lag_ms: Extra delay before this replica expires leases while not on duty. Drawn from 100 to
-            400, so that the replicas don't all write the same expiries.
+        lag_ms: Jitter: a random delay before this replica expires leases while off duty, or takes
+            over the duties, so that the replicas don't all write the same at once.
 
     Attributes:
         place: How far the applied state has read the log. Stored with the state and in snapshots,
@@ -105,7 +105,7 @@ class SharedOrder:
         self.on_duplicate_id: Callable[[], None] = lambda: None
         self._member = member
         self._writer = writer
-        self._lag_ms = lag_ms
+        self._jitter_ms = lag_ms
         self._validator = BatchValidator(place)
         self._replica: Replica
         self._outgoing: BatchMaker
@@ -242,20 +242,20 @@ class SharedOrder:
         self._check_caught_up()
 
     def _take(self, logged: LoggedBatch, entries: list[Entry]) -> None:
-        judge = self._validator
-        if logged.position < judge.next_position:
-            judge.check(logged)
+        validator = self._validator
+        if logged.position < validator.next_position:
+            validator.check(logged)
             return
-        if logged.position > judge.next_position:
+        if logged.position > validator.next_position:
             raise LogUnreachable(
-                f"batch {logged.position} came, and batch {judge.next_position} is missing"
+                f"batch {logged.position} came, and batch {validator.next_position} is missing"
             )
         batch = decode_batch(logged.data)
-        if not judge.is_ready:
-            judge.remember(logged, batch)
+        if not validator.is_ready:
+            validator.remember(logged, batch)
             return
-        former = judge.place
-        verdict = judge.judge(logged, batch)
+        former = validator.place
+        verdict = validator.judge(logged, batch)
         term = verdict.place.term
         entries += [
             Entry(term, index, EntryType.NORMAL, data)
@@ -279,7 +279,7 @@ class SharedOrder:
             self._has_sent_hello = True
         else:
             self._is_beat_due |= batch.is_hello and not self._is_leaving
-        is_trusted = is_own or batch.member != self._member
+        is_trusted = is_own or batch.member != self._member  # Not another process with this id.
         if is_trusted and verdict.begins_term and verdict.place.duty_replica == self._member:
             self._duty_term = verdict.place.term
         self._undated.append(batch)
@@ -354,7 +354,7 @@ class SharedOrder:
     def _update_duty(self) -> None:
         is_on_duty = self.is_on_duty and not self._is_leaving
         self._replica.is_leader = self._clock.is_on_duty = is_on_duty
-        self._clock.lag_ms = 0 if is_on_duty else self._lag_ms
+        self._clock.lag_ms = 0 if is_on_duty else self._jitter_ms
 
     def _on_time(self) -> None:
         """Timestamp the batches read since the last call, and set the agreed wall clock."""
@@ -391,7 +391,7 @@ class SharedOrder:
             # The log answers this replica, so any silence is that of the replica on duty.
             place = self._validator.place
             is_own = place.duty_replica == self._member  # Held by an earlier process with this id.
-            if is_own or self._liveness.is_silent(place.duty_replica, now_ms, self._lag_ms):
+            if is_own or self._liveness.is_duty_vacant(place.duty_replica, now_ms, self._jitter_ms):
                 self._claimed_term = place.term
 
     def _update_replicas(self, now_ms: int) -> None:
@@ -451,13 +451,14 @@ class SharedOrder:
             elif self.is_full:
                 self._replica.refuse(proposal, no_space())
             elif proposal.cause and type(proposal.body) is not TimerFire:
+                # Only internal commands have a cause. Timers are no duty: any replica fires them.
                 self._add_duty(proposal)
             else:
                 self._outgoing.add(proposal)
         return []
 
     def _add_duty(self, proposal: Proposal) -> None:
-        """Queue a duty, unless the agreed time just went back: it may be based on the future."""
+        """Queue a duty, unless the agreed time just went back: it may not be due after all."""
         if self._replica.wall_ms < self._former_wall_ms:
             self._replica.refuse(proposal, superseded())
         else:
@@ -471,7 +472,7 @@ class SharedOrder:
             if refused is not None:
                 self._replica.answer(proposal.done, refused)
                 return
-        text = "replicas come and go by themselves here: start or stop one"
+        text = "replicas of a shared log join and leave by themselves: start or stop one"
         self._replica.refuse(proposal, InvalidRequest(text))
 
     def ask_read_index(self) -> bool:
@@ -488,10 +489,10 @@ class SharedOrder:
 
     @property
     def pending(self) -> int:
-        """How many proposals of this replica wait for their entry."""
-        farewell = self._is_goodbye_due + len(self._appending) if self._is_leaving else 0
-        on_their_way = len(self._outgoing) + self._appending.pending
-        return len(self._in_flight) + on_their_way + farewell
+        """How many own proposals wait for their entry; while leaving, batches count too."""
+        last_batches = self._is_goodbye_due + len(self._appending) if self._is_leaving else 0
+        unconfirmed = len(self._outgoing) + self._appending.pending
+        return len(self._in_flight) + unconfirmed + last_batches
 
     @property
     def has_work(self) -> bool:

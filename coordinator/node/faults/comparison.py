@@ -7,7 +7,8 @@ they do.
 
 Each member evaluates the chains on its own. One whose state differs from the majority's is handled
 by `rebuild`. If no state has a majority (a *tie*), the right one is unknown, and writes stop until
-an operator decides. Members of older releases send no chains and are not counted on.
+an operator decides. Members of older releases send no chains; while one is a voter, no tie is
+declared.
 """
 
 from __future__ import annotations
@@ -145,8 +146,8 @@ class Comparison:
         for index in self._table.awaited(applied):
             self._send_chain(index)
             self._evaluate(index)
-        moved = applied - self._compared_index
-        if now_ms >= self._due_ms + (0 if moved else IDLE_MS - BUSY_MS) or moved >= BUSY_ENTRIES:
+        grown = applied - self._compared_index
+        if now_ms >= self._due_ms + (0 if grown else IDLE_MS - BUSY_MS) or grown >= BUSY_ENTRIES:
             self._due_ms = now_ms + BUSY_MS
             self._compared_index = applied
             self._send_chain(applied, asks=True)
@@ -283,7 +284,7 @@ class Comparison:
             difference = self._table.difference((member,))
             if difference is None or member not in membership.configured(self._machine.conf_state):
                 del self.wrong[member]
-                _log.info("member %016x differs no more", member)
+                _log.info("member %016x no longer differs", member)
                 continue
             self.wrong[member] = difference
             if str(difference) != str(reported) or member not in self._reported_members:

@@ -51,7 +51,7 @@ class Failover:
         self._draw = draw
         self._call_later = call_later
         self._schedule = schedule
-        self._tries = 0
+        self._tries = 0  # Campaigns that are still to come.
         self._next_retry_ms = 0
         self.is_stopped = False
 

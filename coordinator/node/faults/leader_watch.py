@@ -49,7 +49,7 @@ class LeaderWatch(LeaderState):
         self._leaderless_ms = 0
         self._leader_seen_ms = -1
         """Last contact with the leader or, if this member leads, with a majority."""
-        self._sleepless_ns = boottime_ns
+        self._boottime_ns = boottime_ns
         self._leader_seen_ns = boottime_ns()
         """The same moment on the clock that includes suspended time."""
         self._now_ms = 0
@@ -90,7 +90,7 @@ class LeaderWatch(LeaderState):
         ]
         return NoLeader(
             f"the cluster has had no leader for {self.leaderless_ms / 1000:.0f} s: this member "
-            f"hears of {len(voters) - len(silent)} of {len(voters)} voters",
+            f"hears from {len(voters) - len(silent)} of {len(voters)} voters",
             leaderless_ms=self.leaderless_ms,
             silent=[f"{voter:016x}" for voter in silent],
         )
@@ -118,7 +118,7 @@ class LeaderWatch(LeaderState):
             self._is_lost = not raw.lead and (self._is_lost or is_silent)
         self._was_silent = is_silent
         was_lost = self._leaderless_ms > 0
-        clock_ns = self._sleepless_ns()
+        clock_ns = self._boottime_ns()
         if self._leader_seen_ms != seen_before_ms:
             self._leader_seen_ns = clock_ns - 1_000_000 * (now_ms - self._leader_seen_ms)
         self._leaderless_ms = (

@@ -110,7 +110,7 @@ class Rebuild:
         self._comparison.times_diverged += 1
         self._due_ms = now_ms + LOCATE_MS
         self._leads_until_ms = now_ms + self._election_timeout_ms
-        self._raw.bar(barred=True)
+        self._raw.bar(barred=True)  # It still votes, but does not campaign.
         if self._raw.is_leader:
             self._transfer_leadership()
 
@@ -121,7 +121,7 @@ class Rebuild:
             "the state of this member differs from the majority's since entry "
             f"{self._reported_index}: it is being rebuilt"
         )
-        _log.error("%s, and answers nobody", text)
+        _log.error("%s, and refuses all requests until then", text)
         refusal = Unavailable(f"{text}; ask another member")
         self._on_diverged(refusal)
         return refusal

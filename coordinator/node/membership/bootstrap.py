@@ -73,7 +73,7 @@ def own_peer_urls(config: Config) -> tuple[str, ...]:
 
 
 def may_run_without_peers(config: Config, peers: Mapping[int, object]) -> bool:
-    """Return whether a member may run although its peer URLs are in use.
+    """Return whether a member may run although another process has taken its peer port.
 
     That requires that it has no peers, and that the URLs are the defaults.
     """
@@ -217,7 +217,7 @@ async def join(
     for round_number in range(tries_max):
         if round_number:
             await asyncio.sleep(pause_s)
-        answers, silent = await _ask(other_urls, inquire)
+        answers, failure = await _ask(other_urls, inquire)
         if round_number == 0 and not answers:
             _log.info("waiting for an answer from one of %s", ", ".join(other_urls))
         for answer in answers:
@@ -225,7 +225,7 @@ async def join(
             if not problem:
                 return _joiner(own, answer)
         if not answers:
-            problem = problem or silent
+            problem = problem or failure
             continue
         wrong_answers += 1
         if wrong_answers == WRONG_ANSWERS_MAX:
@@ -303,7 +303,7 @@ async def _ask(urls: Sequence[str], inquire: Inquire) -> tuple[list[PeerDescript
         if description.members:
             answers.append(description)
         else:
-            reasons.append(f"{url}: is about to join itself")
+            reasons.append(f"{url}: has not joined the cluster yet either")
     return answers, (
         "could not retrieve cluster information from the given URLs: " + "; ".join(reasons)
     )
@@ -324,10 +324,10 @@ def _mismatch(cluster: InitialCluster, own: Iterable[str], answer: PeerDescripti
             f"{len(given)}, cluster {answer.cluster:016x} has {len(existing)}"
         )
     if given != existing:
-        strange = sorted(url for urls in given - existing for url in urls)
+        unmatched = sorted(url for urls in given - existing for url in urls)
         return (
             "error validating peerURLs: unmatched member while checking PeerURLs: no member of "
-            f"cluster {answer.cluster:016x} is reached at {','.join(strange)}"
+            f"cluster {answer.cluster:016x} is reached at {','.join(unmatched)}"
         )
     return ""
 

@@ -90,7 +90,7 @@ class Membership:
         self._election_timeout_ms = election_timeout_ms
         self._strict = strict
         self._learners_max = learners_max
-        self._promoted_ms: dict[int, int] = {}
+        self._promote_at_ms: dict[int, int] = {}
         self._transfers: list[_Transfer] = []
 
     # ------------------------------------------------------------ admission
@@ -191,13 +191,13 @@ class Membership:
         voters = machine.conf_state.voters
         if not self._strict or member not in voters:
             return
-        left = [voter for voter in voters if voter != member]
-        if self._started(machine, left) <= len(left) // 2:
+        others = [voter for voter in voters if voter != member]
+        if self._started(machine, others) <= len(others) // 2:
             raise Conflict(NOT_ENOUGH_STARTED, member=f"{member:016x}")
         if not self._is_active(member):
             return  # An unreachable member is not part of the working quorum.
-        if sum(map(self._is_active, left)) <= len(left) // 2:
-            raise self._unhealthy(left)
+        if sum(map(self._is_active, others)) <= len(others) // 2:
+            raise self._unhealthy(others)
 
     def _unhealthy(self, voters: Sequence[int]) -> Unavailable:
         silent = [f"{voter:016x}" for voter in voters if not self._is_active(voter)]
@@ -324,16 +324,18 @@ class Membership:
         self.observe()
         replica = self._replica
         if not replica.is_leader:
-            self._promoted_ms.clear()
+            self._promote_at_ms.clear()
             return
         learners = replica.machine.conf_state.learners
         for member in learners:
             record = replica.machine.members.get(member)
             if record is None or not (record.promote_when_ready and record.is_started):
                 continue
-            if replica.now_ms < self._promoted_ms.get(member, 0) or not self._is_caught_up(member):
+            if replica.now_ms < self._promote_at_ms.get(member, 0) or not self._is_caught_up(
+                member
+            ):
                 continue
-            self._promoted_ms[member] = replica.now_ms + self._election_timeout_ms
+            self._promote_at_ms[member] = replica.now_ms + self._election_timeout_ms
             replica.propose_internal(MemberPromote(member), "the learner has caught up")
 
     def _is_caught_up(self, member: int) -> bool:
@@ -360,8 +362,8 @@ def publication(config: Config, identity: MemberIdentity, machine: Machine) -> M
         FORMAT,
         sorted(own_peer_urls(config)) if has_peers else [],
     )
-    # A restored cluster's first command raises its revision above its former lives, so it must come
-    # before any client's.
+    # After a restore, publish even if nothing changed: the first command raises the revision above
+    # all that the cluster issued before, so it must come before any client's.
     if record is not None and (record.peer_urls or not has_peers) and not machine.is_just_restored:
         facts = (record.name, record.client_urls, record.data_directory, record.format)
         if facts == (command.name, command.client_urls, command.data_directory, command.format):

@@ -111,7 +111,7 @@ def parse_discovery_url(url: str) -> DiscoveryToken:
         or not token
         or "/" in token
     ):
-        raise ConfigError([f"--discovery {url}: written as http://HOST:PORT{PATH}TOKEN"])
+        raise ConfigError([f"--discovery {url}: must be written as http://HOST:PORT{PATH}TOKEN"])
     namespace = parse_qs(parts.query).get("namespace", ["default"])[0]
     return DiscoveryToken((f"{parts.scheme}://{parts.netloc}",), token, namespace)
 
@@ -158,7 +158,7 @@ async def meet(
                 is_registered = True
         except _Unanswered as error:
             if str(error) != logged:
-                _log.warning("discovery: %s; trying on", error)
+                _log.warning("discovery: %s; retrying", error)
             logged = str(error)
             await asyncio.sleep(retry_s)
             continue
@@ -168,7 +168,7 @@ async def meet(
             return InitialCluster.of(
                 {entry["name"]: entry["peer_urls"] for entry in state["members"]}, discovery.token
             )
-        progress = f"{len(names)} of {state['size']} members have come: {', '.join(names)}"
+        progress = f"{len(names)} of {state['size']} members have registered: {', '.join(names)}"
         if progress != logged:
             _log.info("discovery: %s", progress)
         logged = progress
@@ -191,7 +191,7 @@ async def _ask(
             reasons.append(f"{endpoint} does not answer within {REQUEST_SECONDS:.0f} s")
             continue
         except (OSError, ValueError, EOFError, http.client.HTTPException) as error:
-            reasons.append(f"{endpoint} can't be asked: {error}")
+            reasons.append(f"{endpoint} can't be queried: {error}")
             continue
         if status == 200 and isinstance(answer, dict) and "members" in answer:
             return answer

@@ -66,7 +66,7 @@ def encode_name(name: str) -> bytes:
     except UnicodeEncodeError:
         raise MalformedAnswer(f"{name!r}: a domain name is ASCII") from None
     if any(not 1 <= len(label) <= 63 for label in encoded) or len(name) > 253:
-        raise MalformedAnswer(f"{name!r} is no domain name")
+        raise MalformedAnswer(f"{name!r} is not a domain name")
     return b"".join(bytes((len(label),)) + label for label in encoded) + b"\0"
 
 
@@ -91,7 +91,7 @@ def decode_name(message: bytes, at: int) -> tuple[str, int]:
     """Compression pointers must point before this position, which rules out loops."""
     while True:
         size = _byte(message, at)
-        if size >= 0xC0:
+        if size >= 0xC0:  # A compression pointer.
             target = (size & 0x3F) << 8 | _byte(message, at + 1)
             end = end or at + 2
             if target >= limit:
@@ -137,7 +137,7 @@ def decode_answer(message: bytes, id: int, name: str) -> DnsAnswer:
         question, at = decode_name(message, _HEADER.size)
         if question != name.removesuffix(".").lower():
             raise MalformedAnswer("the answer to another question")
-        at += 4
+        at += 4  # The question's type and class.
         code = flags & 0x0F
         if code and code != _NO_SUCH_NAME:
             return DnsAnswer(failure=_CODES.get(code, f"code {code}"))
@@ -211,7 +211,7 @@ class Resolver:
                 if not answer.failure:
                     return answer.records
                 reason = f"{where} answers {answer.failure}"
-        raise DnsFailed(f"the SRV records of {name} could not be had: {reason}")
+        raise DnsFailed(f"the SRV records of {name} could not be looked up: {reason}")
 
     async def _ask(self, server: Server, name: str) -> DnsAnswer:
         id = secrets.randbits(16)

@@ -66,7 +66,7 @@ class InitialCluster:
                 raise ValueError(f"member {name!r} has no peer URL")
             for url in urls:
                 if url in owners:
-                    raise ValueError(f"{url} stands there twice: {owners[url]!r} and {name!r}")
+                    raise ValueError(f"{url} is listed twice: {owners[url]!r} and {name!r}")
                 owners[url] = name
         return cls({name: tuple(urls) for name, urls in names_to_urls.items()}, token)
 

@@ -56,10 +56,10 @@ async def discover_srv(
             raise ConfigError([f"--discovery-srv {config.discovery_srv}: {error}"]) from None
         except (DnsFailed, socket.gaierror) as error:
             if str(error) != logged:
-                _log.warning("%s; trying on", error)
+                _log.warning("%s; retrying", error)
             logged = str(error)
             await asyncio.sleep(retry_s)
-    raise AssertionError("it is tried without end")
+    raise AssertionError("the loop never ends")
 
 
 async def _member_urls(config: Config, resolver: Resolver, *, accepts_partial: bool) -> list[str]:

@@ -41,7 +41,7 @@ _log = logging.getLogger("coordinator.node.peers")
 OTHER_CLUSTER: Final = "other cluster"
 """The peer belongs to another cluster."""
 _OTHER_CLUSTER_REMEDY: Final = (
-    "; if one of the two was to join the cluster of the other, it has begun one of its own: stop "
+    "; if one of the two was meant to join the other, it has started its own cluster instead: stop "
     "it, empty its data directory, and start it with --initial-cluster-state existing"
 )
 REMOVED: Final = "removed"
@@ -222,8 +222,8 @@ class Peers:
         record = machine.members.get(member)
         if record and record.data_directory not in (0, hello.directory):
             return (
-                f"{OTHER_DIRECTORY}: member {member:016x} has promised things in data directory "
-                f"{record.data_directory:016x} that {hello.directory:016x} knows nothing of; "
+                f"{OTHER_DIRECTORY}: member {member:016x} has its votes and log in data directory "
+                f"{record.data_directory:016x}, but runs with {hello.directory:016x}; "
                 "remove it from the cluster and add it as a new member"
             )
         if hello.reads_format < machine.format:
@@ -292,7 +292,7 @@ class Peers:
         self.schedule()
 
     def take(self, member: int, parts: PeerFrame) -> None:
-        """Route the parts of a frame; placements go before the messages that may commit them."""
+        """Route a frame's parts; a `Placed` goes before the messages that may commit its entry."""
         for clock_ms in parts.clocks:
             self.forwarding.note_clock(member, clock_ms)
         for placed in parts.placed:

@@ -90,7 +90,7 @@ class Forwarding:
         self._received_clocks[member] = clock_ms
 
     def _clock_of(self, member: int) -> tuple[int, int] | None:
-        """Return a lower bound of a member's clock, and the local time at which it held."""
+        """Return a member's last clock reading, and a local time by which it had been taken."""
         sent_ms = self._received_clocks.pop(member, None)
         if sent_ms is not None:
             # Stamped in this turn: the previous turn's time is too early after a process pause.
@@ -220,7 +220,7 @@ class Forwarding:
             outbox.place(member, Placed(call, index, term, failure))
 
         if not self._replica.standing.is_leader:
-            placed(0, 0, None)
+            placed(0, 0, None)  # Not proposed; the follower retries.
             return
         try:
             envelope = self._replica.machine.codec.decode(forward.command)

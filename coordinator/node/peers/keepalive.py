@@ -92,7 +92,7 @@ class Keepalive:
                 left = [measure(lease, now_ms) for lease in leases]
                 if is_last or min(left, default=1) > 0:
                     done(left)
-                else:
+                else:  # A lease looks unknown, but its grant may just not be applied yet.
                     replica.read(lambda error: answer(error, is_last=True))
             else:
                 replica.read(lambda error: answer(error, is_last=True))

@@ -52,7 +52,7 @@ class Outbox:
         self.frames: dict[int, PeerFrame] = {}
         self.commits: dict[int, Message] = {}
         self._placed: dict[int, int] = {}
-        """Index of the last command that each follower forwarded, until it is sent its commit."""
+        """By follower: the index of its last forwarded command, until it is told of the commit."""
         self._has_entries = self._is_busy = False
         self._entries_ms = 0
 
@@ -169,6 +169,7 @@ def _parts(frame: PeerFrame) -> Iterator[tuple[PeerFrame, bytes]]:
     data = encode_frame(frame)
     kinds = tuple(getattr(frame, name) for name in PeerFrame.__struct_fields__)
     last = max(position for position, things in enumerate(kinds) if things)
+    # Split off the last non-empty field; if it is the only one, halve it.
     half = 0 if any(kinds[:last]) else len(kinds[last]) // 2
     if len(data) <= FRAME_BYTES or not (half or any(kinds[:last])):
         yield frame, data

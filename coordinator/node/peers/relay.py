@@ -67,7 +67,7 @@ class Relay:
         try:
             receiver.receive(member, relayed.data)
         except Exception as error:
-            _log.error("what member %016x relayed broke: %r", member, error, exc_info=error)
+            _log.error("a message from member %016x failed: %r", member, error, exc_info=error)
 
     def linked(self, member: int) -> None:
         """Notify the receivers that the link to a member is up."""

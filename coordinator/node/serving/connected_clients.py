@@ -76,7 +76,7 @@ class ConnectedClients:
     def tick(self, now_ms: int) -> None:
         """Propose a report if one is due; call it several times a second."""
         machine = self._machine()
-        if machine.format < 2:
+        if machine.format < 2:  # Format 2 brought `ClientsSeen`.
             self._gone.clear()
             return
         registered = machine.requests.registered
@@ -91,7 +91,7 @@ class ConnectedClients:
             self._report()
 
     def _report(self) -> None:
-        here, self._unreported = self._unreported[:BATCH], self._unreported[BATCH:]
+        present, self._unreported = self._unreported[:BATCH], self._unreported[BATCH:]
         gone = list(self._gone.items())[:BATCH]
         for client, _ in gone:
             del self._gone[client]
@@ -100,7 +100,7 @@ class ConnectedClients:
         def on_outcome(outcome: Outcome) -> None:
             self._is_reporting = False
             if outcome.error is not None:
-                self._unreported += here
+                self._unreported += present
                 self._gone.update(gone)
 
-        self._propose(ClientsSeen(here, gone), done=on_outcome)
+        self._propose(ClientsSeen(present, gone), done=on_outcome)

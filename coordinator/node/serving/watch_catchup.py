@@ -74,7 +74,6 @@ class WatchCatchup:
         self._soon(self._continue)
 
     def _continue(self) -> None:
-        """Send the next portion, now that other work has had its turn."""
         self._is_scheduled = False
         if not self._is_stopped:
             self._hub.begin_turn()

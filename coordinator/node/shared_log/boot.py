@@ -40,8 +40,8 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
-LAGS_MS: Final = (100, 400)
-"""Range of the random delay with which a replica that is not on duty expires leases."""
+JITTER_MS: Final = (100, 400)
+"""Range of a replica's random delay before it expires leases while off duty, or takes over."""
 TIMEOUT_SECONDS: Final = 5.0
 """How long a replica with a cached state waits for the log before it serves that state."""
 
@@ -146,7 +146,7 @@ async def boot_replica(
                 cached = await _load(cache, directory, domains)
                 opened.push_async_callback(cached.store.close)
         except LogUnreachable as error:
-            _log.warning("%s; serving what this replica has until then", error)
+            _log.warning("%s; serving the cached state until the log answers", error)
             is_connected = False
         except LogError as error:
             raise unusable(error) from None
@@ -157,7 +157,7 @@ async def boot_replica(
             cached.place,
             member=identity.member_id,
             writer=draw.getrandbits(62),
-            lag_ms=draw.randrange(*LAGS_MS),
+            lag_ms=draw.randrange(*JITTER_MS),
         )
         replica = Replica(order, cached.machine, on_events=on_events)
         opened.pop_all()

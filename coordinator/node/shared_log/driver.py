@@ -118,7 +118,6 @@ class LogDriver:
     # ------------------------------------------------------------ requests
 
     async def _run_request(self, request: LogRequest) -> None:
-        """Run one request, and pass its result or error to the order."""
         try:
             if isinstance(request, AppendBatch):
                 appended = await self._log.append(request.name, request.seen, request.data)

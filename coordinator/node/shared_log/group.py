@@ -61,8 +61,8 @@ class NoTransfer:
             return
         done(
             Conflict(
-                "there is no leader to move: every replica of a shared log takes changes. What one "
-                "alone has to do goes to another by itself when that one stops"
+                "there is no leader to move: every replica of a shared log takes changes. When the "
+                "replica on duty stops, another one takes over automatically"
             )
         )
 
@@ -128,7 +128,7 @@ class SharedGroup(Group):
         await self._booted.shared_log.close()
 
     async def install(self, append: Append) -> None:
-        """Never called: a shared order produces no appends."""
+        """Never called: `SharedOrder` produces no appends."""
         raise AssertionError("a replica of a shared log has no log of its own")
 
     async def _stop_snapshots(self) -> None:
@@ -276,7 +276,7 @@ class SharedGroup(Group):
         first = self._replica.machine.differs_from
         problem = f"the state of this replica differs from that of the others since entry {first}"
         self._booted.has_diverged = True
-        self._host.on_diverged(Unavailable(f"{problem}; it begins anew"))
+        self._host.on_diverged(Unavailable(f"{problem}; it is stopping"))
         self._host.on_failure(
             LogUnusable(f"{problem}: start it again, and it takes the state from the shared log")
         )
@@ -287,7 +287,7 @@ class SharedGroup(Group):
         self._host.on_failure(
             LogUnusable(
                 f"another replica runs with a copy of {self._booted.cache.path}: start this one "
-                "again, and it goes by an id of its own"
+                "again, and it gets an id of its own"
             )
         )
 

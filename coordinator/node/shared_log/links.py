@@ -25,8 +25,7 @@ FRAME_BYTES_MAX: Final = 2 << 20
 WAITING_BYTES_MAX: Final = 4 << 20
 """Backlog at which further frames are dropped."""
 SILENT_MS: Final = 30_000
-"""Silence after which a replica counts as disconnected. Even idle ones send three times as
-often."""
+"""Silence after which a replica counts as disconnected; idle ones send a hash chain every 10 s."""
 
 
 class FramePart(Struct, array_like=True, gc=False):

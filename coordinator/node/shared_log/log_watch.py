@@ -32,7 +32,7 @@ class LogWatch(LeaderState):
         super().__init__()
         self._order = order
         self._system = system
-        self._sleepless_ns = boottime_ns
+        self._boottime_ns = boottime_ns
         self._heard_ns = boottime_ns()
         self._began_ms = -1
         self._was_silent = False
@@ -69,7 +69,7 @@ class LogWatch(LeaderState):
         if self._began_ms < 0:
             self._began_ms = now_ms
         silent_ms = min(self._order.silent_ms, now_ms - self._began_ms)
-        clock_ns, was_lost = self._sleepless_ns(), self.is_leaderless
+        clock_ns, was_lost = self._boottime_ns(), self.is_leaderless
         is_silent = silent_ms > SILENT_MS
         if not is_silent:
             self._heard_ns = clock_ns - 1_000_000 * silent_ms

@@ -37,7 +37,7 @@ async def save(
         retry: Retries the calls to the log.
 
     Returns:
-        The description to publish, and the header of the stream.
+        The manifest to publish, and the header of the stream.
 
     Raises:
         LogError: It could not be written.
@@ -66,7 +66,7 @@ async def save(
 
 
 async def load(
-    log: SharedLog, place: SnapshotManifest, installer: SnapshotInstaller, retry: LogRetry
+    log: SharedLog, manifest: SnapshotManifest, installer: SnapshotInstaller, retry: LogRetry
 ) -> bool:
     """Download a snapshot next to the state database, and make it durable.
 
@@ -80,8 +80,8 @@ async def load(
     """
     digest, buffer = hashlib.sha256(), bytearray()
     try:
-        for number in range(place.pieces):
-            piece = await retry.call(partial(log.load_piece, place.name, number))
+        for number in range(manifest.pieces):
+            piece = await retry.call(partial(log.load_piece, manifest.name, number))
             if piece is None:
                 await installer.abort()
                 return False
@@ -89,10 +89,10 @@ async def load(
             buffer += piece
             for chunk in _pop_chunks(buffer):
                 await installer.write(chunk)
-        if digest.digest() != place.sha256 or buffer:
+        if digest.digest() != manifest.sha256 or buffer:
             raise ArchiveDamaged(
-                f"snapshot {place.name} in the shared log is not what was written: its checksum "
-                "differs"
+                f"snapshot {manifest.name} in the shared log is not what was written: its "
+                "checksum differs"
             )
         await installer.finish()
     except BaseException:

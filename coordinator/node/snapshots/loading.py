@@ -79,12 +79,12 @@ async def load_machine(
         machine.members[member] = msgspec.msgpack.decode(data, type=Member)
     tables = {name: await store.load_table(name) for name in ("users", "roles", "api_keys")}
     machine.auth.load(meta.get("auth"), tables)
-    begins: list[int] = []
+    first_revisions: list[int] = []
     async for records in store.load_records("audit", count):
-        begins += [revision for revision, _ in records]
+        first_revisions += [revision for revision, _ in records]
         if pause:
             await pause()
-    machine.audit_log.load(meta.get("trail"), begins)
+    machine.audit_log.load(meta.get("trail"), first_revisions)
     return machine
 
 
@@ -101,10 +101,10 @@ async def _load_keyspace(
         loader.rows(rows)
         if pause:
             await pause()
-    numbers = msgspec.msgpack.decode(meta["keyspace"], type=KeyspaceMeta)
+    counters = msgspec.msgpack.decode(meta["keyspace"], type=KeyspaceMeta)
     for clock_ms, revision in meta.get("times", ()):
         loader.time(clock_ms, revision)
-    keyspace = await _run(loader.finish_steps(numbers, verify, pause is not None), pause)
+    keyspace = await _run(loader.finish_steps(counters, verify, pause is not None), pause)
     keyspace.times.forget_below(keyspace.compact_revision)
     return keyspace
 

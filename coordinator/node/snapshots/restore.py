@@ -301,7 +301,6 @@ async def force_new_cluster(
 
 
 def _has_conf_change(contents: LogContents, index: int) -> bool:
-    """Return whether the log has membership changes after an index."""
     return any(entry.type for entry in contents.entries if entry.index > index)
 
 

@@ -44,9 +44,9 @@ async def rewind(store: StateStore, revision: int) -> list[bytes]:
         HistoryGone: The state does not have this revision.
     """
     meta = await store.load_meta()
-    numbers = msgspec.msgpack.decode(meta["keyspace"], type=KeyspaceMeta)
-    if not max(1, numbers.compact_revision) <= revision <= numbers.revision:
-        raise HistoryGone(revision, numbers.compact_revision, numbers.revision)
+    counters = msgspec.msgpack.decode(meta["keyspace"], type=KeyspaceMeta)
+    if not max(1, counters.compact_revision) <= revision <= counters.revision:
+        raise HistoryGone(revision, counters.compact_revision, counters.revision)
     live: list[dict[bytes, KeyValue]] = [{} for _ in range(SPACES)]
     changed: dict[bytes, None] = {}
     undone: list[tuple[int, int]] = []
@@ -72,7 +72,7 @@ async def rewind(store: StateStore, revision: int) -> list[bytes]:
     for lease in {record.lease for records in live for record in records.values()} - {0, *present}:
         ended = LeaseRecord(lease, ENDED_TTL_MS, SESSION, b"")
         batch.put("leases", lease, msgspec.msgpack.encode(ended))
-    numbers = KeyspaceMeta(numbers.revision, numbers.compact_revision, bytes_used, digest.value)
-    batch.meta["keyspace"] = msgspec.msgpack.encode(numbers)
+    counters = KeyspaceMeta(counters.revision, counters.compact_revision, bytes_used, digest.value)
+    batch.meta["keyspace"] = msgspec.msgpack.encode(counters)
     await store.write(batch)
     return list(changed)

@@ -1,6 +1,6 @@
 """Sends snapshots of this member's state, and receives those of others.
 
-Sender: for every MSG_SNAP of the core, one pinned read of the state database is streamed over a
+Sender: for every MSG_SNAP of the core, one consistent read of the state database is streamed over a
 separate connection. That state may be newer than the one that the core asked for.
 
 Receiver: the rows go to a second database next to the real one. Once it is complete and durable,
@@ -123,7 +123,7 @@ class SnapshotSender:
             del self._tasks[member]
             self._persistence.unpin(member)
         if not task.cancelled() and (error := task.exception()) is not None:
-            _log.error("sending a snapshot failed by a mistake of ours", exc_info=error)
+            _log.error("sending a snapshot failed with an internal error", exc_info=error)
 
     async def _run(self, message: Message, done: Callable[[bool], None]) -> None:
         delivered = False
@@ -249,7 +249,7 @@ class SnapshotReceiver:
             or message.from_ != member
             or message.snapshot is None
         ):
-            raise ArchiveDamaged("the snapshot has the head of something else")
+            raise ArchiveDamaged("the snapshot's head is not a MSG_SNAP from its sender")
         previous = self._current
         if previous is not None and previous.is_complete:
             raise StorageError("another snapshot is being installed")
