@@ -59,7 +59,7 @@ class AuthorizedCall(CallHandler):
     Args:
         serving: Provides the quotas and the reauthorizer.
         call: The call.
-        is_counted: Whether the call counts as one stream of its user; if not, the subclass counts.
+        is_counted: Whether the call takes one of its user's stream quota; else the subclass counts.
 
     Raises:
         Exhausted: The user has too many streams.

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("coordinator.etcd")
 MAY_BE_LARGE = frozenset(("/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn"))
-"""Methods whose requests may be large changes, answered as soon as the log has them."""
+"""Methods whose large requests count against the memory budget for changes until answered."""
 
 ITEMS_PER_TURN = 1000
 """Keys or leases of a long response that are encoded in one turn of the event loop."""
@@ -54,7 +54,9 @@ class CallHandler:
 
 
 class Call(Responder):
-    """The base class of calls: one unary request or stream of a client, with request id 0.
+    """The base class of calls: one unary request or stream of a client.
+
+    A call multiplexes no requests, so the `id` that `Responder`'s methods take is always 0.
 
     Attributes:
         served: The method that is called.
@@ -228,7 +230,7 @@ class Headers:
             revision=revision,
             raft_term=self._node.term,
         ).SerializeToString()
-        # Four numbers of at most 11 bytes each: the length always fits into one byte.
+        # The tag of field 1, and the length: one byte, as four numbers have at most 11 bytes each.
         return b"\x0a" + bytes((len(header),)) + header
 
     def now(self) -> bytes:

@@ -84,7 +84,7 @@ _TEXTS: dict[Code, tuple[str, ...]] = {
 }
 _CODE_OF_TEXT = {text: code for code, group in _TEXTS.items() for text in group}
 
-# Subclasses come first, as the first matching class decides.
+# The first matching class decides, so subclasses come first. An empty text keeps the error's own.
 _STATUS_OF_CLASS: tuple[tuple[type[CoordinatorError], Code, str], ...] = (
     (errors.Compacted, Code.OUT_OF_RANGE, ""),
     (errors.FutureRevision, Code.OUT_OF_RANGE, ""),
@@ -101,8 +101,7 @@ _STATUS_OF_CLASS: tuple[tuple[type[CoordinatorError], Code, str], ...] = (
     (errors.UnknownOperation, Code.UNIMPLEMENTED, ""),
     (errors.NoLeader, Code.UNAVAILABLE, texts.NO_LEADER),
     (errors.Stopping, Code.UNAVAILABLE, texts.STOPPED),
-    # etcd's clients know only one text, whether the request was not served or its outcome is
-    # unknown.
+    # etcd has the same text for a request that was not served and for an unknown outcome.
     (errors.Unavailable, Code.UNAVAILABLE, texts.TIMED_OUT),
     (errors.OutcomeUnknown, Code.UNAVAILABLE, texts.TIMED_OUT),
 )

@@ -90,7 +90,7 @@ class GatewayCall(Call):
         self._large_bytes = 0
         self._identify: Callable[[], Caller]
         self._needs_leader = False
-        self._unread_bytes = self._taken = 0
+        self._unread_bytes = self._payloads_taken = 0
         self._wake = asyncio.Event()
         self._deferred: deque[Callable[[], None]] = deque()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -132,7 +132,7 @@ class GatewayCall(Call):
         self.served.unary(self, message)
 
     def hold_large(self, size: int) -> None:
-        """Count a large change until the service answers it, however slowly the client reads."""
+        """Charge a large request to the budget for large changes, until the service answers it."""
         if size > SMALL_BYTES and self.served.method.path in MAY_BE_LARGE and not self.is_over:
             self._large_bytes = size
             self._serving.large_change_budget.take(size)
@@ -173,8 +173,8 @@ class GatewayCall(Call):
 
     async def next_payload(self) -> bytes | None:
         """Wait for the next encoded response; None after the last one."""
-        self._taken += 1
-        if not self._taken % MESSAGES_PER_TURN:
+        self._payloads_taken += 1
+        if not self._payloads_taken % MESSAGES_PER_TURN:
             await asyncio.sleep(0)
         while not self.payloads:
             if self.is_over:
@@ -220,7 +220,7 @@ class GatewayCall(Call):
             self.handler.cancelled()
 
     def _record_end(self, code: Code) -> None:
-        """Count the call's status in the metrics, and release its large change."""
+        """Count the call's status in the metrics, and release what `hold_large` has charged."""
         self.served.metrics.ended(code, monotonic() - self._began_s)
         size, self._large_bytes = self._large_bytes, 0
         if size:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from coordinator.metrics import Metrics
 
 Metric = TypeVar("Metric")
-_CALL = ("grpc_type", "grpc_service", "grpc_method")
+_CALL_LABELS = ("grpc_type", "grpc_service", "grpc_method")
 
 
 class LazyEtcdServer:
@@ -60,27 +60,27 @@ class LazyEtcdServer:
         metrics.group = "Clients of etcd"
         metrics.counter(
             "grpc_server_started_total",
-            "Calls of etcd's clients, over gRPC and through the gateway.",
+            "Calls started by etcd clients, over gRPC or the JSON gateway.",
             lambda: self._read(call_metrics.started),
-            _CALL,
+            _CALL_LABELS,
         )
         metrics.counter(
             "grpc_server_handled_total",
-            "Calls that have ended, however they did.",
+            "Calls that have ended, with any status.",
             lambda: self._read(call_metrics.handled),
-            (*_CALL, "grpc_code"),
+            (*_CALL_LABELS, "grpc_code"),
         )
         metrics.histograms(
             "grpc_server_handling_seconds",
-            "How long calls took; a stream is one.",
+            "Duration of calls; a whole stream counts as one call.",
             lambda: self._read(call_metrics.times),
-            _CALL,
+            _CALL_LABELS,
         )
 
         client_bytes = self._client_bytes
         metrics.counter(
             "etcd_network_client_grpc_received_bytes_total",
-            "Bytes that clients have sent over gRPC.",
+            "Bytes received from clients over gRPC.",
             lambda: client_bytes.received,
         )
         metrics.counter(

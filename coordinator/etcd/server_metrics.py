@@ -23,11 +23,11 @@ def register(metrics: Metrics, serving: Serving) -> None:
     """Register these metrics."""
     node = serving.node
     group, replica = node.group, node.replica
-    metrics.group = "As etcd's"
+    metrics.group = "For etcd's alerts and dashboards"
     gauge, counter = metrics.gauge, metrics.counter
     metrics.histogram(
         "etcd_disk_backend_commit_duration_seconds",
-        "Writing changes to the state database; no client waits for it.",
+        "Duration of commits to the state database; no client waits for them.",
         group.commit_times,
     )
     gauge(
@@ -37,17 +37,17 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     counter(
         "etcd_server_leader_changes_seen_total",
-        "How often another leader was seen.",
+        "Changes of the leader that this member has seen.",
         lambda: group.leader_watch.leaders_seen,
     )
     gauge(
         "etcd_server_proposals_pending",
-        "Changes that wait for their place in the log.",
+        "Proposals of this member that wait for their entry in the log.",
         lambda: replica.pending,
     )
     counter(
         "etcd_server_proposals_failed_total",
-        "Changes that did not get one, or of which that is not known.",
+        "Proposals that got no entry in the log, or whose outcome is unknown.",
         lambda: replica.refused,
     )
     answers = serving.health_answers
@@ -73,10 +73,10 @@ def _register_constants(metrics: Metrics, member: str) -> None:
     """Register the constant metrics, which have the value 1 and their information in a label."""
     for name, help, label, value in (
         ("etcd_server_id", "The id of this member.", "server_id", member),
-        ("etcd_server_version", "The etcd that it is like.", "server_version", ETCD_VERSION),
+        ("etcd_server_version", "The reported etcd version.", "server_version", ETCD_VERSION),
         (
             "etcd_cluster_version",
-            "The etcd that all members are like.",
+            "The etcd version that the cluster reports.",
             "cluster_version",
             ETCD_CLUSTER_VERSION.rpartition(".")[0],
         ),
@@ -86,7 +86,6 @@ def _register_constants(metrics: Metrics, member: str) -> None:
 
 
 def _register_round_trips(metrics: Metrics, links: Callable[[], list[LinkState]]) -> None:
-    """Register the distribution of round trips to the other members."""
     round_trips: dict[int, Histogram] = {}
 
     def sampled() -> list[tuple[Labels, Histogram]]:
@@ -98,7 +97,7 @@ def _register_round_trips(metrics: Metrics, links: Callable[[], list[LinkState]]
 
     metrics.histograms(
         "etcd_network_peer_round_trip_time_seconds",
-        "`coordinator_peer_round_trip_seconds`, a sample whenever metrics are read.",
+        "Histogram of `coordinator_peer_round_trip_seconds`, sampled at each scrape.",
         sampled,
         ("To",),
     )

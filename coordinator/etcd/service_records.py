@@ -135,7 +135,7 @@ class ServiceRecords:
             elif isinstance(op, Put | Delete):
                 self._check_change(op)
             elif zones := self._zones_in(op.key, op.range_end):
-                raise _refusal(zones[0], "can't be read in a transaction: read them by themselves")
+                raise _refusal(zones[0], "can't be read in a transaction: use a plain range read")
 
     async def _read(self, connection: Connection, id: int, op: Range) -> None:
         """Answer a range with its stored keys and its records, at one revision.
@@ -194,5 +194,5 @@ def _merged(op: Range, stored: RangeResult, records: list[KeyValue]) -> RangeRes
 def _refusal(zone: Zone, reason: str) -> InvalidRequest:
     keys = zone.prefix.decode()
     return InvalidRequest(
-        f"keys below {keys} are made of registered services and {reason}", field="key"
+        f"keys below {keys} are derived from registered services and {reason}", field="key"
     )

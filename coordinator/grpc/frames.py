@@ -20,8 +20,8 @@ INITIAL_WINDOW_SIZE, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = 4, 5, 6
 DEFAULT_WINDOW: Final = 65_535
 STREAM_WINDOW: Final = 1 << 20
 """Our receive window for each stream."""
-WINDOW_MAX: Final = (1 << 31) - 1
-FRAME_BYTES_MIN: Final = 16_384
+WINDOW_MAX: Final = (1 << 31) - 1  # Also masks the reserved bit of stream ids and increments.
+FRAME_BYTES_MIN: Final = 16_384  # The default of MAX_FRAME_SIZE, and the lowest it can be set to.
 FRAME_BYTES_MAX: Final = (1 << 24) - 1
 
 
@@ -95,15 +95,15 @@ def read_settings(payload: bytes) -> dict[int, int]:
         ConnectionBroken: A value is not allowed.
     """
     if len(payload) % 6:
-        raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "SETTINGS of a wrong size")
+        raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "SETTINGS has a wrong size")
     settings: dict[int, int] = {}
     for key, value in struct.iter_unpack(">HL", payload):
         if key == ENABLE_PUSH and value > 1:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "ENABLE_PUSH is 0 or 1")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "ENABLE_PUSH must be 0 or 1")
         if key == INITIAL_WINDOW_SIZE and value > WINDOW_MAX:
             raise ConnectionBroken(H2Error.FLOW_CONTROL_ERROR, "INITIAL_WINDOW_SIZE is too large")
         if key == MAX_FRAME_SIZE and not FRAME_BYTES_MIN <= value <= FRAME_BYTES_MAX:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "MAX_FRAME_SIZE is not allowed")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "MAX_FRAME_SIZE is out of range")
         settings[key] = value
     return settings
 

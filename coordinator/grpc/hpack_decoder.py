@@ -42,7 +42,7 @@ PLAIN, KEPT, PSEUDO, BAD = 0, 1, 2, 3
 
 
 class HeaderField(NamedTuple):
-    """A header with its class: `PLAIN`, `KEPT`, `PSEUDO` or `BAD`."""
+    """A header with its class: `PLAIN` (ignored), `KEPT` (used), `PSEUDO` or `BAD` (forbidden)."""
 
     name: bytes
     value: bytes
@@ -67,7 +67,7 @@ def classify(name: bytes, value: bytes) -> HeaderField:
 
 
 _STATIC = (classify(b"x", b""), *(classify(*entry) for entry in HeaderTable.STATIC_TABLE))
-"""The static table; its indexes begin with 1."""
+"""The static table, with indexes 1 to 61; the dynamic table begins at 62."""
 
 
 def _broken(reason: str) -> ConnectionBroken:
@@ -102,18 +102,18 @@ class HpackDecoder:
         static, entries = _STATIC, self._entries
         while at < end:
             lead = block[at]
-            if lead & 0x80:
+            if lead & 0x80:  # An index.
                 index, at = (lead & 0x7F, at + 1) if lead != 0xFF else _integer(block, at, 7)
                 if 0 < index < 62:
                     header = static[index]
                 else:
                     header = self._entry(index, entries)
-            elif lead & 0x40:
+            elif lead & 0x40:  # A literal that enters the table.
                 header, at = self._literal(block, at, 6)
                 self._insert(header)
-            elif lead & 0x20:
+            elif lead & 0x20:  # A table size update.
                 if headers:
-                    raise _broken("the table's size changes amid a block")
+                    raise _broken("a table size update must begin its block")
                 at = self._resize(block, at)
                 continue
             else:
@@ -126,7 +126,7 @@ class HpackDecoder:
 
     def _entry(self, index: int, entries: list[HeaderField]) -> HeaderField:
         if index <= 0 or index - 62 >= len(entries):
-            raise _broken("an index is in no table")
+            raise _broken("a header index is out of range")
         return entries[index - 62]
 
     def _literal(self, block: bytes, at: int, bits: int) -> tuple[HeaderField, int]:

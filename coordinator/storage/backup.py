@@ -169,7 +169,7 @@ def verify_backup(path: str | os.PathLike[str]) -> BackupStatus:
 
 
 def _revisions(facts: Mapping[str, Any]) -> tuple[int, int]:
-    """Return the revision and the compact revision, which start the keyspace's metadata."""
+    """Return the revision and the compact revision: the first two values of the keyspace fact."""
     if "keyspace" not in facts:
         return 0, 0
     revision, compact_revision, *_ = decode_meta(facts["keyspace"])
@@ -195,7 +195,7 @@ def _check_digest(source: Path) -> tuple[int, str]:
     except OSError as error:
         raise StorageFailed(f"reading {source} failed: {error}") from error
     if tail != MAGIC:
-        raise ArchiveDamaged(f"{source} does not end like a backup: it is cut off, or is none")
+        raise ArchiveDamaged(f"{source} has no backup trailer: it is truncated, or not a backup")
     if digest.digest() != expected:
         raise ArchiveDamaged(f"{source} has been altered: its checksum differs")
     return size, expected.hex()

@@ -34,7 +34,7 @@ class BackupHistory:
         revision: The newest revision in it.
         compact_revision: The oldest revision in it.
         times: Samples of (Unix time, revision), oldest first.
-        saved_revision: The newest revision at `saved_ms`; later ones came during the backup.
+        saved_revision: The newest revision at `saved_ms`, when the backup began; 0 if unknown.
     """
 
     path: Path
@@ -76,7 +76,7 @@ def read_history(path: Path) -> BackupHistory:
     """
     facts = select_meta(path)
     if "keyspace" not in facts:
-        raise StateDamaged(f"{path} is no backup, or an empty one")
+        raise StateDamaged(f"{path} is not a backup, or is an empty one")
     revision, compact_revision, *_ = decode_meta(facts["keyspace"])
     times = [(int(clock_ms), int(at)) for clock_ms, at in facts.get("times", ())]
     saved_ms, cluster_id = int(facts.get("saved_ms", 0)), int(facts.get("cluster_id", 0))
@@ -114,7 +114,7 @@ def differences(path: Path, revision: int) -> Differences:
     leased: set[bytes] = set()
     with sqlite_errors(f"reading {path}"), closing(connect_immutable(path)) as connection:
         for space, key, mod_revision, version, lease in connection.execute(_VERSIONS):
-            if space and lease:
+            if space and lease:  # Space 0 holds the user keys.
                 leased.add(key)
             (now if mod_revision > revision else then)[space, key] = bool(version)
     changes = Differences()

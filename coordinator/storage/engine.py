@@ -122,7 +122,7 @@ def translate_sqlite(error: BaseException, action: str) -> StorageError:
         # This error comes from Python and has no code. It quotes the row, which may be a secret.
         return StateDamaged(f"{action} failed: a text is not UTF-8; {REMEDY}")
     if code == sqlite3.SQLITE_IOERR:
-        return StorageFailed(f"{action} failed: {error}; the disk may be full, or it fails")
+        return StorageFailed(f"{action} failed: {error}; the disk may be full or faulty")
     return StorageFailed(f"{action} failed: {error}")
 
 

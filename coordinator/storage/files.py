@@ -169,7 +169,7 @@ def translate(error: OSError, action: str) -> StorageError:
 
 @contextlib.contextmanager
 def os_errors(action: str) -> Iterator[None]:
-    """Raise an OSError of the block as the storage error that `translate` makes of it."""
+    """Raise an OSError of the block as a storage error; see `translate`."""
     try:
         yield
     except OSError as error:
@@ -186,7 +186,7 @@ def write_all(files: Files, fd: int, data: bytes, offset: int) -> None:
     while written < len(data):
         count = files.write(fd, data[written:], offset + written)
         if count <= 0:
-            raise OSError(errno.EIO, "the file takes no more bytes")
+            raise OSError(errno.EIO, "a write made no progress")
         written += count
 
 

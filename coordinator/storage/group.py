@@ -6,7 +6,7 @@ it step by step.
 Invariants: batches always become durable in the order in which they were added. Each batch is
 reported once, when it is durable or certain never to be. On a full disk batches are held back
 instead of refused, which preserves their order; a batch that may use the reserve takes all earlier
-ones along.
+ones along. The reserve is the space that is already allocated to segments.
 """
 
 from collections import deque
@@ -76,7 +76,7 @@ class GroupCommit:
         self.error: StorageError | None = None
         """Why the log failed; None unless the state is FAILED."""
         self._waiting: deque[WaitingBatch] = deque()
-        self._cut_index = -1
+        self._cut_index = -1  # The index of a cut that is due; -1 for none.
 
     @property
     def waiting_bytes(self) -> int:
@@ -146,7 +146,7 @@ class GroupCommit:
         elif isinstance(error, StorageError):
             self.fail(error)
         else:  # An unexpected error: stopping is safer than continuing.
-            self.fail(StorageFailed(f"the log cannot go on: {error}"))
+            self.fail(StorageFailed(f"the log stopped after an unexpected error: {error}"))
 
     def close(self) -> BatchOutcome | None:
         """Fail all batches that still wait."""
@@ -160,7 +160,7 @@ class GroupCommit:
         spans = [batch.span for batch in group]
         cut_index, self._cut_index = self._cut_index, -1
         if cut_index >= 0 and any(span.reset_index >= 0 for span in spans):
-            cut_index, self._cut_index = -1, cut_index
+            cut_index, self._cut_index = -1, cut_index  # A cut can't share a record with a reset.
         try:
             self.log.append(pieces, spans, cut_index)
         except DiskFull:

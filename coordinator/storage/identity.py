@@ -121,8 +121,8 @@ class DataDirectory:
             is_new = not folder.exists()
             if is_new and not folder.parent.exists():
                 raise StorageFailed(
-                    f"data directory {folder} can't be made: {folder.parent} does not exist; "
-                    "make it, or name another data directory"
+                    f"data directory {folder} can't be created: {folder.parent} does not exist; "
+                    "create it, or choose another data directory"
                 )
             refuse_foreign(folder)
             _refuse_replica(folder)
@@ -232,7 +232,7 @@ def refuse_foreign(folder: Path) -> None:
         raise DirectoryForeign(f"{folder} is not a directory") from None
     if names and not any(name in _OWN_NAMES for name in names):
         raise DirectoryForeign(
-            f"{folder} is not empty and holds no data of this program (but {sorted(names)[0]!r}); "
+            f"{folder} is not empty and holds no data of this program (has {sorted(names)[0]!r}); "
             "choose an empty directory"
         )
 
@@ -241,8 +241,8 @@ def _refuse_replica(folder: Path) -> None:
     """Refuse a directory that is the cache of a replica on a shared log."""
     if (folder / REPLICA).exists():
         raise DirectoryForeign(
-            f"{folder} is the cache of a replica whose log another system keeps: name that log "
-            "with --engine, or another data directory. To move the cluster, save a backup with "
+            f"{folder} is the cache of a replica on a shared log: name that log with --engine, "
+            "or choose another data directory. To move the cluster, save a backup with "
             "`coordctl snapshot save`, and restore it"
         )
 

@@ -50,7 +50,7 @@ _PAD_BYTES: Final = 4093
 
 _FIELDS: Final = struct.Struct("<IIQQ")
 _CHECKSUM: Final = struct.Struct("<I")
-_ARRAY_32: Final = struct.Struct(">BI")
+_ARRAY_32: Final = struct.Struct(">BI")  # MessagePack's array header: 0xDD, and the item count.
 
 HEADER_BYTES: Final = len(MAGIC) + _CHECKSUM.size + _FIELDS.size
 BODY_OVERHEAD_BYTES: Final = _ARRAY_32.size + len(CLOSING)

@@ -54,7 +54,7 @@ class SegmentSpan:
 
     sequence: int
     path: str
-    base: int
+    base: int  # The log position of its first byte.
     size: int
     last_index: int = 0
     """Highest index this segment is still needed for; 0 for none."""
@@ -214,7 +214,7 @@ class _Scan:
         self.log.contents.strays.append(f"{path} at offset {offset}")
 
     def _check_succession(self, path: str, header: segment.SegmentHeader) -> None:
-        """Check that a segment follows the previous one, and that we read all records of that."""
+        """Check that a segment follows the previous one, and that no record in between is lost."""
         before = self.log.spans[-1]
         if header.log_id != self.log.log_id:
             raise LogDamaged(path, 0, "the segment belongs to another log")

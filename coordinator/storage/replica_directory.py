@@ -46,8 +46,8 @@ class ReplicaDirectory(DataDirectory):
         folder = Path(path)
         if (folder / "log" / "identity").exists():
             raise DirectoryForeign(
-                f"{folder} holds a member that keeps a log of its own, and this one shares another "
-                "system's: name another --data-dir. To move the cluster, save a backup with "
+                f"{folder} holds a member that keeps a log of its own, but this process uses a "
+                "shared log: use another --data-dir. To move the cluster, save a backup with "
                 "`coordctl snapshot save`, and restore it into the shared log"
             )
         refuse_foreign(folder)

@@ -40,7 +40,9 @@ versions: Final = Table(
     Column("value", LargeBinary, nullable=False),
     sqlite_with_rowid=False,
 )
-"""Every retained version of every key. `version` 0 marks a deletion, with an empty value."""
+"""Every retained version of every key. `version` 0 marks a deletion, with an empty value.
+
+`sub` numbers the changes within a revision; `space` is 0 for user keys."""
 
 meta: Final = Table(
     "meta",

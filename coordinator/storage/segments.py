@@ -64,7 +64,7 @@ class SegmentedLog:
 
     @property
     def has_spare(self) -> bool:
-        """Whether the next segment is prepared."""
+        """Whether the next segment, the spare, is prepared."""
         return self._spare_fd is not None
 
     @property
@@ -250,18 +250,18 @@ class SegmentedLog:
 
     def _plan_cut(self, index: int, spans: list[BatchSpan]) -> CutMark | None:
         """Return the mark for a cut, or None if it would free no segment now."""
-        assert all(span.reset_index < 0 for span in spans), "a cut must not meet a reset"
+        assert all(span.reset_index < 0 for span in spans), "a cut and a reset in one record"
         terms = self._terms
         index = min(max(index, terms.boundary_index), terms.last_index)
-        keep = 0
-        while keep < len(self._spans) - 1 and self._spans[keep].last_index <= index:
-            keep += 1
-        if not keep:
+        freed = 0
+        while freed < len(self._spans) - 1 and self._spans[freed].last_index <= index:
+            freed += 1
+        if not freed:
             return None
         hard_state = self._hard_state
         for span in spans:
             hard_state = span.hard_state or hard_state
-        return CutMark(index, terms.term(index), self._spans[keep].sequence, hard_state)
+        return CutMark(index, terms.term(index), self._spans[freed].sequence, hard_state)
 
     def _drop(self, mark: CutMark) -> None:
         self._terms.cut(mark.index)
@@ -390,7 +390,6 @@ def open_segments(
 def _create_log(
     files: Files, directory: str, size: int, random_bytes: Callable[[int], bytes]
 ) -> None:
-    """Write the first segment of a new log."""
     temporary = f"{directory}/{_TEMPORARY}"
     discard(files, temporary)
     fd = segment.create_zeroed(files, temporary, size)

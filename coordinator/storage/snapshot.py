@@ -30,7 +30,7 @@ from coordinator.storage.stream import SnapshotHeader, SnapshotReader, SnapshotR
 
 INSTALL_SUFFIX: Final = ".install"
 
-_IMPOSSIBLE_ROWS: Final = (
+_INVALID_ROW_ERRORS: Final = (
     exc.DataError,
     exc.IntegrityError,
     exc.InterfaceError,
@@ -119,8 +119,8 @@ class SnapshotInstaller:
         rows = [tuple(row) for row in part.rows]
         try:
             await connection.execute(insert, rows)
-        except (*_IMPOSSIBLE_ROWS, OverflowError) as error:
-            raise ArchiveDamaged(f"the snapshot has impossible rows: {error}") from None
+        except (*_INVALID_ROW_ERRORS, OverflowError) as error:
+            raise ArchiveDamaged(f"the snapshot has invalid rows: {error}") from None
         except exc.SQLAlchemyError as error:
             raise translate_sqlite(error, f"writing {self._path}") from error
 

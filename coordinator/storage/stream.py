@@ -145,7 +145,7 @@ class SnapshotReader:
             SchemaTooNew: A newer release made it.
         """
         if self.is_complete:
-            raise ArchiveDamaged("the snapshot goes on after its end")
+            raise ArchiveDamaged("the snapshot has data after its end")
         if self.header is None:
             self.header = read_header(chunk)
             self._digest.update(chunk)
@@ -153,7 +153,7 @@ class SnapshotReader:
         part = _decode(chunk)
         if isinstance(part, SnapshotEnd):
             if (part.rows_total, part.sha256) != (self._rows_total, self._digest.digest()):
-                raise ArchiveDamaged("the snapshot is not what was sent: its checksum differs")
+                raise ArchiveDamaged("the snapshot was altered in transit: its checksum differs")
             self.is_complete = True
             return None
         if not isinstance(part, SnapshotRows):
@@ -180,4 +180,4 @@ def _check_rows(part: SnapshotRows) -> None:
         raise ArchiveDamaged(f"the snapshot has rows of an unknown table {part.table!r}")
     width = len(table.columns)
     if any(not isinstance(row, list) or len(row) != width for row in part.rows):
-        raise ArchiveDamaged(f"the snapshot has misshapen rows of table {part.table}")
+        raise ArchiveDamaged(f"the snapshot has malformed rows in table {part.table}")

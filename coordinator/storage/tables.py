@@ -125,6 +125,7 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
     is_current = _is_current(stored, facts)
     if _META in stored.tables:
         is_intact = await _table_digest(connection, _META) == stored.tables[_META]
+        # Stale digests must not match: if they do, only the index has changed (see the module).
         if is_intact != is_current or (_INDEX not in facts and stored.index):
             raise MetadataDamaged(f"{path} is damaged: its metadata was altered; {REMEDY}")
     if not is_current:
@@ -178,7 +179,6 @@ def _decode(fact: bytes) -> Digests:
 
 
 async def _table_digest(connection: AsyncConnection, name: str) -> int:
-    """Compute the digest of a table from all its rows."""
     total = 0
     query = schema.select_statement(_TABLES[name])
     async for rows in stream_rows(connection, query, batch_bytes=DIGEST_READ_BYTES):

@@ -63,7 +63,7 @@ class SpaceReclaimer:
             except (DiskFull, StorageClosed):
                 continue
             except StorageError as error:
-                _log.warning("no space was given back: %s", error)
+                _log.warning("releasing unused space failed: %s", error)
 
     async def check(self) -> None:
         """Release unused space if there is too much, or else truncate a large write-ahead file."""
@@ -117,7 +117,7 @@ def make_shrinkable(path: Path) -> bool:
         discard(DiskFiles(), str(copy))
     if not isinstance(failure, DiskFull):
         raise failure
-    _log.warning("%s can give no space back until there is room for a copy of it", path)
+    _log.warning("%s can't release unused space until the disk has room for a copy of it", path)
     return False
 
 

@@ -44,8 +44,7 @@ from coordinator.storage.segments import (
 )
 
 QUICK_SYNC_SECONDS: Final = 0.0005
-"""The disk counts as fast, and `write_now` is allowed, while most recent syncs took less than
-this."""
+"""`write_now` is allowed while more than half of the recent syncs took less than this."""
 
 SPARE_PAUSE_SECONDS: Final = 0.1
 """Pause after each MiB of the next segment. All members of a cluster start their segments at about
@@ -228,7 +227,6 @@ class LogWriter:
         return outcome
 
     def _record_sync(self, seconds: float) -> None:
-        """Record how many seconds a write and its sync took."""
         is_slow = seconds >= QUICK_SYNC_SECONDS
         self._slow_syncs = (self._slow_syncs << 1 | is_slow) & _RECENT_SYNCS_MASK
         if self._on_sync is not None:
@@ -251,7 +249,6 @@ class LogWriter:
             self._run_in_caller(partial(self._on_state, self._reported_state))
 
     def _run_in_caller(self, function: Callable[[], None]) -> None:
-        """Have the caller's thread run a function."""
         try:
             self._notify(function)
         except RuntimeError as error:

@@ -62,8 +62,7 @@ class WriteBehind:
             flush_interval_seconds: How long changes accumulate before they are written together.
             on_space: Called with False when the disk is full, and True when it has space again.
             pending_bytes: The backlog from which `is_full` is true.
-            flush_bytes: The backlog from which changes are written without waiting for the
-                interval.
+            flush_bytes: The backlog from which changes are written before the interval is over.
             space_retry_seconds: The pause before retrying after a full disk.
         """
         self._store = store
@@ -75,8 +74,8 @@ class WriteBehind:
         self._space_retry_seconds = space_retry_seconds
         self._pending = _MergedBatches()
         self._writing = _MergedBatches()
-        self._added = 0
-        self._written = 0
+        self._added = 0  # Batches added so far.
+        self._written = 0  # How many of them are durable.
         self._has_work = asyncio.Event()
         self._is_urgent = asyncio.Event()
         self._has_written = asyncio.Condition()

@@ -54,7 +54,7 @@ class Acceptor:
 
     def _begin(self, connection: PeerConnection) -> None:
         if self.is_closed or len(self._handshaking) >= self._limits.handshakes_max:
-            connection.abort(detail="too many connections that say nothing")
+            connection.abort(detail="too many pending handshakes")
             return
         self._handshaking[connection] = None
         connection.on_frame = lambda kind, body: self._greet(connection, kind, body)

@@ -27,7 +27,7 @@ class Ending(Enum):
     BY_US = "this member closed it"
     BY_PEER = "the other side closed it"
     SILENCE = "the other side was silent"
-    VIOLATION = "what came was not ours"
+    VIOLATION = "the other side violated the peer protocol"
     NETWORK = "the network failed"
 
 

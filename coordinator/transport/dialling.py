@@ -93,7 +93,7 @@ class Dialler:
             ]
             connection, tls = await first_of(attempts, lambda late: late[0].abort())
         except ConnectionRefusedError:
-            raise ConnectionsRefused(f"{url}: nobody listens there") from None
+            raise ConnectionsRefused(f"{url}: connection refused") from None
         except OSError as error:
             kind = HandshakeCut if isinstance(error, ConnectionResetError) else PeerUnreachable
             raise kind(f"{url}: {error}") from None
@@ -123,7 +123,6 @@ class Dialler:
     async def _greet(
         self, connection: PeerConnection, hello: PeerHello, on_frame: Callable[[int, bytes], None]
     ) -> PeerHello:
-        """Exchange hellos."""
         greeting: asyncio.Future[PeerHello] = asyncio.get_running_loop().create_future()
 
         def take(kind: int, body: bytes) -> None:
@@ -149,4 +148,4 @@ class Dialler:
 
 
 def _unexpected(kind: int, body: bytes) -> None:
-    raise ProtocolViolation("a frame that nobody asked for")
+    raise ProtocolViolation("an unexpected frame")

@@ -125,7 +125,7 @@ def describe_foreign(start: bytes) -> str:
     """Describe the protocol of a connection whose first bytes are not our preamble."""
     if start[: len(MAGIC)] == MAGIC:
         return f"framing {start[len(MAGIC)]}; this member speaks {FRAMING}"
-    if start[:1] == b"\x16":
+    if start[:1] == b"\x16":  # A TLS handshake record.
         return "TLS, which is not expected on this address"
     if start.split(b" ")[0] in (b"GET", b"POST", b"PUT", b"HEAD", b"OPTIONS", b"PRI", b"DELETE"):
         return "HTTP, which belongs on a client address"
@@ -184,7 +184,7 @@ class FrameReader:
                 break
             body = data[position + HEADER_BYTES : end]
             if _extend(_SEEDS[kind], body) != checksum:
-                raise ProtocolViolation("a frame was damaged on its way")
+                raise ProtocolViolation("a frame was damaged in transit")
             position = end
             yield kind, body
         if position < size:

@@ -19,7 +19,7 @@ def encode_hello(hello: PeerHello) -> bytes:
 
 
 def decode_hello(body: bytes) -> PeerHello:
-    """Decode a hello; raises `ProtocolViolation` if it is none."""
+    """Decode a hello; raises `ProtocolViolation` if the body is not one."""
     return decode(body, PeerHello, "hello")
 
 
@@ -42,7 +42,7 @@ def format_problem(hello: PeerHello) -> str:
     """Return why a hello's format is not supported, or ""."""
     if hello.format == PEER_FORMAT:
         return ""
-    return f"peer format {hello.format} is not the one spoken here, which is {PEER_FORMAT}"
+    return f"peer format {hello.format} is not supported; this member speaks {PEER_FORMAT}"
 
 
 def problem_of_caller(hello: PeerHello, own: PeerHello) -> str:

@@ -4,7 +4,7 @@ When a link ends, either the member has died or only the connection was cut. To 
 dial the member once, immediately:
 
     refused by every address   its process is gone
-    another incarnation        its process is gone, and a new one has started
+    another incarnation        its process is gone: the id in its hello is new with every start
     the same incarnation       it is alive; only the connection was cut
     anything else              unknown; left to the election timeout
 """
@@ -81,7 +81,7 @@ class IncomingLinks:
         if former:
             former[0].abort(detail="a newer link took its place")
             if former[1].incarnation != hello.incarnation:
-                self._process_died(member, "a new process of it has come")
+                self._process_died(member, "a new process has connected in its place")
 
     def drop(self, member: int) -> None:
         """Close the link of a member that is no longer a peer, and cancel its probe."""
@@ -139,7 +139,7 @@ class IncomingLinks:
             if incarnation not in (None, lost.incarnation)
         ]
         if incarnations and all(incarnation is None for incarnation in incarnations):
-            self._process_died(lost.member, "nobody listens at its addresses")
+            self._process_died(lost.member, "all its addresses refuse connections")
         elif lost.incarnation not in incarnations and any(others):
             self._process_died(lost.member, "another process answers at its addresses")
 

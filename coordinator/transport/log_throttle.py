@@ -14,7 +14,7 @@ logger: Final = logging.getLogger("coordinator.transport")
 def log_failure(task: asyncio.Task[None]) -> None:
     """Log the exception of a task that is never awaited; meant as a done callback."""
     if not task.cancelled() and (error := task.exception()):
-        logger.error("%s broke: %r", task.get_coro(), error, exc_info=error)
+        logger.error("task %s failed: %r", task.get_coro(), error, exc_info=error)
 
 
 class LogThrottle:

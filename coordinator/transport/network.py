@@ -99,7 +99,7 @@ class StreamNetwork:
 
     async def start(self, handler: PeerHandler, *, listens: bool = True) -> None:
         """Listen, and start to dial the peers; see `PeerNetwork.start`."""
-        assert self._handler is None, "started once"
+        assert self._handler is None, "started twice"
         if not listens:
             for _, listener in self._sockets or ():
                 listener.close()
@@ -260,7 +260,7 @@ class StreamNetwork:
         try:
             dialler = self._dialler_of(member)
             if dialler is None or self._is_closed:
-                raise PeerUnreachable(f"member {member:x} is no peer")
+                raise PeerUnreachable(f"member {member:x} is not a peer")
             stream = OutgoingSnapshot(dialler, head, chunks, self._random)
             task = asyncio.get_running_loop().create_task(stream.run())
             self._streams[task] = member
@@ -269,7 +269,7 @@ class StreamNetwork:
             except asyncio.CancelledError:
                 if task in self._streams:
                     raise
-                raise PeerUnreachable(f"member {member:x} is no peer any more") from None
+                raise PeerUnreachable(f"member {member:x} is no longer a peer") from None
             finally:
                 self._streams.pop(task, None)
         finally:

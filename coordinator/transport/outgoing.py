@@ -165,7 +165,7 @@ class OutgoingLink:
             except PeerRefused as refused:
                 self._report_refusal(refused.reason)
             except PeerUnreachable as unreachable:
-                logger.debug("member %x is not reached: %s", self.dialler.member, unreachable)
+                logger.debug("member %x is unreachable: %s", self.dialler.member, unreachable)
             else:
                 self._refusal = ""
                 since_s = loop.time()

@@ -54,7 +54,7 @@ class IncomingSnapshots:
         """Abort the snapshot from a member that is no longer a peer."""
         stream = self._streams.get(member)
         if stream:
-            stream.give_up("the sender is no peer any more")
+            stream.give_up("the sender is no longer a peer")
 
     async def close(self) -> None:
         """Abort all snapshots, and wait until their sinks are closed."""
@@ -65,7 +65,7 @@ class IncomingSnapshots:
         if streams:
             _, late = await asyncio.wait([s.task for s in streams], timeout=self._limits.stop_s)
             for task in late:
-                logger.warning("a snapshot that came in did not end in time")
+                logger.warning("an incoming snapshot did not stop in time; cancelling it")
                 task.cancel()
             await asyncio.gather(*late, return_exceptions=True)
         for stream in streams:
@@ -135,9 +135,9 @@ class IncomingSnapshot:
         self._queued_bytes = 0
         self._received = 0
         self._written = 0
-        self._total: int | None = None
+        self._total: int | None = None  # The number of chunks, once END has arrived.
         self._abort_reason = ""
-        self._is_aborted = False
+        self._has_sender_aborted = False
         self._outcome: tuple[Kind, bytes] | None = None
         running = self._run(after.task if after else None)
         self.task: asyncio.Task[None] = asyncio.get_running_loop().create_task(running)
@@ -190,16 +190,15 @@ class IncomingSnapshot:
             self.expect_sender()
 
     def _handle_frame(self, kind: int, body: bytes) -> None:
-        """Handle a frame from the sender."""
         assert self._connection
         if kind == Kind.ABORT:
-            self._is_aborted = True
+            self._has_sender_aborted = True
             self.give_up("the sender gave up")
         elif self._total is not None or self._outcome:
             raise ProtocolViolation("a frame after the end of a snapshot")
         elif kind == Kind.CHUNK:
             if len(self._queue) >= self._limits.chunks_in_flight_max:
-                raise ProtocolViolation("more of a snapshot than was asked for")
+                raise ProtocolViolation("more snapshot chunks in flight than allowed")
             self._queue.append(body)
             self._queued_bytes += len(body)
             self._received += 1
@@ -207,7 +206,7 @@ class IncomingSnapshot:
                 self._connection.pause_reading()
         elif kind == Kind.END:
             if int.from_bytes(body, "big") != self._received:
-                raise ProtocolViolation("a snapshot ends with another number of chunks than came")
+                raise ProtocolViolation("a snapshot's end states a wrong number of chunks")
             self._total = self._received
         else:
             raise ProtocolViolation(f"a frame of kind {kind} in a snapshot")
@@ -234,7 +233,7 @@ class IncomingSnapshot:
                 try:
                     await sink.abort()
                 except Exception as error:
-                    logger.warning("snapshot from member %x: abort: %r", self.member, error)
+                    logger.warning("aborting member %x's snapshot failed: %r", self.member, error)
         self._send_outcome()
 
     async def _fill(self, sink: SnapshotSink) -> bool:
@@ -261,7 +260,7 @@ class IncomingSnapshot:
         if self._connection and self._outcome:
             self._connection.resume_reading()
             self._connection.send(*self._outcome)
-            if self._is_aborted:  # no more frames come, and the sender waits for the close
+            if self._has_sender_aborted:  # no more frames come, and the sender waits for the close
                 self._connection.close()
             else:
                 self._connection.drain(self._limits.handshake_s)

@@ -56,7 +56,7 @@ class OutgoingSnapshot:
         self._backoff = Backoff(dialler.limits, random)
         self._changed = asyncio.Event()
         # `_buffer` starts with chunk number `_base`; chunks below `_next` need not be sent on the
-        # current connection. Invariant: base <= next <= base + len(kept).
+        # current connection. Invariant: base <= next <= base + len(buffer).
         self._buffer: deque[bytes] = deque()
         self._buffered_bytes = 0
         self._base = 0
@@ -93,7 +93,7 @@ class OutgoingSnapshot:
         if kind == Kind.FAILED:
             raise PeerRefused(reason)
         if kind == Kind.FORGOTTEN:
-            raise PeerUnreachable("the other side has given the broken stream up")
+            raise PeerUnreachable("the receiver has discarded the interrupted snapshot")
 
     async def _reconnect(self, detail: str) -> PeerConnection:
         logger.info("snapshot to member %x interrupted: %s", self._dialler.member, detail)
@@ -110,14 +110,14 @@ class OutgoingSnapshot:
             except PeerUnreachable as error:
                 pause_s = self._backoff.next_s()
                 if loop.time() + pause_s > self._give_up_at_s:
-                    raise PeerUnreachable(f"the stream broke, and then: {error}") from None
+                    raise PeerUnreachable(f"the snapshot could not be resumed: {error}") from None
                 await asyncio.sleep(pause_s)
 
     async def _pump(self, connection: PeerConnection) -> None:
         """Send on one connection until it ends or the outcome is known."""
         connection.on_end = self._changed.set
         self._is_ready = False
-        has_ended = False
+        has_sent_end = False
         head = SnapshotHead(self._stream, self._base, self._head)
         self._send(connection, Kind.HEAD, msgspec.msgpack.encode(head))
         while connection.is_open and self._outcome is None:
@@ -127,8 +127,8 @@ class OutgoingSnapshot:
                 self._send(connection, Kind.CHUNK, self._buffer[self._next - self._base])
                 self._next += 1
             elif self._is_exhausted:
-                if not has_ended:
-                    has_ended = True
+                if not has_sent_end:
+                    has_sent_end = True
                     self._send(connection, Kind.END, self._next.to_bytes(8, "big"))
                 await self._wait()
             elif self._buffered_bytes >= self._limits.snapshot_bytes_in_flight_max:
@@ -137,7 +137,6 @@ class OutgoingSnapshot:
                 await self._read_source()
 
     async def _read_source(self) -> None:
-        """Read the next chunk from the source into the buffer."""
         try:
             chunk = await anext(self._chunks)
         except StopAsyncIteration:
@@ -158,7 +157,6 @@ class OutgoingSnapshot:
         connection.send(kind, body)
 
     def _handle_frame(self, kind: int, body: bytes) -> None:
-        """Handle a frame from the receiver."""
         if kind == Kind.WRITTEN:
             self._acknowledge(int.from_bytes(body, "big"))
         elif kind == Kind.READY:
@@ -167,7 +165,7 @@ class OutgoingSnapshot:
                 not self._base <= ready.next <= self._base + len(self._buffer)
                 or ready.chunks_max < 1
             ):
-                raise ProtocolViolation("the stream cannot go on where the other side wants it to")
+                raise ProtocolViolation("the receiver asks for an invalid position or window")
             self._next = ready.next
             self._window = min(ready.chunks_max, self._limits.chunks_in_flight_max)
             self._is_ready = True

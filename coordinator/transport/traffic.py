@@ -96,7 +96,7 @@ def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -
     )
     metrics.gauge(
         "coordinator_peer_round_trip_seconds",
-        "Until a member's machine acknowledges what is sent, as Linux measures it.",
+        "Smoothed TCP round trip time to a member, as Linux measures it.",
         lambda: [
             ((("To", f"{link.member:x}"),), link.round_trip_s)
             for link in links()
@@ -111,26 +111,26 @@ def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -
 _COUNTERS: Final = (
     (
         "etcd_network_peer_sent_bytes_total",
-        "Bytes of frames sent to a member; snapshots have connections of their own.",
+        "Bytes of frames sent to a member, not counting snapshots.",
         "To",
         "bytes_sent",
     ),
     (
         "etcd_network_peer_received_bytes_total",
-        "Bytes that a member has sent.",
+        "Bytes of frames received from a member.",
         "From",
         "bytes_received",
     ),
     (
         "etcd_network_peer_sent_failures_total",
-        "Frames that were dropped: the link was down or had too much unsent.",
+        "Frames that were dropped: the link was down or its write buffer was full.",
         "To",
         "dropped",
     ),
     ("coordinator_peer_sent_frames_total", "Frames sent to a member.", "To", "frames_sent"),
     (
         "coordinator_peer_received_frames_total",
-        "Frames that a member has sent.",
+        "Frames received from a member.",
         "From",
         "frames_received",
     ),

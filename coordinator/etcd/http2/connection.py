@@ -76,13 +76,14 @@ class Http2Connection(Http2Sender):
         self._unparsed = b""
         self._last_stream = 0
         self._block: tuple[int, int, list[bytes]] | None = None
+        """Flags, stream and parts of a header block that waits for its CONTINUATION frames."""
         self._block_bytes = 0
         self._receive_window = frames.DEFAULT_WINDOW
         self._has_preface = self._has_partial_request = self._is_read_paused = False
         self._has_settings = False
         self._silence_s = 0.0
         self._stalled_s = 0.0
-        self._stalled_at = 0
+        self._unsent_at_last_tick = 0
         self._timer: asyncio.TimerHandle | None = None
 
     # ------------------------------------------------------------- opening and closing
@@ -167,17 +168,17 @@ class Http2Connection(Http2Sender):
         self._timer = self._loop.call_later(limits.ping_s, self._tick)
         self._frame_budget = max(self._frame_budget, FRAME_BUDGET)
         self._reset_budget = max(self._reset_budget, RESET_BUDGET)
-        waiting = self.transport.get_write_buffer_size() + self.queued_bytes
-        self._stalled_s = self._stalled_s + limits.ping_s if self._is_stuck(waiting) else 0.0
-        self._stalled_at = waiting
+        unsent = self.transport.get_write_buffer_size() + self.queued_bytes
+        self._stalled_s = self._stalled_s + limits.ping_s if self._is_stuck(unsent) else 0.0
+        self._unsent_at_last_tick = unsent
         self._silence_s += 0.0 if self._is_read_paused else limits.ping_s
         if max(self._silence_s, self._stalled_s) > limits.silence_s:
             self.transport.abort()
             return
         self.write(frames.frame(frames.PING, 0, 0, _PING))
 
-    def _is_stuck(self, waiting: int) -> bool:
-        return self.is_full and waiting > WRITE_HIGH_BYTES and waiting >= self._stalled_at
+    def _is_stuck(self, unsent: int) -> bool:
+        return self.is_full and unsent > WRITE_HIGH_BYTES and unsent >= self._unsent_at_last_tick
 
     def _charge_useless_frame(self) -> None:
         """Charge a frame that does no useful work to the connection's budget.
@@ -187,7 +188,7 @@ class Http2Connection(Http2Sender):
         """
         self._frame_budget -= 1
         if self._frame_budget < 0:
-            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many frames without use")
+            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many useless frames")
 
     # ------------------------------------------------------------- reading
 
@@ -248,7 +249,7 @@ class Http2Connection(Http2Sender):
     def _handle_frames(self, data: bytes) -> int:
         """Handle every complete frame; return the number of bytes consumed."""
         at, end = 0, len(data)
-        while end - at >= 9:
+        while end - at >= 9:  # A frame header: length (3 bytes), type, flags, stream id (4 bytes).
             length = data[at] << 16 | data[at + 1] << 8 | data[at + 2]
             if length > frames.FRAME_BYTES_MIN:
                 raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "a frame is too large")
@@ -286,12 +287,12 @@ class Http2Connection(Http2Sender):
             self._reset(stream, payload)
         elif kind == frames.PRIORITY:
             if stream == 0:
-                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PRIORITY without a stream")
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PRIORITY on stream 0")
             if len(payload) != 5:
-                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PRIORITY of a wrong size")
+                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PRIORITY has a wrong size")
             self._charge_useless_frame()
         elif kind == frames.PUSH_PROMISE:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "clients do not push")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a client must not push")
         elif kind == frames.GOAWAY:
             if stream or len(payload) < 8:
                 raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "GOAWAY is malformed")
@@ -308,7 +309,7 @@ class Http2Connection(Http2Sender):
         if not self._has_settings:
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "the first frame is not SETTINGS")
         if stream % 2 == 0:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "clients have odd streams")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a client's stream id must be odd")
         if flags & (frames.PADDED | frames.HAS_PRIORITY):
             payload = frames.header_block(flags, stream, payload)
         if flags & frames.END_HEADERS:
@@ -319,15 +320,15 @@ class Http2Connection(Http2Sender):
 
     def _continuation(self, flags: int, stream: int, payload: bytes) -> None:
         if self._block is None or self._block[1] != stream:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "CONTINUATION of nothing")
-        first, _, parts = self._block
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
+        first_flags, _, parts = self._block
         parts.append(payload)
         self._block_bytes += len(payload)
         if self._block_bytes > self.limits.header_bytes or len(parts) > CONTINUATIONS_MAX:
             raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "the headers are too large")
         if flags & frames.END_HEADERS:
             self._block = None
-            self._request(first, stream, b"".join(parts))
+            self._request(first_flags, stream, b"".join(parts))
 
     def _request(self, flags: int, stream: int, block: bytes) -> None:
         if len(block) > self.limits.header_bytes:
@@ -368,7 +369,7 @@ class Http2Connection(Http2Sender):
         try:
             check_trailers(headers)
             if not is_last:
-                raise StreamBroken(H2Error.PROTOCOL_ERROR, "headers amid a request")
+                raise StreamBroken(H2Error.PROTOCOL_ERROR, "trailers without END_STREAM")
         except StreamBroken as error:
             self.reset_stream(open_stream, error.code)
             return
@@ -381,7 +382,7 @@ class Http2Connection(Http2Sender):
         open_stream = self._streams.get(stream)
         if open_stream is None:
             if stream == 0 or stream > self._last_stream or stream % 2 == 0:
-                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "data of no stream")
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "DATA on an unopened stream")
             self._charge_useless_frame()
             return
         if flags & frames.PADDED:
@@ -401,9 +402,9 @@ class Http2Connection(Http2Sender):
 
     def _reset(self, stream: int, payload: bytes) -> None:
         if len(payload) != 4:
-            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "RST_STREAM of a wrong size")
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "RST_STREAM has a wrong size")
         if stream == 0 or stream > self._last_stream:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "RST_STREAM of no stream")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "RST_STREAM on an unopened stream")
         open_stream = self._streams.pop(stream, None)
         if open_stream is None:
             self._charge_useless_frame()
@@ -420,7 +421,7 @@ class Http2Connection(Http2Sender):
 
     def _settings(self, flags: int, stream: int, payload: bytes) -> None:
         if stream:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "SETTINGS of a stream")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "SETTINGS must be on stream 0")
         if flags & frames.ACK:
             if payload:
                 raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "SETTINGS ACK with a payload")
@@ -444,22 +445,22 @@ class Http2Connection(Http2Sender):
 
     def _ping(self, flags: int, stream: int, payload: bytes) -> None:
         if stream:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PING of a stream")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PING must be on stream 0")
         if len(payload) != 8:
-            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PING of a wrong size")
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PING has a wrong size")
         self._charge_useless_frame()
         if not flags & frames.ACK:
             self.write(frames.frame(frames.PING, frames.ACK, 0, payload))
 
     def _window_update(self, stream: int, payload: bytes) -> None:
         if len(payload) != 4:
-            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "WINDOW_UPDATE of a wrong size")
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "WINDOW_UPDATE has a wrong size")
         amount = int.from_bytes(payload, "big") & frames.WINDOW_MAX
         self._charge_useless_frame()
         if stream == 0:
             self.send_window += amount
             if not amount:
-                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a window grows by nothing")
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "WINDOW_UPDATE of 0 bytes")
             if self.send_window > frames.WINDOW_MAX:
                 raise ConnectionBroken(H2Error.FLOW_CONTROL_ERROR, "a window is too large")
             self._pump()
@@ -467,7 +468,7 @@ class Http2Connection(Http2Sender):
         open_stream = self._streams.get(stream)
         if open_stream is None:
             if stream > self._last_stream or stream % 2 == 0:
-                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "WINDOW_UPDATE of no stream")
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "WINDOW_UPDATE on unopened stream")
             return
         open_stream.send_window += amount
         if not amount or open_stream.send_window > frames.WINDOW_MAX:

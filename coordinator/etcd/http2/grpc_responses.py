@@ -31,12 +31,13 @@ def _length(value: bytes) -> bytes:
 
 NO_TABLE = b"\x20"
 """An HPACK table size update to zero; goes at the start of a header block."""
-STATUS_200 = b"\x88"
+STATUS_200 = b"\x88"  # Entry 8 of HPACK's static table.
 _CONTENT_TYPE = literal(b"content-type", b"application/grpc")
 ACCEPT = literal(b"grpc-accept-encoding", b",".join(ENCODINGS))
 HEADERS = STATUS_200 + _CONTENT_TYPE
 OK = literal(b"grpc-status", b"0") + literal(b"grpc-message", b"")
 
+# Ready-made frames, split around the stream id; `DATA` is the type and flags of a DATA frame.
 _HEADERS_FRAME = frames.frame(frames.HEADERS, frames.END_HEADERS, 0, HEADERS)
 HEADERS_START, HEADERS_END = _HEADERS_FRAME[:5], _HEADERS_FRAME[9:]
 _OK_FRAME = frames.frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, 0, OK)

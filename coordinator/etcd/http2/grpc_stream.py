@@ -1,4 +1,7 @@
-"""Serve a gRPC call on an HTTP/2 stream: messages, flow control, deadline and status."""
+"""Serve a gRPC call on an HTTP/2 stream: messages, flow control, deadline and status.
+
+Each message has a prefix of 5 bytes: one that says whether it is compressed, and four of length.
+"""
 
 from __future__ import annotations
 
@@ -172,7 +175,7 @@ class GrpcStream(Call):
                 and data[0] == 0
                 and int.from_bytes(data[1:5], "big") == size - 5
             ):
-                self._ask(served, data[5:])
+                self._ask(served, data[5:])  # The fast path: one whole, uncompressed request.
                 return
             self._collect(data)
             if is_last and not self.is_closed:
@@ -310,7 +313,7 @@ class GrpcStream(Call):
             and not connection.queued_bytes
             and not connection.owes_table_size
         ):
-            connection.send_window -= body
+            connection.send_window -= body  # The fast path: all three frames in one write.
             id = self._id_bytes
             connection.write(
                 b"".join(
@@ -439,7 +442,7 @@ class GrpcStream(Call):
 
     def refuse(self, status: bytes) -> None:
         """Answer a request that is not a gRPC call with an HTTP status."""
-        block = b"\x08\x03" + status + grpc_responses.ACCEPT
+        block = b"\x08\x03" + status + grpc_responses.ACCEPT  # HPACK: `:status`, of 3 digits.
         self._connection.write_headers(frames.END_STREAM, self.id, block)
         self._connection.write(frames.reset(self.id, H2Error.NO_ERROR))
         self._close()

@@ -66,7 +66,7 @@ class RequestHeadDecoder:
         self._decoder = HpackDecoder(list_bytes_max)
         self._cached_heads: dict[bytes, RequestHead] = {}
         self._changes = 0
-        self._is_stable = False
+        self._is_table_unchanged = False
 
     def read(self, block: bytes) -> RequestHead:
         """Decode and check the headers of a request.
@@ -81,7 +81,7 @@ class RequestHeadDecoder:
         head = request_head(self.decode(block))
         # A cache hit skips decoding, so only blocks that leave the HPACK table alone are cached.
         if (
-            self._is_stable
+            self._is_table_unchanged
             and len(block) <= CACHED_BLOCK_BYTES_MAX
             and len(self._cached_heads) < CACHED_BLOCKS_MAX
         ):
@@ -95,8 +95,8 @@ class RequestHeadDecoder:
             ConnectionBroken: As for `read`.
         """
         decoded = self._decoder.decode(block)
-        self._is_stable = self._decoder.changes == self._changes
-        if not self._is_stable:
+        self._is_table_unchanged = self._decoder.changes == self._changes
+        if not self._is_table_unchanged:
             self._changes = self._decoder.changes
             if self._cached_heads:
                 self._cached_heads.clear()
@@ -111,14 +111,14 @@ def request_head(headers: list[HeaderField]) -> RequestHead:
     """
     pseudo: dict[bytes, bytes] = {}
     fields: dict[bytes, bytes] = {}
-    regular = False
+    has_seen_regular = False
     for name, value, kind in headers:
         if kind == PSEUDO:
-            if regular or name in pseudo or name not in _PSEUDO:
+            if has_seen_regular or name in pseudo or name not in _PSEUDO:
                 raise StreamBroken(H2Error.PROTOCOL_ERROR, "pseudo-headers are wrong")
             pseudo[name] = value
             continue
-        regular = True
+        has_seen_regular = True
         if kind == KEPT:
             fields.setdefault(name, value)
         elif kind == BAD:

@@ -103,7 +103,6 @@ class Http2Sender(asyncio.Protocol):
         self._is_write_paused = False
         self._is_shutting_down = False
         self._has_client_goaway = False
-        """Whether the client has sent GOAWAY."""
         self._is_closed = False
         self._frame_budget = FRAME_BUDGET
         self._reset_budget = RESET_BUDGET

@@ -110,14 +110,14 @@ def messages(kind: type[Message], text: bytes) -> Iterator[Message]:
         raise _invalid_argument(str(error)) from None
 
 
-def _type_error(value: Any, wanted: str, *, in_full: bool = False) -> StatusError:
+def _type_error(value: Any, wanted: str, *, shows_number: bool = False) -> StatusError:
     """Make the error for a value of the wrong type, in Go's wording."""
     if value is None:
         given = "null"
     elif isinstance(value, bool):
         given = "bool"
     elif isinstance(value, int | go_json.RawNumber):
-        given = f"number {value}" if in_full else "number"
+        given = f"number {value}" if shows_number else "number"
     elif isinstance(value, str):
         given = "string"
     else:
@@ -196,17 +196,17 @@ def _go_name(enum: EnumDescriptor) -> str:
     return f"{package}.{enum.full_name.removeprefix(package + '.').replace('.', '_')}"
 
 
-def _number(value: Any, name: str, size: str = "") -> int:
-    """Decode an integer, which may be quoted; `name` is its Go type, `size` its range."""
+def _number(value: Any, name: str, underlying: str = "") -> int:
+    """Decode an integer, which may be quoted, of Go type `name`; an enum has `underlying` too."""
     if type(value) is str:
         value = go_json.single_value(value)
         if value is None:
             return 0
-    size = size or name
-    bits = 64 if size.endswith("64") else 32
-    low, high = (0, 1 << bits) if size.startswith("u") else (-(1 << bits - 1), 1 << bits - 1)
+    underlying = underlying or name
+    bits = 64 if underlying.endswith("64") else 32
+    low, high = (0, 1 << bits) if underlying.startswith("u") else (-(1 << bits - 1), 1 << bits - 1)
     if isinstance(value, bool) or not isinstance(value, int) or not low <= value < high:
-        raise _type_error(value, name, in_full=True)
+        raise _type_error(value, name, shows_number=True)
     return value
 
 
@@ -224,7 +224,7 @@ def _bytes(value: Any) -> bytes:
 
 def _octet(value: Any) -> int:
     if type(value) is not int or not 0 <= value < 256:
-        raise _type_error(value, "uint8", in_full=True)
+        raise _type_error(value, "uint8", shows_number=True)
     return value
 
 

@@ -136,7 +136,7 @@ def key_value(kv: KeyValue) -> Message:
 def event(change: Event) -> Message:
     """Translate an event; a deletion has only key and revision."""
     kv = change.kv
-    if change.type:
+    if change.type:  # A deletion; a put is 0.
         message = EventMessage(
             type=change.type, kv=KeyValueMessage(key=kv.key, mod_revision=kv.mod_revision)
         )
@@ -183,7 +183,7 @@ def txn_response(result: TxnResult) -> Message:
 
 
 def _changes(results: Sequence[Any]) -> bool:
-    """Whether any of the results changed a key."""
+    """Whether any of the results changed a key; as a number, the revisions that they took."""
     return any(
         isinstance(result, PutResult)
         or (isinstance(result, DeleteResult) and result.deleted > 0)
@@ -193,7 +193,7 @@ def _changes(results: Sequence[Any]) -> bool:
 
 
 def _fill_responses(response: Message, results: Sequence[Any], revision: int, last: int) -> int:
-    """Add results to a response; return the revision for the results that follow."""
+    """Add results, at `revision` until one changes a key and then at `last`; return the newest."""
     for result in results:
         message = response.responses.add()
         if isinstance(result, PutResult) or (isinstance(result, DeleteResult) and result.deleted):

@@ -1,6 +1,6 @@
 """The v3election service: elections among etcd's clients, on user keys.
 
-They are independent of Coordinator's own elections, even under the same name.
+These elections are independent of Coordinator's own, even under the same name.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ class _Observation(AuthorizedCall):
     async def _observe(self, recipe: Recipe) -> None:
         """Send each leader and each value that it proclaims, until the call ends."""
         elections, call = self._elections, self.call
-        sent = 0
+        sent_revision = 0
         while True:
             leader, revision = await recipe.owner()
             if leader is None:
@@ -104,9 +104,9 @@ class _Observation(AuthorizedCall):
                     Watch(recipe.prefix, recipe.end, revision + 1, no_delete=True)
                 )
                 continue
-            if leader.mod_revision > sent:
+            if leader.mod_revision > sent_revision:
                 call.send(elections.leader_payload(leader, revision))
-                sent = leader.mod_revision
+                sent_revision = leader.mod_revision
             at = revision + 1
             is_gone = False
             while not is_gone:
@@ -114,7 +114,7 @@ class _Observation(AuthorizedCall):
                 is_gone = not events or any(event.type for event in events)
                 for event in events:
                     at = event.kv.mod_revision + 1
-                    if event.type:
+                    if event.type:  # A deletion; a put is 0.
                         break
                     call.send(elections.leader_payload(event.kv, event.kv.mod_revision))
-                    sent = event.kv.mod_revision
+                    sent_revision = event.kv.mod_revision

@@ -64,14 +64,14 @@ class KVService(EtcdService):
     def _put(self, call: Call, m: Message) -> None:
         op = translate.put_of(m)
         check.check(op, strict=False)
-        if len(op.value) + len(op.key) + 16 > self._bytes_max:
-            self._refuse_large(m)
+        if len(op.value) + len(op.key) + 16 > self._bytes_max:  # Measure only near the limit.
+            self._refuse_if_too_large(m)
         self._serve_put(call, 0, op)
 
     def _delete(self, call: Call, m: Message) -> None:
         op = translate.delete_of(m)
         check.check(op, strict=False)
-        self._refuse_large(m)
+        self._refuse_if_too_large(m)
         if op.prev_kv and op.range_end:
             call.spawn(0, self._delete_with_previous(call, op))
         else:
@@ -86,13 +86,13 @@ class KVService(EtcdService):
         op = translate.txn_of(m)
         check.check(op, self._ops_max, strict=False)
         if not only_reads(op) or is_large(self.node.machine, op):
-            self._refuse_large(m)
+            self._refuse_if_too_large(m)
         self._serve_txn(call, 0, op)
 
     def _compact(self, call: Call, m: Message) -> None:
         self._serve_compact(call, 0, Compact(max(m.revision, 0), m.physical))
 
-    def _refuse_large(self, m: Message) -> None:
+    def _refuse_if_too_large(self, m: Message) -> None:
         if m.ByteSize() > self._bytes_max:
             raise etcd_error(TOO_LARGE)
 

@@ -1,6 +1,6 @@
 """The v3lock service: mutual exclusion among etcd's clients, on user keys.
 
-They are independent of Coordinator's own locks, even under the same name.
+These locks are independent of Coordinator's own, even under the same name.
 """
 
 from __future__ import annotations

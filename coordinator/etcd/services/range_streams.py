@@ -29,9 +29,9 @@ def stream_range(shared: Shared, call: Call, message: Message) -> None:
     check.check(op, strict=False)
     is_ascending = op.sort_target == SortTarget.KEY and op.sort_order == SortOrder.ASCEND
     if op.sort_order != SortOrder.NONE and not is_ascending:
-        raise _unserved("custom sort orders")
+        raise _unsupported("custom sort orders")
     if is_filtered(op):
-        raise _unserved("revision filters")
+        raise _unsupported("revision filters")
     call.spawn(0, _send(shared, call, op))
 
 
@@ -40,6 +40,7 @@ async def _send(shared: Shared, call: Call, op: Range) -> None:
     revision, result = await shared.operations.call(op, call.caller)
     last: Any = _METHOD.response()
     last.range_response.more, last.range_response.count = result.more, result.count
+    # The first two bytes are the tag and the length of the header's field.
     last.range_response.header.MergeFromString(shared.headers.at(revision)[2:])
     for portion in portions(result.kvs):
         answer = _METHOD.response() if portion[-1] is not result.kvs[-1] else last
@@ -67,5 +68,5 @@ def portions(kvs: list[KeyValue]) -> Iterator[list[KeyValue]]:
         yield portion
 
 
-def _unserved(what: str) -> StatusError:
+def _unsupported(what: str) -> StatusError:
     return StatusError(Code.UNIMPLEMENTED, f"RangeStream does not support {what}")

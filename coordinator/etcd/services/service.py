@@ -66,8 +66,8 @@ class EtcdService:
 
         Args:
             name: The method.
-            translate: Makes the operation's request of the message; raises where etcd refuses.
-            encode: Makes the response of the operation's result.
+            translate: Converts the message to the operation's request; raises where etcd refuses.
+            encode: Encodes the operation's result as the response.
         """
         table = self.operations.table
 

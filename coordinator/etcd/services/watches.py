@@ -88,22 +88,22 @@ class WatchCall(AuthorizedCall):
             answer.cancel_reason = reason
             self._answer(answer)
             return
-        number = m.watch_id or self._free_id()
-        self._answer(WatchResponse(watch_id=number, created=True))
+        watch_id = m.watch_id or self._free_id()
+        self._answer(WatchResponse(watch_id=watch_id, created=True))
         if m.fragment:
-            self._fragmented.add(number)
+            self._fragmented.add(watch_id)
         hub, records = self._node.hub, self._service_records
-        watcher = hub.watch(self, number, op if records is None else records.watched(op))
+        watcher = hub.watch(self, watch_id, op if records is None else records.watched(op))
         if watcher.state is not WatcherState.GONE:
-            self._watchers[number] = watcher
+            self._watchers[watch_id] = watcher
             self.quota_use.hold(len(self._watchers))
-            self._ops[number] = op
+            self._ops[watch_id] = op
         if hub.is_lagging:
             self._node.catch_up()
 
-    def _refusal_reason(self, number: int, op: Watch) -> str:
+    def _refusal_reason(self, watch_id: int, op: Watch) -> str:
         """Return the reason why a watch can't be created; empty if it can."""
-        if number and number in self._watchers:
+        if watch_id and watch_id in self._watchers:
             return DUPLICATE_WATCH_ID
         if len(self._watchers) >= self._watches_max:
             return _reason(etcd_error(TOO_MANY_REQUESTS))
@@ -125,37 +125,37 @@ class WatchCall(AuthorizedCall):
     def authorize_again(self) -> int:
         """Cancel the watches that the caller has no permission for; return the number checked."""
         checked = len(self._ops)
-        for number, op in list(self._ops.items()):
+        for watch_id, op in list(self._ops.items()):
             try:
                 authorize(self._node, self.call.caller, op)
             except Unauthenticated as error:
                 self.end(error)
                 break
             except CoordinatorError as error:
-                self._cancel(number, _reason(status_of(error)))
+                self._cancel(watch_id, _reason(status_of(error)))
         return checked
 
     def end(self, error: CoordinatorError) -> None:
         """End all watches with the error, and then the call."""
-        for number in list(self._watchers):
-            self._cancel(number, _reason(status_of(error)))
+        for watch_id in list(self._watchers):
+            self._cancel(watch_id, _reason(status_of(error)))
         self.call.fail(0, error)
 
-    def _cancel(self, number: int, reason: str = "", compact_revision: int = 0) -> None:
+    def _cancel(self, watch_id: int, reason: str = "", compact_revision: int = 0) -> None:
         """Cancel a watch, and notify the client.
 
         Args:
-            number: The watch id.
+            watch_id: The watch.
             reason: The error text; empty if the client asked for it or the history is compacted.
             compact_revision: The compact revision, if the watch needs history from before it.
         """
-        self._watchers.pop(number, None)
-        self._ops.pop(number, None)
-        self._fragmented.discard(number)
+        self._watchers.pop(watch_id, None)
+        self._ops.pop(watch_id, None)
+        self._fragmented.discard(watch_id)
         self.quota_use.hold(len(self._watchers))
-        self._node.hub.cancel(self, number)
+        self._node.hub.cancel(self, watch_id)
         answer = WatchResponse(
-            watch_id=number,
+            watch_id=watch_id,
             canceled=True,
             cancel_reason=reason,
             compact_revision=compact_revision,
@@ -199,8 +199,8 @@ class WatchCall(AuthorizedCall):
         """Send a batch, which is encoded only once for all etcd clients."""
         item = batch.item
         if isinstance(item, WatchCancelled):
-            for number in ids:
-                self._cancel(number, compact_revision=item.compact_revision)
+            for watch_id in ids:
+                self._cancel(watch_id, compact_revision=item.compact_revision)
             return
         is_progress = not isinstance(item, WatchEvents)
         if isinstance(item, WatchEvents) and item.events:
@@ -208,9 +208,9 @@ class WatchCall(AuthorizedCall):
             if item.events[0].kv.mod_revision <= compacted:
                 batch = EncodedBatch(_without_compacted(item, compacted))
         header = self._headers.at(revision if is_progress else self._node.hub.revision)
-        for number in ids:
-            head = header + (_WATCH_ID + varint(number) if number else b"")
-            if number in self._fragmented:
+        for watch_id in ids:
+            head = header + (_WATCH_ID + varint(watch_id) if watch_id else b"")
+            if watch_id in self._fragmented:
                 self._send_parts(head, batch)
             else:
                 self.call.send(head + batch.encoded(CODEC, encode_item))
