@@ -301,7 +301,6 @@ class EmbeddedMember:
         return port
 
     async def _campaign(self) -> None:
-        """Campaign until there is a leader."""
         while not self.node.is_ready():
             self.node.campaign()
             await asyncio.sleep(10 * PAUSE_SECONDS)

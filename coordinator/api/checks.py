@@ -24,7 +24,7 @@ TEXT_BYTES_MAX = 4096
 LIST_MAX = 1024
 MAP_MAX = 256
 POSITIONS_MAX = 65_536
-"""Topics that one subscription may resume from."""
+"""Entries in the map ``after``: the topics that one subscription may resume from."""
 TTL_MS_MAX = 9_000_000_000_000
 """Nine billion seconds, as in etcd."""
 INT64_MAX = (1 << 63) - 1
@@ -149,13 +149,13 @@ def check_struct(kind: type[Struct]) -> Check:
     others = [(field, rule) for field, rule in rules if field not in texts]
     if len(texts) < 2:
         return partial(_check_each, rules)
-    required, texts_of = len(names), attrgetter(*texts)
+    name_count, texts_of = len(names), attrgetter(*texts)
 
     def check(body: Any) -> None:
         values: tuple[str, ...] = texts_of(body)
         # Fast path: nearly all texts are short and printable, which one test shows for all of them.
         is_plain = max(map(len, values)) <= SHORT and "".join(values).isprintable()
-        _check_each(others if is_plain and "" not in values[:required] else rules, body)
+        _check_each(others if is_plain and "" not in values[:name_count] else rules, body)
 
     return check
 

@@ -50,7 +50,7 @@ STALE_REQUESTS_MAX = 16
 
 def internal_error(error: Exception) -> Internal:
     """Log an unexpected exception, and return the error that the client gets in its place."""
-    logger.error("a request broke: %r", error, exc_info=error)
+    logger.error("a request failed unexpectedly: %r", error, exc_info=error)
     return Internal("the member failed to serve the request; its log says more")
 
 
@@ -146,6 +146,8 @@ class Responder:
 class Connection(Responder):
     """The base class of connections that can have open streams.
 
+    A client controls the flow of a stream with credit: the number of items that may still be sent.
+
     Attributes:
         identify: Identifies the caller again by its latest credential; None until `authenticate`
             succeeds.
@@ -189,7 +191,7 @@ class Connection(Responder):
         self.grants: NewGrants | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._expiry: asyncio.TimerHandle | None = None
-        self._owner = ""
+        self._owner = ""  # The last user who was logged in on it.
 
     # Implemented by each kind of connection.
 
@@ -226,8 +228,8 @@ class Connection(Responder):
 
     def break_off(self, ids: Sequence[int], error: Exception) -> None:
         """End streams after an unexpected exception; they end after the loop's current turn."""
-        logger.error("a stream broke: %r", error, exc_info=error)
-        failure = Internal("the member failed to go on with this stream; its log says more")
+        logger.error("a stream failed unexpectedly: %r", error, exc_info=error)
+        failure = Internal("the member failed to continue this stream; its log says more")
         broken = tuple(ids)
 
         def end() -> None:
@@ -413,7 +415,6 @@ class OneCall(Connection):
             self.done.set_result((revision, result))
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
-        """Resolve `done` with the error."""
         if self.clocks:
             stop(self.clocks, id)
         if not self.done.done():

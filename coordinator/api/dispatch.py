@@ -109,6 +109,7 @@ class Dispatcher:
                 is_change = isinstance(operation, Change)
                 assert kind.is_change == is_change, f"{kind.__name__} is of another kind"
                 self.operations[kind] = operation
+        # Each count is a list of one number, which a handler increments without a lookup.
         self._counts = {str(kind.__struct_config__.tag): [0] for kind in self.operations}
         self._answer_cache = AnswerCache()
         self.table = HandlerTable(self._compile)
@@ -341,7 +342,7 @@ async def _answer_with_old_values(connection: Connection, id: int, outcome: Outc
             await filled(connection.node, part)
     except Compacted:
         raise Internal(
-            f"applied at revision {outcome.revision}; what it read of the past is gone by now",
+            f"applied at revision {outcome.revision}; the old values it read are now compacted",
             revision=outcome.revision,
         ) from None
     connection.answer(id, outcome.revision, outcome.result)
@@ -376,8 +377,8 @@ def _applied_with_completion(
         await completed
         applied(connection, id, outcome)
 
-    is_refused = outcome.error is not None or connection.is_closed
-    completed = None if is_refused else completion(connection.node, body)
+    needs_no_wait = outcome.error is not None or connection.is_closed
+    completed = None if needs_no_wait else completion(connection.node, body)
     if completed is None:
         applied(connection, id, outcome)
     else:
@@ -405,8 +406,8 @@ def _live(operation: Live, check: Check | None, count: list[int]) -> Serve:
             raise node.refusal
         if check is not None:
             check(body)
-        is_authorized = authorizes_itself or not node.machine.auth.enabled
-        if must_be_fresh or not (is_authorized or (at_once and _is_authorized(connection, body))):
+        is_exempt = authorizes_itself or not node.machine.auth.enabled
+        if must_be_fresh or not (is_exempt or (at_once and _is_authorized(connection, body))):
             # This member may not have applied the requested state, or the caller's permission, yet.
             work = partial(_serve_authorized, inner, connection, id, body)
             node.read(partial(connection.after_read, id, work))

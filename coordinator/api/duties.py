@@ -40,14 +40,17 @@ class RangeScan:
 
 
 class WallClockMonitor:
-    """Detects that the wall clock may be behind the one that planned times were computed with."""
+    """Detects that the wall clock may have gone back: it was set back, or another member leads.
+
+    Due times that were computed before then may lie too far in the future.
+    """
 
     def __init__(self) -> None:
         self._offset_ms = 0
         """The largest lead of the wall clock over the monotonic one since it last went back."""
 
     def may_be_behind(self, now_ms: int, wall_ms: int, *, is_new_term: bool) -> bool:
-        """Record a reading of both clocks; True in a new term, or if the wall clock went back."""
+        """Record the monotonic and the wall time; True in a new term, or after a set-back."""
         offset_ms = wall_ms - now_ms
         may_be_behind = is_new_term or offset_ms < self._offset_ms - SET_BACK_MS
         if may_be_behind or offset_ms > self._offset_ms:

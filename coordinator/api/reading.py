@@ -36,6 +36,9 @@ OutcomeT = TypeVar("OutcomeT")
 class NowView:
     """A view of the published state; valid only until the event loop's next turn.
 
+    While an entry is half applied (``keyspace.open.changed``), the stores are ahead of that state,
+    and reads take a slower path.
+
     Attributes:
         revision: The revision of the state.
         records_read: How many records have been read through this view.
@@ -214,8 +217,8 @@ async def in_steps(node: Node, view: View, steps: Steps[OutcomeT]) -> OutcomeT:
 
 def _run_steps(steps: Steps[OutcomeT], view: View, most: int) -> OutcomeT | None:
     """Run steps until ``most`` records were read; return the result, or None if unfinished."""
-    last = view.records_read + most
-    while view.records_read < last:
+    limit = view.records_read + most
+    while view.records_read < limit:
         if (outcome := advance(steps, 1)) is not None:
             return outcome
     return None
@@ -364,7 +367,6 @@ async def _read_past(node: Node, op: Range) -> RangeResult:
 
 
 def _check_readable(keyspace: Keyspace, revision: int) -> None:
-    """Raise if a revision is compacted, or does not exist yet."""
     if revision > keyspace.revision:
         raise refusals.future_revision(revision, keyspace.revision)
     if revision < keyspace.compact_revision:

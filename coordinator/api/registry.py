@@ -1,6 +1,6 @@
 """The kinds of operations that the API serves, and how each is declared.
 
-An operation is declared once, by the room that owns it, and served everywhere: over the
+An operation is declared once, by the package that owns it, and served everywhere: over the
 WebSocket, over HTTP, in both codecs. There are four kinds:
 
 * a `Change` becomes a command in the replicated log;

@@ -98,7 +98,6 @@ def _advice(error: OSError) -> str:
 def _web_socket(
     serving: Serving, config: uvicorn.Config, server_state: ServerState, app_state: dict[str, Any]
 ) -> asyncio.Protocol:
-    """Create the protocol for a WebSocket, depending on the requested path."""
     if serving.is_app_websocket(app_state["path"]):
         from coordinator.api.websocket.application import ApplicationSocket
 

@@ -99,6 +99,7 @@ class Credentials:
             CredentialRefused: The credential is not valid.
         """
         proof = self._verify(credential)
+        # Only API keys have a scope, and a logout does not revoke them.
         if not proof.scope and self._revoked.holds(proof.user, credential):
             self._simple.forget(credential)
             raise CredentialRefused("logged out")
@@ -126,13 +127,13 @@ class Credentials:
             self._refresh_caches(auth)
         now_ms = self._clock_ms()
         if not credential.isascii():
-            raise CredentialRefused("not of the characters of credentials")
-        name = credential
-        if len(name) > LONG_CHARACTERS:
-            if len(name) > jwt.TOKEN_BYTES_MAX:
+            raise CredentialRefused("it has characters that are not ASCII")
+        cache_key = credential
+        if len(cache_key) > LONG_CHARACTERS:
+            if len(cache_key) > jwt.TOKEN_BYTES_MAX:
                 raise CredentialTooLong
-            name = hashlib.sha256(name.encode()).hexdigest()
-        proof = self._proofs.get(name)
+            cache_key = hashlib.sha256(cache_key.encode()).hexdigest()
+        proof = self._proofs.get(cache_key)
         if proof is not None:
             if now_ms >= proof.expires_ms:
                 raise CredentialRefused("expired")
@@ -144,7 +145,7 @@ class Credentials:
             proof = self._verify_jwt(credential, now_ms)
             if len(self._proofs) >= CACHED_MAX:
                 self._proofs.clear()
-            self._proofs[name] = proof
+            self._proofs[cache_key] = proof
         if proof.auth_revision == EXTERNAL_REVISION:
             return replace(proof, auth_revision=auth.revision)
         return proof
@@ -155,7 +156,7 @@ class Credentials:
         if parts is None or record is None:
             raise CredentialRefused("there is no such API key")
         if not hmac.compare_digest(hashlib.sha256(parts[2].encode()).digest(), record.secret_hash):
-            raise CredentialRefused("not the secret of this API key")
+            raise CredentialRefused("wrong secret for this API key")
         if record.expires_ms and record.expires_ms <= now_ms:
             raise CredentialRefused("expired")
         scope = f"{KEY_SCOPE}{record.key:x}"
@@ -170,7 +171,7 @@ class Credentials:
             claims = jwt.verify(token, self._external_issuer(), now_ms / 1000)
             user = self._config.oidc_user_prefix + claims.subject
             if user == ROOT:
-                raise CredentialRefused("an outside issuer does not say who is root")
+                raise CredentialRefused("an external issuer's token can't be for root")
             return Proof(user, EXTERNAL_REVISION, expires_ms=claims.expires_ms)
         claims = jwt.verify(token, self._issuer(), now_ms / 1000)
         if claims.revision > self._auth().revision + REVISIONS_AHEAD_MAX:

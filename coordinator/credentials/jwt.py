@@ -108,11 +108,11 @@ def _header_of(token: str) -> _TokenHeader:
     try:
         header = _header.decode(base64url_decode(parts[1].encode()))
     except (ValueError, RecursionError):
-        raise CredentialRefused("its header is no JSON object as headers are") from None
+        raise CredentialRefused("its header is malformed") from None
     if header.crit is not None or not header.b64:
         raise CredentialRefused("its header asks for an extension that is not known")
     if header.typ.lower().removeprefix("application/") not in _KNOWN_TYPES or header.cty:
-        raise CredentialRefused("its header tells another type")
+        raise CredentialRefused("its header names an unsupported type")
     if not 0 < len(header.kid) <= KID_CHARACTERS_MAX:
         raise CredentialRefused("its header names no key")
     return header
@@ -140,13 +140,13 @@ def verify(token: str, issuer: Issuer, now_seconds: float) -> Claims:
     try:
         claims = _claims.decode(payload)
     except (ValueError, RecursionError):
-        raise CredentialRefused("its claims are no JSON object") from None
+        raise CredentialRefused("its claims are not a JSON object") from None
     return _check_claims(claims, issuer, now_seconds)
 
 
 def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) -> Claims:
     if claims.get("iss") != issuer.name:
-        raise CredentialRefused("of another issuer")
+        raise CredentialRefused("from another issuer")
     audience = claims.get("aud")
     audiences = audience if isinstance(audience, list) else [audience]
     if issuer.audience not in audiences or len(audiences) > 16:
@@ -157,14 +157,14 @@ def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) ->
     if issued > now_seconds + SKEW_SECONDS:
         raise CredentialRefused("issued in the future")
     if expires - issued > LIFE_SECONDS_MAX:
-        raise CredentialRefused("good for too long")
+        raise CredentialRefused("its lifetime is too long")
     if "nbf" in claims and _time(claims, "nbf") > now_seconds + SKEW_SECONDS:
-        raise CredentialRefused("not good yet")
+        raise CredentialRefused("not valid yet")
     subject, revision = claims.get(issuer.subject), claims.get("revision", 0)
     if not isinstance(subject, str) or not 0 < len(subject.encode()) <= USER_BYTES_MAX:
         raise CredentialRefused(f"without the claim {issuer.subject!r}")
     if type(revision) is not int or not 0 <= revision < 1 << 63:
-        raise CredentialRefused("its revision is none")
+        raise CredentialRefused("its revision is invalid")
     began = min(issued, _time(claims, "began")) if "began" in claims else issued
     return Claims(subject, int(expires * 1000), revision, int(began * 1000))
 

@@ -71,7 +71,7 @@ class KeyRing:
         self._from_files: dict[str, TokenKey] = {}
         self._signing: TokenKey | None = None
         self._shared: dict[str, TokenKey] = {}
-        self._refresh_ms = 0 if config.oidc_jwks_url else clock_ms() + REFRESH_MS
+        self._refresh_at_ms = 0 if config.oidc_jwks_url else clock_ms() + REFRESH_MS
         self._retry_ms = 0
         self._refreshes_again = False
         self._refreshing: asyncio.Task[None] | None = None
@@ -147,7 +147,7 @@ class KeyRing:
         except Exception as error:
             if not self._secrets():
                 raise
-            logger.warning("could not share a new secret for tokens, keeping the former: %s", error)
+            logger.warning("could not share a new token secret, keeping the old one: %s", error)
         finally:
             self._sharing = None
 
@@ -155,7 +155,7 @@ class KeyRing:
 
     def tick(self) -> None:
         """Start a reload of the keys if one is due; never blocks."""
-        if _is_over(self._clock_ms(), self._refresh_ms, REFRESH_MS):
+        if _is_over(self._clock_ms(), self._refresh_at_ms, REFRESH_MS):
             self._refresh()
 
     def reload_for_unknown_key(self) -> None:
@@ -172,7 +172,7 @@ class KeyRing:
 
     async def wait_for_key(self, credential: str) -> None:
         """Wait for a reload in progress, if a token names a key that is not known yet."""
-        for _ in range(2):
+        for _ in range(2):  # A second reload may follow; see `reload_for_unknown_key`.
             refreshing = self._refreshing
             if refreshing is None or not looks_like_jwt(credential):
                 return
@@ -185,7 +185,7 @@ class KeyRing:
         if self._refreshing is not None:
             return
         if self._setting.is_shared and not self._config.oidc_issuer:
-            self._refresh_ms = self._clock_ms() + REFRESH_MS
+            self._refresh_at_ms = self._clock_ms() + REFRESH_MS
             return
         self._refreshing = asyncio.get_running_loop().create_task(self._load_and_fetch())
 
@@ -198,11 +198,11 @@ class KeyRing:
                 self.external = await asyncio.to_thread(fetch_key_set, url)
         except InvalidKey as error:
             # Keep the previous keys, so that a half-written file locks nobody out.
-            logger.warning("could not read the keys of tokens, keeping the former: %s", error)
+            logger.warning("could not read the keys of tokens, keeping the old ones: %s", error)
             pause_ms = RETRY_MS
         finally:
             self._on_refresh()
-            self._refresh_ms = self._clock_ms() + pause_ms
+            self._refresh_at_ms = self._clock_ms() + pause_ms
             self._refreshing = None
             if self._refreshes_again:
                 self._refreshes_again = False

@@ -44,9 +44,9 @@ def secret_key(secret: bytes, kid: str = "") -> TokenKey:
         InvalidKey: It is too short, or an asymmetric key.
     """
     if len(secret) < SECRET_BYTES_MIN:
-        raise InvalidKey(f"a secret for HS256 has at least {SECRET_BYTES_MIN} bytes")
+        raise InvalidKey(f"a secret for HS256 must have at least {SECRET_BYTES_MIN} bytes")
     if _is_asymmetric(secret):
-        raise InvalidKey("an asymmetric key or a certificate is no secret for HS256")
+        raise InvalidKey("an asymmetric key or a certificate can't be a secret for HS256")
     name = kid or _unpadded(hmac.digest(secret, b"kid", "sha256")[:12])
     key = _construct(secret, "HS256")
     return TokenKey(name, "HS256", key, key)
@@ -100,7 +100,7 @@ def from_jwk(fields: Mapping[str, Any]) -> TokenKey:
     try:
         key = (_rsa_of if algorithm == "RS256" else _ec_of)(fields)
     except (KeyError, TypeError, ValueError, AttributeError):
-        raise InvalidKey("it is broken") from None
+        raise InvalidKey("it is malformed") from None
     return _asymmetric(key, algorithm, kid=kid)
 
 
@@ -127,7 +127,7 @@ def _asymmetric(key: object, algorithm: str, signing: Key | None = None, kid: st
     public: dict[str, str]
     if algorithm == "RS256" and isinstance(key, rsa.RSAPublicKey):
         if key.key_size < RSA_BITS_MIN:
-            raise InvalidKey(f"an RSA key has at least {RSA_BITS_MIN} bits")
+            raise InvalidKey(f"an RSA key must have at least {RSA_BITS_MIN} bits")
         rsa_numbers = key.public_numbers()
         public = {
             "e": long_to_base64(rsa_numbers.e).decode(),

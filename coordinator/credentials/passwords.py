@@ -23,8 +23,8 @@ ResultT = TypeVar("ResultT")
 
 COST_DEFAULT: Final = 15
 """log2 of the memory that one hash takes, in KiB: 32 MiB."""
-BLOCK: Final = 8
-PASSES: Final = 3
+BLOCK: Final = 8  # scrypt's r
+PASSES: Final = 3  # scrypt's p
 SALT_BYTES: Final = 16
 HASH_BYTES: Final = 32
 PASSWORD_BYTES_MAX: Final = 1024

@@ -79,13 +79,13 @@ class SimpleTokens:
         """
         parts = _FORM.fullmatch(token) if len(token) <= LENGTH_MAX else None
         if parts is None:
-            raise CredentialRefused("no simple token")
+            raise CredentialRefused("not a simple token")
         text, revision = parts.groups()
         try:
             sealed = urlsafe_b64decode(text + "=" * (-len(text) % 4))
             payload = _decode(sealed[:-SEAL_BYTES])
         except (ValueError, RecursionError):
-            raise CredentialRefused("no simple token") from None
+            raise CredentialRefused("not a simple token") from None
         secret = self._secrets().get(payload.kid)
         if (
             revision != str(payload.revision)

@@ -47,7 +47,7 @@ LOGIN_MS_MAX: Final = 12 * 3_600_000
 """This long after the login, a token can no longer be renewed without the password."""
 AUTH_REQUIRED: Final = (
     "authentication is required here and not turned on yet; `coordctl auth init` on the member's "
-    "own machine makes the user root and turns it on"
+    "own machine creates the user root and turns it on"
 )
 
 
@@ -86,7 +86,7 @@ class Authenticator:
         metrics.group = "Clients"
         metrics.counter(
             "coordinator_logins_total",
-            "Logins by what came of them.",
+            "Login attempts by result.",
             lambda: by_label("result", self.logins),
             ("result",),
         )
@@ -126,7 +126,7 @@ class Authenticator:
         return Caller(
             proof.user,
             origin,
-            0,
+            0,  # No client id before the greeting.
             proof.auth_revision,
             proof.scope,
             proof.expires_ms,
@@ -163,7 +163,7 @@ class Authenticator:
             return self.identify(credential, origin, connection)
 
     async def learn(self, credential: bytes | str) -> None:
-        """Fetch what could make a rejected credential valid: new keys, users and API keys."""
+        """Catch up on what may make a rejected credential valid: signing keys, users, API keys."""
         await self.credentials.keys.wait_for_key(_without_bearer(credential))
         await self._catch_up()
 
@@ -234,12 +234,14 @@ class Authenticator:
             raise Conflict(AUTH_NOT_ENABLED)
         token = _without_bearer(credential)
         proof = self._verify(token)
+        # An API key has a scope. Only this cluster's JSON Web Tokens have the time of their login.
         if proof.scope or not (proof.began_ms or self.credentials.issues_simple_tokens):
             raise Unauthenticated(INVALID_TOKEN)
         caller = Caller(proof.user, origin, auth_revision=proof.auth_revision)
+        # Any user may ask for `AuthStatus`, so this only checks that the login still holds.
         authorize(self._node, caller, AuthStatus())
         expires_ms = proof.expires_ms
-        if not self.credentials.issues_simple_tokens:
+        if not self.credentials.issues_simple_tokens:  # Verifying has extended a simple one.
             if now_ms() >= proof.began_ms + LOGIN_MS_MAX:
                 raise Unauthenticated(INVALID_TOKEN, reason="expired")
             token, expires_ms = await self.credentials.issue(
@@ -283,7 +285,6 @@ def address_of(origin: str) -> str:
 
 
 def _without_bearer(credential: bytes | str) -> str:
-    """Strip the ``Bearer`` prefix from a credential."""
     text = credential.decode("latin-1") if isinstance(credential, bytes) else credential
     text = text.strip()
     if text[:7].lower() == "bearer ":

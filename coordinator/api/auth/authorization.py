@@ -45,7 +45,7 @@ def require_root(node: Node, caller: Caller) -> None:
         Unauthenticated: The caller has to log in.
         PermissionDenied: The caller is not root.
     """
-    authorize(node, caller, AuthDisable())
+    authorize(node, caller, AuthDisable())  # Stands for any request that only root may make.
 
 
 def redacted(node: Node, caller: Caller, request: Any, result: ResultT) -> ResultT:

@@ -51,7 +51,7 @@ def credential_of(headers: Headers, method: str, origin_check: OriginCheck, *, i
     """
     credentials = [value for name, value in headers if name == b"authorization"]
     if len(credentials) > 1:
-        raise Unauthenticated("authorization: there must be one")
+        raise Unauthenticated("authorization: only one such header is allowed")
     if credentials:
         return credentials[0].decode("latin-1")
     cookie = _cookie(headers)
@@ -91,7 +91,7 @@ def _check_csrf(headers: Headers, method: str, origin_check: OriginCheck, *, is_
             "origin: a cookie needs the Origin of a page of this member", field="origin"
         )
     if method != "WEBSOCKET" and values.get(CSRF_HEADER.encode()) != "1":
-        raise PermissionDenied(f"{CSRF_HEADER}: a cookie needs it, as 1", field=CSRF_HEADER)
+        raise PermissionDenied(f"{CSRF_HEADER}: must be 1 with a cookie", field=CSRF_HEADER)
 
 
 def origin_of(scope: Scope) -> str:

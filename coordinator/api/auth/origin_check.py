@@ -116,7 +116,7 @@ class OriginCheck:
         host = hosts[0].strip().lower() if hosts else ""
         if hosts and not is_probe and not self._is_known_host(host_name(host)):
             return PermissionDenied(
-                f"host: {host[:200]!r} is no name of this member; --allowed-hosts adds names",
+                f"host: {host[:200]!r} is not a name of this member; --allowed-hosts adds names",
                 field="host",
             )
         for origin in origins:

@@ -57,7 +57,7 @@ class Reauthorizer:
         self._authenticator = authenticator
         self._connections = connections
         self.calls: dict[Reauthorizable, None] = {}
-        self._checked = (-1, -1)
+        self._checked = (-1, -1)  # The auth revision and the number of logouts at the last pass.
         self._waiting: deque[Reauthorizable] = deque()
 
     def tick(self) -> None:

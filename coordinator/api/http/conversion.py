@@ -209,7 +209,7 @@ def bytes_of(text: str, encoding: str = "utf-8", name: str = "value") -> bytes:
     """Decode the text of `text_of` to bytes.
 
     Raises:
-        InvalidRequest: The text is not in that encoding; ``name`` is the field to blame.
+        InvalidRequest: The text is not in that encoding; the error names the field ``name``.
     """
     try:
         if encoding == "base64":

@@ -27,19 +27,19 @@ Services, fair fenced locks, elections and topics on one replicated, revisioned 
 
 Ids are 16 hexadecimal digits, revisions and tokens are numbers. Bytes are text, with `encoding`
 beside them: `utf-8` or `base64`. Every error has the same body, with a stable `code`. The headers
-`coordinator-cluster`, `coordinator-member`, `coordinator-term` and `coordinator-revision` tell
-who answered and where it stood; `coordinator-leaderless-ms` tells how old an answer may be that a
-member without a leader gave. The same operations are served over the WebSocket at `/v1/ws`.
+`coordinator-cluster`, `coordinator-member`, `coordinator-term` and `coordinator-revision` identify
+the answering member and its state; `coordinator-leaderless-ms` says how stale an answer may be if
+that member has no leader. The same operations are served over the WebSocket at `/v1/ws`.
 
 In a path, a slash that belongs to a name is written `%2F`. Query parameters that a route does not
-know are refused, but for those that begin with `_`.
+know are refused, except those that begin with `_`.
 """
 CORE_TAGS: Final = ("Keys", "Leases", "Sessions", "Cluster", "Maintenance", "Auth", "Health")
 """The OpenAPI tags that belong to no domain, in display order."""
 BEARER: Final = {
     "type": "http",
     "scheme": "bearer",
-    "description": "An API key, or the token that `POST /v1/auth/login` gives. Needed once "
+    "description": "An API key, or the token that `POST /v1/auth/login` returns. Needed once "
     "authentication is on; a browser that has logged in sends its cookie instead.",
 }
 

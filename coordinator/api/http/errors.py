@@ -39,10 +39,10 @@ def answer_error(error: CoordinatorError) -> Response:
     return Response(error_body(error), error.http_status, error_headers(error), JSON_TYPE)
 
 
-def raw_error_response(error: CoordinatorError, code: int | None = None) -> bytes:
+def raw_error_response(error: CoordinatorError, http_status: int | None = None) -> bytes:
     """Build the raw bytes of an error response, after which the connection closes."""
     body = error_body(error)
-    status = HTTPStatus(code or error.http_status)
+    status = HTTPStatus(http_status or error.http_status)
     headers = error_headers(error) | {
         "content-type": JSON_TYPE,
         "content-length": str(len(body)),

@@ -30,11 +30,11 @@ ETCD_CHECKS: Final = {
 
 router = LazyRouter(tags=["Health"])
 Excluded = Annotated[
-    Sequence[str], Query(description="An alarm that does not count, `NOSPACE` or `CORRUPT`.")
+    Sequence[str], Query(description="An alarm to ignore: `NOSPACE` or `CORRUPT`.")
 ]
-ExcludedChecks = Annotated[Sequence[str], Query(description="A check that does not count.")]
+ExcludedChecks = Annotated[Sequence[str], Query(description="A check to ignore.")]
 Serializable = Annotated[
-    str, Query(description="`true` asks about this member alone: it needs no leader.")
+    str, Query(description="`true` checks only this member, and does not require a leader.")
 ]
 
 
@@ -48,6 +48,7 @@ def _text(content: str, status: int = 200) -> Response:
 
 def checks(node: Node) -> dict[str, str]:
     """Run all readiness checks; each result is ``ok`` or a description of the problem."""
+    # A member whose state differs is never ready, even if it knows the leader.
     has_leader = node.is_ready() or (node.machine.differs_from and node.replica.standing.lead)
     return {
         "running": "stopping" if node.is_stopping else "ok" if node.failure is None else "failed",
@@ -69,7 +70,7 @@ def _corruption(node: Node) -> str:
     return "CORRUPT alarm" if (node.member_id, "CORRUPT") in node.machine.alarms else "ok"
 
 
-@router.get("/health", summary="Whether it serves, as etcd tells it", operation_id="health")
+@router.get("/health", summary="Health, in etcd's format", operation_id="health")
 async def health(
     request: Request, exclude: Excluded = (), serializable: Serializable = ""
 ) -> Response:
@@ -89,7 +90,7 @@ async def health(
     return _json({"health": "true"})
 
 
-@router.get("/livez", summary="Whether the process is alive", operation_id="livez")
+@router.get("/livez", summary="Liveness of the process", operation_id="livez")
 async def livez(request: Request) -> Response:
     """Answer 200 unless the member has failed for good: then a restart helps."""
     node: Node = request.app.state.node
@@ -98,7 +99,7 @@ async def livez(request: Request) -> Response:
     return _text("ok\n")
 
 
-@router.get("/readyz", summary="Whether it serves reads and writes", operation_id="readyz")
+@router.get("/readyz", summary="Readiness for reads and writes", operation_id="readyz")
 async def readyz(
     request: Request, verbose: str | None = None, exclude: ExcludedChecks = ()
 ) -> Response:
@@ -145,7 +146,7 @@ def _one_check(results: dict[str, str], name: str) -> Response:
 
 @router.get("/version", summary="Versions", operation_id="version")
 async def version(request: Request) -> Response:
-    """Return the version of etcd that the member behaves like; its own is in a header.
+    """Return the etcd version that the member is compatible with; its own is in a header.
 
     Some etcd clients reject a member whose answer has an additional field.
     """

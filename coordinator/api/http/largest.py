@@ -26,16 +26,17 @@ router = new_router("Cluster")
 
 @router.get(
     "/cluster/largest",
-    summary="Tell what there is most of, by name, for Prometheus",
+    summary="Largest objects of each domain, for Prometheus",
     operation_id="cluster_largest",
     responses=documented({"text/plain": {"schema": {"type": "string"}}}, 200, ALWAYS),
 )
 async def largest(
     request: Request,
-    count: Annotated[Int64, Query(strict=False, description="So many of each domain.")] = 10,
+    count: Annotated[Int64, Query(strict=False, description="Number of objects per domain.")] = 10,
 ) -> Response:
-    """Report the longest queues, the busiest topics, and the groups and services that lack most."""
+    """Report the longest queues, busiest topics, largest backlogs and most degraded services."""
     check_between("count", count, 1, COUNT_MAX)
+    # It takes the same permission as reading the cluster's status.
     authorize(request.app.state.node, await caller_of(request), ClusterStatus())
     totals = request.app.state.totals
     await totals.catch_up()

@@ -176,7 +176,7 @@ def _add_field(
         default = _shown_default(part)
         fields[part.name] = (annotation, Field(default_factory=default, description=description))
     if part.encoding:
-        note = f"Of `{part.name}`."
+        note = f"Encoding of `{part.name}`."
         fields[part.encoding] = (Encoding, Field("utf-8", description=note))
 
 

@@ -39,6 +39,7 @@ CLOSE_GRACE_SECONDS = 1.0
 """How long the other end may take to close."""
 HTTP2_PREFACE = PREFACE
 """The first bytes of an HTTP/2 connection; no HTTP/1.1 request starts with them."""
+_TLS_HANDSHAKE = b"\x16\x03"
 _SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS")
 
 
@@ -83,7 +84,7 @@ class HttpProtocol(HttpToolsProtocol):
         """Whether the parser is reading the synthetic head from `_head_for_body`."""
         self._begun_requests = 0
         """How many requests began in the bytes that are being parsed."""
-        self._raw_bytes = 0
+        self._unfinished_head_bytes = 0
         self._header_bytes = 0
         self._body_bytes = 0
         self._refusal: tuple[CoordinatorError, int | None] | None = None
@@ -222,7 +223,7 @@ class HttpProtocol(HttpToolsProtocol):
                 self._parse(self._head_for_body())
                 return data[upgrade.args[0] :]
         except httptools.HttpParserError:
-            if self._refusal is None and bytes(data[:2]) == b"\x16\x03":
+            if self._refusal is None and bytes(data[:2]) == _TLS_HANDSHAKE:
                 self._refuse(InvalidRequest("this address does not speak TLS: use http"))
             elif self._refusal is None:
                 self._refuse(InvalidRequest("the request is not valid HTTP", field="request"))
@@ -237,8 +238,8 @@ class HttpProtocol(HttpToolsProtocol):
         """Count the bytes of an unfinished header, for which there is no callback."""
         # All these bytes belong to the header, unless it began in the middle of them.
         if self._begun_requests == 0 or (self._begun_requests == 1 and not was_in_request):
-            self._raw_bytes += size
-        if self._raw_bytes > self._limits.header_bytes:
+            self._unfinished_head_bytes += size
+        if self._unfinished_head_bytes > self._limits.header_bytes:
             self._refuse(*self._headers_too_large())
 
     def _head_for_body(self) -> memoryview:
@@ -260,7 +261,7 @@ class HttpProtocol(HttpToolsProtocol):
         super().on_message_begin()
         self._is_in_request = self._in_headers = True
         self._begun_requests += 1
-        self._raw_bytes = 0
+        self._unfinished_head_bytes = 0
         self._header_bytes = 0
         self._body_bytes = 0
 
@@ -276,7 +277,7 @@ class HttpProtocol(HttpToolsProtocol):
         if self._in_synthetic_head:
             return
         super().on_header(name, value)
-        self._count_header(len(name) + len(value) + 4)
+        self._count_header(len(name) + len(value) + 4)  # With the colon, the space and CRLF.
 
     def _count_header(self, size: int) -> None:
         self._header_bytes += size
@@ -287,7 +288,7 @@ class HttpProtocol(HttpToolsProtocol):
     def _headers_too_large(self) -> tuple[CoordinatorError, int]:
         limits = self._limits
         error = RequestTooLarge(
-            f"headers: at most {limits.headers} of together {limits.header_bytes} bytes",
+            f"headers: at most {limits.headers}, of {limits.header_bytes} bytes in total",
             field="headers",
         )
         return error, HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE

@@ -199,7 +199,7 @@ def documented(
         status: The status of a successful answer.
         kinds: The error types.
     """
-    responses: dict[int | str, dict[str, Any]] = {status: {"description": "Done."}}
+    responses: dict[int | str, dict[str, Any]] = {status: {"description": "Success."}}
     if isinstance(answer, type):
         _ANSWERS[answer.__name__] = answer
         responses[status]["content"] = _content(answer.__name__)
@@ -280,7 +280,6 @@ def router_of(tag: str, operations: Mapping[type[Any], Operation]) -> LazyRouter
 def _describe(
     kind: type[BaseRequest[Any]], operation: Operation, route: Route, router: APIRouter
 ) -> None:
-    """Add the route of an operation to a router."""
     method, path = route.place.split()
     is_stream = issubclass(kind, StreamRequest)
     errors_of_kind = [*ALWAYS, *(() if method == "GET" else CHANGES), *route.raises]
@@ -302,7 +301,6 @@ def _describe(
 
 
 async def _serve_call(route: Route, request: Request, body: Struct) -> Response:
-    """Answer a request with the result of its operation."""
     if route.adjust is not None:
         route.adjust(body)
     revision, result = await call(request, body)
@@ -321,7 +319,7 @@ LAST_EVENT_ID: dict[str, Any] = {
         {
             "name": "Last-Event-ID",
             "in": "header",
-            "description": "The last `id` seen: the stream goes on behind it.",
+            "description": "The last `id` received; the stream resumes after it.",
             "schema": {"type": "string"},
         }
     ]
@@ -335,7 +333,7 @@ def stream_content(items: Sequence[type[Struct]]) -> dict[str, Any]:
     for item in kinds:
         _ANSWERS[item.__name__] = item
     refs = [{"$ref": f"#/components/schemas/{item.__name__}"} for item in kinds]
-    text = {"schema": {"type": "string", "description": "Events; their data is an item."}}
+    text = {"schema": {"type": "string", "description": "Events, each with one item as its data."}}
     return {"text/event-stream": text, "application/x-ndjson": {"schema": {"anyOf": refs}}}
 
 

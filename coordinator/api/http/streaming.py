@@ -77,9 +77,9 @@ class StreamPosition:
 
 
 def _last_id(request: Request) -> int | None:
-    """Read the ``Last-Event-ID`` header; None if it is no revision."""
+    """Read the ``Last-Event-ID`` header; None if it is not a revision."""
     seen = request.headers.get("last-event-id", "")
-    return int(seen) if seen.isascii() and seen.isdigit() and len(seen) < 19 else None
+    return int(seen) if seen.isascii() and seen.isdigit() and len(seen) < 19 else None  # An int64.
 
 
 class HttpStream(Connection):
@@ -106,7 +106,6 @@ class HttpStream(Connection):
             self.opened.set_result(None)
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
-        """End the response, as the stream was refused or has ended."""
         self.close_stream(id)
         if not self.opened.done():
             self.opened.set_exception(error)

@@ -89,7 +89,7 @@ def check_parameters(
             continue
         shown = name[:NAME_CHARACTERS_MAX]
         if name in in_body:
-            hint = "it belongs into the body"
+            hint = "it belongs in the body"
         elif nearest := get_close_matches(shown, names, 1):
             hint = f"did you mean {nearest[0]!r}?"
         else:

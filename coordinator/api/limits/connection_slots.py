@@ -71,8 +71,8 @@ class ConnectionSlot:
         if self in self.pool.awaiting_root and not self.pool.quotas.is_privileged(caller):
             most = self.pool.limits.connections
             raise Exhausted(
-                f"connections: there are too many, at most {most} of all clients, and what is "
-                "left is kept for root; --max-connections changes that",
+                f"connections: there are too many, at most {most} of all clients, and the rest "
+                "is reserved for root; --max-connections changes that",
                 limit="connections",
             )
 

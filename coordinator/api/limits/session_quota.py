@@ -61,7 +61,7 @@ def admit_record(connection: Connection, id: int, request: Any) -> None:
         and not was_decided(connection, id)
     ):
         raise Exhausted(
-            f"records: at most {most} may hang on the sessions of user {caller.actor!r}, for what "
-            "they hold, await and register; --max-session-records-per-user changes that",
+            f"records: the sessions of user {caller.actor!r} may have at most {most} grants, "
+            "waiters and instances; --max-session-records-per-user changes that",
             limit="session_records_per_user",
         )

@@ -33,7 +33,7 @@ class ClientAccounts:
         self._counts: dict[str, int] = {}
         self._interval_start_s = time.monotonic()
         self._runnable_s = _runnable_seconds()
-        self._flooding: dict[str, tuple[int, int]] = {}
+        self._flooding: dict[str, tuple[int, int]] = {}  # Since when, and for how many intervals.
 
     def count(self, client: str, requests: int = 1) -> None:
         """Count requests of a client, identified by its address."""

@@ -23,7 +23,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
     metrics.group = "This member"
     metrics.histogram(
         "etcd_disk_wal_fsync_duration_seconds",
-        "Writing a batch to the log and syncing it; 99 of 100 should take less than 64 ms.",
+        "Time to write and sync a batch of the log; the 99th percentile should be below 64 ms.",
         node.group.sync_times,
     )
     gauge, counter = metrics.gauge, metrics.counter
@@ -39,7 +39,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     counter(
         "etcd_server_proposals_applied_total",
-        "Index applied.",
+        "Index of the last applied entry.",
         lambda: node.status().applied_index,
     )
     counter(
@@ -57,17 +57,17 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",
-        "Bytes that count for the quota.",
+        "Bytes that count against the quota.",
         lambda: node.status().bytes_used,
     )
-    gauge("etcd_server_quota_backend_bytes", "The quota.", lambda: node.status().bytes_quota)
-    gauge("etcd_debugging_mvcc_watcher_total", "Watches.", lambda: node.status().watches)
+    gauge("etcd_server_quota_backend_bytes", "Quota in bytes.", lambda: node.status().bytes_quota)
+    gauge("etcd_debugging_mvcc_watcher_total", "Open watches.", lambda: node.status().watches)
     _register_states(metrics, node)
     gauge("coordinator_leases", "Leases and sessions.", lambda: node.status().leases)
-    gauge("coordinator_raft_term", "Term: it grows with every election.", lambda: node.term)
+    gauge("coordinator_raft_term", "Current term; every election raises it.", lambda: node.term)
     gauge(
         "coordinator_alarms",
-        "Whether an alarm is raised: no room left, or states that differ.",
+        "Whether an alarm is raised: NOSPACE, or CORRUPT if the members' states differ.",
         lambda: by_label("alarm", {name: name in node.alarms() for name in ("CORRUPT", "NOSPACE")}),
         ("alarm",),
     )
@@ -77,18 +77,18 @@ def register(metrics: Metrics, serving: Serving) -> None:
 def _register_log(metrics: Metrics, node: Node) -> None:
     metrics.gauge(
         "coordinator_log_behind",
-        "How much of the log is there and not applied yet: entries, or batches of a shared log.",
+        "Committed entries that are not applied yet; with a shared log, batches.",
         lambda: node.group.behind,
     )
     metrics.gauge(
         "coordinator_engine",
-        "What keeps the log: the members by Raft, or a system that they share.",
+        "Engine that stores the log: Raft among the members, or a system that they share.",
         lambda: by_label("engine", {node.group.engine: 1}),
         ("engine",),
     )
     metrics.gauge(
         "coordinator_members_reached",
-        "Members that this one can talk to, itself included.",
+        "Members that this one can reach, itself included.",
         lambda: 1 + len(node.group.reachable_members()),
     )
 
@@ -96,17 +96,17 @@ def _register_log(metrics: Metrics, node: Node) -> None:
 def _register_states(metrics: Metrics, node: Node) -> None:
     metrics.gauge(
         "coordinator_states_compared_index",
-        "The newest entry after which this member had the state of the majority.",
+        "Latest log index at which this member's state matched the majority's.",
         lambda: node.group.comparison.index,
     )
     metrics.gauge(
         "coordinator_states_differing",
-        "Members known to have another state than the majority, or that no majority is known.",
+        "Members whose state differs from the majority's; all voters if no state has a majority.",
         lambda: node.group.comparison.differing,
     )
     metrics.counter(
         "coordinator_states_rebuilt_total",
-        "How often this member left service to be rebuilt, as its state was not the majority's.",
+        "Times this member left service to be rebuilt because its state had diverged.",
         lambda: node.group.comparison.times_diverged,
     )
 
@@ -118,12 +118,12 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     gauge("coordinator_connections", "Open connections.", lambda: slots.connections)
     counter(
         "coordinator_connections_refused_total",
-        "Connections refused, as there were too many.",
+        "Connections refused because of a connection limit.",
         lambda: slots.refused,
     )
     gauge(
         "coordinator_unfinished_request_bytes",
-        "What clients have sent of requests that are not whole.",
+        "Bytes of partly received requests.",
         lambda: serving.partial_requests.held_bytes,
     )
     counter(
@@ -131,9 +131,7 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
         "Connections ended because their unfinished requests took too much memory.",
         lambda: serving.partial_requests.dropped,
     )
-    gauge(
-        "coordinator_streams", "Watches, subscriptions and the like.", lambda: quotas.streams.total
-    )
+    gauge("coordinator_streams", "Open streams, such as watches.", lambda: quotas.streams.total)
     gauge(
         "coordinator_http_streams",
         "Streams over plain HTTP.",
@@ -141,13 +139,13 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     )
     counter(
         "coordinator_over_share_total",
-        "What was refused because a user, or all, had too many, by what it was.",
+        "Connections and streams refused because of a per-user or total limit.",
         lambda: by_label("what", quotas.refused()),
         ("what",),
     )
     gauge(
         "coordinator_limit",
-        "How many there may be: connections, streams, leases.",
+        "Configured limits of connections, streams and leases.",
         lambda: by_label(
             "what",
             {
@@ -161,7 +159,7 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     gauge("coordinator_websockets", "Open WebSockets.", lambda: len(serving.websockets))
     gauge(
         "coordinator_requests_in_flight",
-        "Requests of WebSockets without an answer.",
+        "Unanswered WebSocket requests.",
         lambda: sum(websocket.in_flight for websocket in serving.websockets),
     )
     counter(
@@ -172,7 +170,7 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     )
     metrics.histograms(
         "coordinator_request_duration_seconds",
-        "Until a request had its answer; of puts that a client sends together, the first one's.",
+        "Time to answer a request; of a batch of puts, only the first is timed.",
         serving.dispatcher.times.read,
         ("operation",),
     )

@@ -108,7 +108,7 @@ class Monitor:
                 self._checked_ms = now_ms
                 self._check(now_ms)
         except Exception:
-            _log.exception("looking after the member failed")
+            _log.exception("monitoring the member failed")
 
     def _check(self, now_ms: int) -> None:
         wall_ms = self._node.replica.wall_ms
@@ -149,6 +149,7 @@ class Monitor:
             self._log_finding(finding, wall_ms, f"{finding.kind}_over", INFO, what)
         self._findings = findings
         own = self._node.member_id
+        # The other members get only the findings that they can't make themselves.
         self._node.group.statuses.findings = [
             finding
             for finding in findings.values()
@@ -175,14 +176,14 @@ class Monitor:
                 if space != SYSTEM:
                     continue
                 namespace, domain, kind, *name = systemkey.unpack(event.kv.key)
-                tells = self._domains.get(str(domain))
-                describe = None if tells is None else tells.describers.get(str(kind))
+                hooks = self._domains.get(str(domain))
+                describe = None if hooks is None else hooks.describers.get(str(kind))
                 happening = None if describe is None else describe(operation, event, tuple(name))
                 if happening is not None:
                     where = {"domain": str(domain), "namespace": str(namespace)}
                     self.events.note(machine.clock_ms, happening, revision=revision, **where)
         except Exception:
-            _log.exception("telling of revision %d failed", revision)
+            _log.exception("recording the events of revision %d failed", revision)
 
     # ------------------------------------------------------------- metrics
 

@@ -37,16 +37,16 @@ def operations() -> dict[type[Any], Operation]:
         AlarmList: Live(
             _list,
             about_member=True,
-            route=Route("GET /maintenance/alarms", "List the alarms raised"),
+            route=Route("GET /maintenance/alarms", "List the raised alarms"),
         ),
         AlarmDisarm: Live(
             _disarm,
             _check_disarm,
             route=Route(
                 "POST /maintenance/alarms/disarm",
-                "End alarms",
+                "Clear alarms",
                 example={"alarm": "NOSPACE"},
-                descriptions={"member": "Whose; all unless given.", "alarm": "All unless given."},
+                descriptions={"member": "Default: all members.", "alarm": "Default: all alarms."},
             ),
         ),
         HashKeys: Live(
@@ -54,23 +54,23 @@ def operations() -> dict[type[Any], Operation]:
             about_member=True,
             route=Route(
                 "GET /maintenance/hash",
-                "A hash of everything that was live at a revision",
-                descriptions={"revision": "0 for now."},
+                "Hash the state at a revision",
+                descriptions={"revision": "0 for the current revision."},
             ),
         ),
         Defragment: Live(
             _defragment,
             route=Route(
                 "POST /maintenance/defragment",
-                "Give the disk space back that the database does not use",
+                "Release the database's unused disk space",
             ),
         ),
         RevisionAt: Live(
             _revision_at,
             route=Route(
                 "GET /cluster/revision",
-                "The newest revision at a moment",
-                descriptions={"clock_ms": "Unix time in milliseconds; 0 for now."},
+                "Find the newest revision at a given time",
+                descriptions={"clock_ms": "Unix time in milliseconds; 0 for the present."},
             ),
         ),
     }
@@ -88,10 +88,10 @@ def raised_alarms(node: Node) -> list[tuple[int, str]]:
 
 
 def _alarm_list(node: Node, alarms: list[tuple[int, str]]) -> AlarmListResult:
-    first_of = node.group.comparison.diverged_at
+    diverged_at = node.group.comparison.diverged_at
     return AlarmListResult(
         [
-            Alarm(member, alarm, first_of(member) if alarm == "CORRUPT" else 0)
+            Alarm(member, alarm, diverged_at(member) if alarm == "CORRUPT" else 0)
             for member, alarm in alarms
         ]
     )
@@ -115,7 +115,7 @@ async def _disarm(connection: Connection, id: int, op: AlarmDisarm) -> None:
         if op.member in (0, member) and op.alarm in ("", alarm)
     ]
     for member, alarm in wanted:
-        await set_alarm(connection, member, alarm, False)
+        await set_alarm(connection, member, alarm, is_raised=False)
     connection.answer(id, node.revision, _alarm_list(node, wanted))
 
 

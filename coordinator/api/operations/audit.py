@@ -63,7 +63,7 @@ def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
         "Who changed a key, a lock, a service, a topic, an election or a job",
         descriptions={
             "key": "The key, unless `domain` is given.",
-            "domain": "A domain, such as locks or topics; consumers; or auth. With `name`.",
+            "domain": "A domain such as `locks`, or `consumers`, or `auth`; used with `name`.",
         },
     )
     return {Blame: Live(serve, check, fresh=True, route=route)}
@@ -130,6 +130,7 @@ async def _blame_auth(node: Node, op: Blame, limit: int) -> BlameResult:
     lines: list[BlameLine] = []
     while before > first and len(lines) <= limit:
         start = max(first, before - LINES_MAX)
+        # The audit log stores these revisions negated, to tell them from the keyspace's.
         records = await node.audit_records([-revision for revision in range(start, before)])
         for key in sorted(records):
             author = records[key]

@@ -67,16 +67,20 @@ def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
         auth.AuthEnable: Change(
             admit=_admit_enable,
             prepare_secrets=partial(_ensure_token_keys, authenticator),
-            route=Route("POST /auth/enable", "Turn it on"),
+            route=Route("POST /auth/enable", "Enable authentication"),
         ),
-        auth.AuthDisable: Change(route=Route("POST /auth/disable", "Turn it off")),
-        auth.AuthStatus: _read_operation(_status, Route("GET /auth/status", "Whether it is on")),
+        auth.AuthDisable: Change(route=Route("POST /auth/disable", "Disable authentication")),
+        auth.AuthStatus: _read_operation(
+            _status, Route("GET /auth/status", "Authentication status")
+        ),
         auth.AuthInit: Change(
             _check_secret,
             prepare_secrets=partial(_hash_password, authenticator),
-            route=Route("POST /auth/init", "Make root and turn it on", raises=(Conflict,)),
+            route=Route(
+                "POST /auth/init", "Add root and enable authentication", raises=(Conflict,)
+            ),
         ),
-        auth.WhoAmI: _read_operation(_identity, Route("GET /auth/whoami", "Who the caller is")),
+        auth.WhoAmI: _read_operation(_identity, Route("GET /auth/whoami", "Identify the caller")),
         auth.Login: Live(
             partial(login.serve_login, authenticator),
             authorizes_itself=True,
@@ -120,18 +124,18 @@ def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
             _check_certificates,
             route=Route(
                 "PUT /users/{user}/certificates",
-                "Change the names in certificates that stand for a user",
+                "Set the certificate names that identify a user",
                 raises=_REFUSED,
             ),
         ),
         auth.UserGrantRole: Change(
             check_names,
-            route=Route("PUT /users/{user}/roles/{role}", "Give a user a role", raises=_REFUSED),
+            route=Route("PUT /users/{user}/roles/{role}", "Grant a user a role", raises=_REFUSED),
         ),
         auth.UserRevokeRole: Change(
             check_names,
             route=Route(
-                "DELETE /users/{user}/roles/{role}", "Take a role from a user", raises=_REFUSED
+                "DELETE /users/{user}/roles/{role}", "Revoke a role from a user", raises=_REFUSED
             ),
         ),
     }
@@ -160,7 +164,7 @@ def _role_operations() -> dict[type[Any], Operation]:
             _check_permission,
             route=Route(
                 "POST /roles/{role}/grant",
-                "Let a role allow something",
+                "Grant a permission to a role",
                 raises=_REFUSED,
                 example=_EXAMPLE_PERMISSION,
             ),
@@ -169,7 +173,7 @@ def _role_operations() -> dict[type[Any], Operation]:
             _check_permission,
             route=Route(
                 "POST /roles/{role}/revoke",
-                "Take a right from a role",
+                "Revoke a permission from a role",
                 raises=_REFUSED,
                 example=_EXAMPLE_PERMISSION,
             ),
@@ -185,7 +189,7 @@ def _key_operations() -> dict[type[Any], Operation]:
             prepare_secrets=_make_secret,
             route=Route(
                 "POST /api-keys",
-                "Make an API key",
+                "Create an API key",
                 status=201,
                 raises=_REFUSED,
                 example={"user": "deployer", "label": "pipeline"},
@@ -216,7 +220,7 @@ def _admit_enable(connection: Connection, id: int, op: auth.AuthEnable) -> None:
     if not can_log_in:
         raise Conflict(
             "authentication can't be turned on while nobody could log in as root: give root a "
-            "password, a name in certificates or an API key"
+            "password, a certificate name or an API key"
         )
 
 
@@ -228,7 +232,7 @@ def _check_secret(op: Any) -> None:
     """
     for field in ("password_hash", "secret_hash"):
         if getattr(op, field, None):
-            raise invalid(field, "is filled by the member")
+            raise invalid(field, "is set by the server")
     if type(op) is auth.ApiKeyCreate:
         if op.secret and not SECRET.fullmatch(op.secret):
             raise invalid("secret", "43 to 128 letters, digits, dashes and underscores")
@@ -295,7 +299,7 @@ def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
         check_action(op.domain.action)
         for field in ("namespace", "name"):
             if "*" in getattr(op.domain, field)[:-1]:
-                raise invalid(f"domain.{field}", "`*` stands at the end only")
+                raise invalid(f"domain.{field}", "`*` is only allowed at the end")
 
 
 def _choose_key(op: auth.ApiKeyCreate, caller: Caller, id: int) -> None:
@@ -333,7 +337,6 @@ def _role_list(node: Node, caller: Caller, op: auth.RoleList) -> RoleListResult:
 
 
 def _key_list(node: Node, caller: Caller, op: auth.ApiKeyList) -> ApiKeyListResult:
-    """List the API keys of a user, or of all users, sorted by id."""
     infos = [
         ApiKeyInfo(id, key.user, key.role, key.expires_ms, key.label, key.created_ms)
         for id, key in sorted(node.machine.auth.api_keys.items())

@@ -87,7 +87,7 @@ class ChangeStream:
             )
         connection.open_stream(self._id, self, self._request)
         connection.answer(self._id, view.revision, None)
-        if self._next_revision > 1:
+        if self._next_revision > 1:  # The client resumes, and has the state.
             self._watch()
             return
         gathered = at_once(connection.node, self._gather)
@@ -105,7 +105,6 @@ class ChangeStream:
         return joined(self.source.items(view, self._request))
 
     async def _send_state_in_turns(self) -> None:
-        """Send a large initial state, in turns with other requests."""
         revision, items = await in_turns(self._connection.node, self._gather)
         if not self._is_closed:
             await self._connection.send_long([self._id], self.source.state(revision, items))

@@ -51,7 +51,7 @@ def operations(status: Callable[[], ClusterStatusResult]) -> dict[type[Any], Ope
             partial(_status, status),
             at_once=True,
             about_member=True,
-            route=Route("GET /cluster/status", "How this member stands"),
+            route=Route("GET /cluster/status", "Status of this member"),
         ),
         ClusterMembers: Live(
             _members,
@@ -68,13 +68,13 @@ def operations(status: Callable[[], ClusterStatusResult]) -> dict[type[Any], Ope
                 status=201,
                 raises=(AlreadyExists, Conflict),
                 example={"peer_urls": ["http://10.0.0.4:2380"], "promote_when_ready": True},
-                descriptions={"member": "Its id; left out, the server chooses one."},
+                descriptions={"member": "Its id; by default the server chooses one."},
             ),
         ),
         MemberRemove: Change(
             route=Route(
                 "DELETE /cluster/members/{member}",
-                "Remove a member for good",
+                "Remove a member permanently",
                 raises=(NotFound, Conflict),
             )
         ),
@@ -91,7 +91,7 @@ def operations(status: Callable[[], ClusterStatusResult]) -> dict[type[Any], Ope
         MemberPromote: Change(
             route=Route(
                 "POST /cluster/members/{member}/promote",
-                "Make a voter of a learner",
+                "Promote a learner to voter",
                 raises=(NotFound, Conflict),
             )
         ),
@@ -99,7 +99,7 @@ def operations(status: Callable[[], ClusterStatusResult]) -> dict[type[Any], Ope
             _move_leader,
             route=Route(
                 "POST /cluster/move-leader",
-                "Hand leadership over",
+                "Transfer leadership",
                 raises=(Conflict, NoLeader),
                 example={"member": "0000000000000a1b"},
             ),

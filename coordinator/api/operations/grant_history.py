@@ -71,10 +71,10 @@ def operations() -> dict[type[Any], Operation]:
     """Return the operation that lists past grants."""
     route = Route(
         "GET /cluster/grants",
-        "Who held a lock, a permit, a leadership or a job, for how long, and how that ended",
+        "List the past holders of a lock, a permit, a leadership or a job",
         descriptions={
             "domain": f"One of {', '.join(GRANT_DOMAINS)}.",
-            "limit": f"The newest so many; at most {GRANTS_MAX}.",
+            "limit": f"Number of newest grants to return; at most {GRANTS_MAX}.",
             "before": "Only grants with a fencing token below this one.",
         },
     )
@@ -177,7 +177,6 @@ async def _past_grant(
 
 
 def _describe_ending(grant: PastGrant) -> str:
-    """Describe in words how a grant ended."""
     by = f" by {grant.by}" if grant.by else ""
     because = f": {grant.reason}" if grant.reason else ""
     return {

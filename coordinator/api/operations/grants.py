@@ -52,9 +52,9 @@ WITHIN_MS_MAX = 3_600_000
 """The longest time that a hand-over may give the holder to leave."""
 ACQUIRE_ERRORS = (errors.SessionNotFound, errors.WouldDeadlock, errors.AlreadyExists)
 TICKET_DESCRIPTIONS = {
-    "ticket": "Asking again with the same ticket tells its state. Left out, one is made.",
-    "timeout_ms": "Left out waits for ever, 0 does not wait.",
-    "holds": "What the asker holds meanwhile; it is refused if it would wait for itself.",
+    "ticket": "Repeating a request with the same ticket returns its state. Default: a new one.",
+    "timeout_ms": "How long to wait; 0 does not wait. Default: no limit.",
+    "holds": "Grants that the caller holds while it waits; a wait that would deadlock is refused.",
 }
 
 
@@ -256,7 +256,6 @@ class GrantApi:
         )
 
     def _follow(self, connection: Connection, id: int, request: Any, state: TicketState) -> None:
-        """Start following a ticket, if the request asked for it."""
         if not request.follow:
             return
         if state.state == GRANTED:

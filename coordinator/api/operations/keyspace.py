@@ -142,7 +142,7 @@ def operations(limits: Limits) -> dict[type[Any], Operation]:
             completion=_compaction,
             route=Route(
                 "POST /kv/compact",
-                "Forget history",
+                "Compact the history",
                 raises=HISTORY_ERRORS,
                 example={"revision": 42},
             ),
@@ -162,7 +162,7 @@ def lease_operations() -> dict[type[Any], Operation]:
                 status=201,
                 raises=(errors.AlreadyExists,),
                 example={"ttl_ms": 10_000},
-                descriptions={"lease": "Its id; left out, the server chooses one."},
+                descriptions={"lease": "Its id; by default the server chooses one."},
             ),
         ),
         LeaseList: ListQuery(
@@ -185,12 +185,12 @@ def lease_operations() -> dict[type[Any], Operation]:
         LeaseTimeToLive: Live(
             _time_to_live,
             fresh=True,
-            route=Route("GET /leases/{lease}", "How long a lease lives on"),
+            route=Route("GET /leases/{lease}", "Read a lease's remaining time"),
         ),
         LeaseRevoke: Change(
             route=Route(
                 "DELETE /leases/{lease}",
-                "End a lease and delete its keys",
+                "Revoke a lease and delete its keys",
                 raises=(errors.LeaseNotFound,),
             )
         ),
@@ -331,7 +331,6 @@ async def _time_to_live(connection: Connection, id: int, op: LeaseTimeToLive) ->
 
 
 async def _lease_keys(node: Node, lease: StoredLease) -> list[bytes]:
-    """Return the keys attached to a lease, in order."""
     if lease.key_count <= LARGE_KEYS:
         return node.keyspace.lease_keys(lease.id)
     async with node.turns:

@@ -42,9 +42,9 @@ from coordinator_sdk.protocol.requests import items_of
 
 router = new_router("Keys")
 _BYTES = {"*/*": {"schema": {"type": "string", "format": "binary"}}}
-Revision = Annotated[int, Query(ge=0, le=models.INT64_MAX, description="0 is now.")]
+Revision = Annotated[int, Query(ge=0, le=models.INT64_MAX, description="0 means now.")]
 Limit = Annotated[
-    int, Query(ge=0, le=models.INT64_MAX, description=f"At most {JSON_KEYS_MAX}; 0 is that.")
+    int, Query(ge=0, le=models.INT64_MAX, description=f"0 means the maximum, {JSON_KEYS_MAX}.")
 ]
 
 
@@ -103,7 +103,7 @@ async def _put(
 
 @router.get(
     "/kv/{key:path}",
-    summary="Read a key; with raw=true its bytes alone",
+    summary="Read a key; with raw=true only its value, as bytes",
     operation_id="kv_get",
     responses=documented(KeyValue, 200, (*ALWAYS, NotFound, *HISTORY_ERRORS)),
 )
@@ -184,7 +184,7 @@ async def _list(
     summary="Stream the changes of a key, a prefix or a range",
     description=(
         "Server-sent events, or with `Accept: application/x-ndjson` one object per line. "
-        "A browser that reconnects goes on where it was, by `Last-Event-ID`."
+        "A browser that reconnects resumes after its `Last-Event-ID`."
     ),
     openapi_extra=LAST_EVENT_ID,
     operation_id="watch_create",

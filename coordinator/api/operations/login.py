@@ -78,7 +78,7 @@ def _answer_login(request: Request, result: LoginResult, *, as_cookie: bool) -> 
 
 LOGIN_ROUTE = Route(
     "POST /auth/login",
-    "Log in by a password",
+    "Log in with a password",
     raises=(Conflict, Exhausted),
     example={"user": "root", "password": "correct horse battery staple"},
     serve=_login_over_http,
@@ -87,7 +87,7 @@ LOGIN_ROUTE = Route(
 
 @router.post(
     "/auth/renew",
-    summary="Have the cookie of the dashboard live on",
+    summary="Renew the dashboard's cookie",
     operation_id="auth_renew",
     responses=documented(LoginResult, 200, (Conflict, Unauthenticated, PermissionDenied)),
 )
@@ -108,7 +108,7 @@ async def _renew(request: Request) -> Response:
 
 @router.post(
     "/auth/logout",
-    summary="Make a token void, and forget the cookie of the dashboard",
+    summary="Log out: revoke the token and delete the dashboard's cookie",
     operation_id="auth_logout",
     status_code=204,
 )
@@ -127,7 +127,7 @@ async def _logout(request: Request) -> Response:
 
 @router.get(
     "/auth/jwks",
-    summary="The public keys that tokens are verified with",
+    summary="List the public keys that verify tokens",
     operation_id="auth_jwks",
 )
 async def _key_set(request: Request) -> Response:

@@ -112,8 +112,8 @@ async def fresh_within_timeout(node: Node) -> None:
     finally:
         confirmed.cancel()
     raise errors.Unavailable(
-        f"within {FRESH_SECONDS:g} s this member did not learn what was acknowledged, and a "
-        "backup could lack it: ask another member"
+        f"this member did not catch up within {FRESH_SECONDS:g} s, so a backup could lack "
+        "acknowledged changes: ask another member"
     )
 
 
@@ -130,17 +130,16 @@ async def reclaim_space(node: Node) -> int:
     Raises:
         CoordinatorError: The storage is closed, full or failing.
     """
-    with _storage_errors("giving space back"):
+    with _storage_errors("releasing disk space"):
         return await node.reclaim_space()
 
 
 @contextmanager
 def _storage_errors(action: str) -> Iterator[None]:
-    """Translate disk errors to errors of the API."""
     try:
         yield
     except DiskFull as error:
-        raise errors.NoSpace(f"{action} takes room: {error}", limit="disk") from None
+        raise errors.NoSpace(f"{action} needs more disk space: {error}", limit="disk") from None
     except StorageClosed as error:
         raise errors.Unavailable(f"{action} is not possible at the moment: {error}") from None
     except (StorageError, OSError) as error:

@@ -29,7 +29,7 @@ def operations(monitor: Monitor) -> dict[type[Any], Operation]:
             partial(_findings, monitor),
             at_once=True,
             about_member=True,
-            route=Route("GET /cluster/findings", "What is wrong now, and what to do"),
+            route=Route("GET /cluster/findings", "List current problems, with advice"),
         ),
         ClusterEvents: Live(
             partial(_events, monitor),
@@ -37,7 +37,7 @@ def operations(monitor: Monitor) -> dict[type[Any], Operation]:
             about_member=True,
             route=Route(
                 "GET /cluster/events",
-                "What happened in the last hour",
+                "List the events of the last hour",
                 descriptions={"after": "Only events with a higher id."},
             ),
         ),
@@ -48,9 +48,9 @@ def operations(monitor: Monitor) -> dict[type[Any], Operation]:
             about_member=True,
             route=Route(
                 "GET /cluster/metrics",
-                "How figures of this member went in the last hour",
+                "Read this member's metric samples of the last hour",
                 descriptions={
-                    "names": "Which; all unless given.",
+                    "names": "Names of the metrics. Default: all.",
                     "after_ms": "Only samples taken after this Unix time in milliseconds.",
                 },
             ),

@@ -102,7 +102,7 @@ class BackupSchedule:
         assert self.report is not None
         reason = f"{self._folder}: {error.strerror}" if isinstance(error, OSError) else str(error)
         if reason != self.report.error:
-            _log.warning("a scheduled backup failed, and is tried again: %s", reason)
+            _log.warning("a scheduled backup failed, and will be retried: %s", reason)
         self.report.error, self.report.failed_ms = reason, _now_ms()
 
     async def _back_up_if_due(self) -> None:
@@ -160,12 +160,12 @@ class BackupSchedule:
         metrics.group = "Backups"
         metrics.gauge(
             "coordinator_backup_age_seconds",
-            "Since the newest scheduled backup; told by the leader.",
+            "Age of the newest scheduled backup; only the leader reports it.",
             self._of_leader(self._age_seconds),
         )
         metrics.gauge(
             "coordinator_backup_failed",
-            "Whether the last attempt at a scheduled backup failed; told by the leader.",
+            "Whether the last scheduled backup failed; only the leader reports it.",
             self._of_leader(lambda report: float(bool(report.error))),
         )
 

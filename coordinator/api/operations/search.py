@@ -42,10 +42,11 @@ RECORDS_MAX: Final = 1_000_000
 """How many records one search scans."""
 RECORDS_PER_TURN: Final = 2000
 CONFIG: Final = "config/"
-"""The key prefix of documents."""
+"""The key prefix of configuration documents."""
 
 _WORD: Final = re.compile(r"[\W_]")
 _EXACT, _BEGINS, _WORD_BEGINS, _WITHIN, _ABOUT = range(5)
+"""Ranks of a match, the best first; `_ABOUT` matches the holder and not the name."""
 
 
 class Name(NamedTuple):
@@ -113,10 +114,10 @@ def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
     """Return the operation that searches names."""
     route = Route(
         "GET /cluster/search",
-        "Find names of services, locks, topics, sessions, keys and all else",
+        "Search the names of services, locks, topics, sessions, keys and other objects",
         descriptions={
             "text": "A part of the name, in any letter case.",
-            "limit": f"The best so many; at most {LIMIT_MAX}.",
+            "limit": f"Number of best matches to return; at most {LIMIT_MAX}.",
         },
     )
     return {NameSearch: Live(partial(_answer, domains), _check, route=route)}
@@ -176,7 +177,6 @@ def _sources(
 
 
 def _best(limit: int, names: list[Name]) -> list[Name]:
-    """Return the best ``limit`` matches, without duplicates."""
     chosen: dict[tuple[str, str, str], Name] = {}
     for name in sorted(names):
         if len(chosen) == limit:
@@ -207,16 +207,16 @@ def _members(node: Node, text: _Text) -> Matches:
 def _records(store: Space, prefix: tuple[str, str, str], text: _Text, title: str) -> Matches:
     """Search the names of one record kind; for holder records, also the holder."""
     start, end = systemkey.children(*prefix)
-    is_held = prefix[2] == "holder"
-    chunks = store.all_chunks if is_held else store.live_chunks
+    is_holder = prefix[2] == "holder"
+    chunks = store.all_chunks if is_holder else store.live_chunks
     for keys in chunks(start, end, RECORDS_PER_TURN):
         names: list[Name] = []
-        if not is_held and not text.may_be_in_some([key[len(start) :] for key in keys]):
+        if not is_holder and not text.may_be_in_some([key[len(start) :] for key in keys]):
             yield names, len(keys)
             continue
         for key in keys:
             record = store.live.get(key)
-            value = record.value if is_held and record is not None and record.lease else b""
+            value = record.value if is_holder and record is not None and record.lease else b""
             if not (text.may_be_in(key[len(start) :]) or text.may_be_in(value)):
                 continue
             name = str(systemkey.unpack(key)[3])
@@ -226,7 +226,7 @@ def _records(store: Space, prefix: tuple[str, str, str], text: _Text, title: str
                 if holder is None or text.rank(f"{holder.owner} {holder.application}") is None:
                     continue
                 rank = _ABOUT
-            about = f"held by {holder.owner}" if holder else "not held now" if is_held else ""
+            about = f"held by {holder.owner}" if holder else "not held now" if is_holder else ""
             names.append(Name(rank, len(name), title, name, about=about))
         yield names, len(keys)
 
@@ -234,23 +234,23 @@ def _records(store: Space, prefix: tuple[str, str, str], text: _Text, title: str
 def _instances(store: Space, prefix: tuple[str, str, str], text: _Text, limit: int) -> Matches:
     """Search services and their instances; at most ``limit`` instances of each service."""
     start, end = systemkey.children(*prefix)
-    service, of_service, left = "", b"", 0
+    service, service_key, left = "", b"", 0
     for keys in store.live_chunks(start, end, RECORDS_PER_TURN):
         names: list[Name] = []
-        if of_service and keys[-1].startswith(of_service):  # The whole chunk is one service's.
-            if not (left and text.may_be_in_some([key[len(of_service) :] for key in keys])):
+        if service_key and keys[-1].startswith(service_key):  # The whole chunk is one service's.
+            if not (left and text.may_be_in_some([key[len(service_key) :] for key in keys])):
                 yield names, len(keys)
                 continue
         for key in keys:
-            if not of_service or not key.startswith(of_service):
+            if not service_key or not key.startswith(service_key):
                 service = str(systemkey.unpack(key)[3])
-                of_service, left = systemkey.pack(*prefix, service), limit
+                service_key, left = systemkey.pack(*prefix, service), limit
                 if (rank := text.rank(service)) is not None:
                     names.append(Name(rank, len(service), prefix[1], service))
                 if systemkey.pack(*prefix, service, text.given) in store.live:
                     exact = Name(_EXACT, len(text.given), prefix[1], service, text.given)
                     names.append(exact)
-            if left and text.may_be_in(key[len(of_service) :]):
+            if left and text.may_be_in(key[len(service_key) :]):
                 instance = str(systemkey.unpack(key)[4])
                 if (rank := text.rank(instance)) is not None:
                     names.append(Name(rank, len(instance), prefix[1], service, instance))
@@ -328,7 +328,6 @@ def _list_request(domain: DomainApi, title: str, namespace: str) -> tuple[Any, s
 
 
 def _is_allowed(node: Node, requester: Requester | None, request: Any) -> bool:
-    """Return whether the requester may make a request."""
     allows = node.machine.rules[type(request)].allows
     return requester is None or allows is None or allows(requester, request)
 
@@ -357,7 +356,6 @@ def _of_session(name: Name) -> dict[str, str]:
 
 
 def _readable(requester: Requester, documents: str, names: list[Name]) -> list[Name]:
-    """Return the keys and documents that the requester may read."""
     may_read = requester.rights.may_read
     return [
         name

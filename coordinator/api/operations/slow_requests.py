@@ -32,7 +32,7 @@ def operations(times: Callable[[], OperationTimes]) -> dict[type[Any], Operation
 
     route = Route(
         "GET /cluster/slow",
-        "The slowest requests of the last hour at this member, and who asked",
+        "List this member's slowest requests of the last hour, with their callers",
         descriptions={"limit": f"At most {KEPT_MAX}."},
     )
     return {SlowList: Live(answer, limit_check(KEPT_MAX), route=route)}

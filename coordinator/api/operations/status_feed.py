@@ -66,7 +66,7 @@ class StatusFeed:
 
     def operations(self) -> dict[type[Any], Operation]:
         """Return the operation that opens the feed."""
-        route = Route("GET /cluster/watch", "Watch how all members stand")
+        route = Route("GET /cluster/watch", "Watch the status of all members")
         return {ClusterWatch: Live(self._watch, at_once=True, about_member=True, route=route)}
 
     def status(self) -> ClusterStatusResult:

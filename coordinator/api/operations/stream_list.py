@@ -38,14 +38,14 @@ async def _list(connections: Connections, connection: Connection, id: int, op: S
     streams: list[StreamInfo] = []
     total = watches = 0
     async with node.turns:
-        for peer in list(connections()):
-            for stream in list(peer.streams):
-                request = peer.requests.get(stream)
+        for client in list(connections()):
+            for stream in list(client.streams):
+                request = client.requests.get(stream)
                 if request is None:
                     continue
                 total += 1
                 watches += type(request) is Watch
-                streams.append(_stream_info(peer, request, hub.lag_of(peer.watches, stream)))
+                streams.append(_stream_info(client, request, hub.lag_of(client.watches, stream)))
                 if total % STREAMS_PER_TURN == 0:
                     streams = _slowest(streams, op.limit)
                     await node.turns.next()

@@ -39,7 +39,7 @@ def operations() -> dict[type[Any], Operation]:
     route = Route(
         "GET /cluster/waits",
         "Who waits for whom, over all locks and semaphores",
-        descriptions={"limit": f"At most {LIMIT_MAX}; what has been awaited longest comes first."},
+        descriptions={"limit": f"At most {LIMIT_MAX}; the longest waits come first."},
     )
     return {WaitList: Live(_answer, limit_check(LIMIT_MAX), fresh=True, route=route)}
 

@@ -55,7 +55,7 @@ class TallyFollower:
         self._touched: dict[Tally, None] = {}
         """The tallies that have received changes of the next revision."""
         self._is_scheduled = False
-        self._counting = asyncio.Lock()
+        self._count_lock = asyncio.Lock()
         node.on_tick.append(self._tick)
 
     async def catch_up(self) -> None:
@@ -64,7 +64,7 @@ class TallyFollower:
         An exception in a tally is logged and causes a recount; it does not affect the member.
         """
         try:
-            async with self._counting:
+            async with self._count_lock:
                 while self._keyspace is not self._node.keyspace:
                     await self._count()
             while not self.follow():
@@ -125,7 +125,7 @@ class TallyFollower:
 
     def _reset(self, error: Exception) -> None:
         """Log an error, and have the next scrape recount, as the tallies can't be trusted."""
-        _log.error("what is stored could not be counted: %r", error, exc_info=error)
+        _log.error("counting the stored records failed: %r", error, exc_info=error)
         if self._keyspace is not None:
             self._keyspace.log.release(self)
             self._keyspace = None
@@ -166,7 +166,6 @@ class TallyFollower:
         return self._revision == last
 
     def _apply(self, events: Events) -> None:
-        """Pass some changes of one revision to the tallies."""
         self.taken += len(events)
         for space, event in events:
             if space != SYSTEM:

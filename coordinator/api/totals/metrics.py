@@ -35,7 +35,7 @@ def register(metrics: Metrics, node: Node, tallies: Sequence[Tally]) -> None:
     runs = [tally for tally in tallies if isinstance(tally, RunTally)]
     metrics.counter(
         "coordinator_runs_total",
-        "Runs of jobs and schedules that are over, by outcome.",
+        "Finished runs of jobs and schedules, by outcome.",
         lambda: [
             ((("domain", tally.domain), ("outcome", outcome)), number)
             for tally in runs
@@ -64,43 +64,43 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
 
     metrics.gauge(
         "coordinator_holders",
-        "Who holds a lock, leads, has permits, runs a job or belongs to a group.",
+        "Holders of grants: locks, leaderships, permits, runs of jobs and places in groups.",
         by_domain(grants, lambda tally: tally.count("holder")),
         ("domain",),
     )
     metrics.gauge(
         "coordinator_holder_oldest_seconds",
-        "For how long the one has held it who has held it for longest.",
+        "Age of the oldest grant.",
         by_domain(grants, lambda tally: age(tally.first("holder"))),
         ("domain",),
     )
     metrics.gauge(
         "coordinator_holder_newest_seconds",
-        "For how long the one has held it who came last: after a change of leaders it is small.",
+        "Age of the newest grant; small just after an election has changed its leader.",
         by_domain(grants, lambda tally: age(tally.last("holder"))),
         ("domain",),
     )
     metrics.gauge(
         "coordinator_waiters",
-        "Who waits to hold it, or stands for election.",
+        "Waiters for a grant, candidates of elections included.",
         by_domain(queues, lambda tally: tally.count("waiter")),
         ("domain",),
     )
     metrics.gauge(
         "coordinator_waiter_oldest_seconds",
-        "For how long the one has waited who has waited for longest.",
+        "Age of the oldest wait.",
         by_domain(queues, lambda tally: age(tally.first("waiter"))),
         ("domain",),
     )
     metrics.histograms(
         "coordinator_wait_seconds",
-        "For how long those waited who were granted it; 0 if it was free.",
+        "Time waited for a grant; 0 if it was granted at once.",
         lambda: [(_domain(tally), tally.waits) for tally in queues],
         ("domain",),
     )
     metrics.counter(
         "coordinator_waits_given_up_total",
-        "Waits that ended without it.",
+        "Waits that ended without a grant.",
         by_domain(queues, lambda tally: tally.given_up),
         ("domain",),
     )
@@ -120,6 +120,6 @@ def render_largest(tallies: Sequence[Tally], count: int) -> str:
         for namespace, name, number in tally.largest(count)
     ]
     metrics = Metrics()
-    description = "What a domain has most of, by name."
+    description = "Size of each domain's largest objects, by name."
     metrics.gauge("coordinator_largest", description, lambda: samples, labels)
     return metrics.render()

@@ -25,9 +25,7 @@ class SessionTally(Tally):
 
     def register(self, metrics: Metrics, node: Node) -> None:
         """Register the metrics of sessions."""
-        metrics.gauge(
-            "coordinator_sessions", "Sessions of processes that live.", lambda: self._sessions
-        )
+        metrics.gauge("coordinator_sessions", "Live sessions.", lambda: self._sessions)
         metrics.counter(
             "coordinator_sessions_opened_total", "Sessions opened.", lambda: self._opened
         )

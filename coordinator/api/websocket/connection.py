@@ -62,7 +62,7 @@ WRITE_HIGH_BYTES = 262_144
 REQUESTS_PER_TURN = 64
 """How many requests of a frame are served in one turn; a run of plain changes is never split."""
 BEFORE_HELLO = (Login, Reauthenticate)
-_CONTROL = 0x08
+_CONTROL = 0x08  # Set in the opcodes of control frames.
 _frame_start = struct.Struct(">BBH").unpack_from
 """Opcode and length, and the two bytes after them, which may hold a longer length."""
 
@@ -107,7 +107,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._timer: asyncio.TimerHandle | None = None
         self._backlog: deque[tuple[Request[Any], int]] = deque()
         self._waits_for_turn = False
-        self._is_paused = self._is_unfinished = self._is_held = False
+        self._is_paused = self._has_partial_message = self._is_held = False
         self._deferred: deque[Callable[[], None]] = deque()
         self._items: list[bytes] = []
 
@@ -181,7 +181,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             if data:
                 self.transport.write(data)
                 continue
-            self._is_closing = True
+            self._is_closing = True  # Empty data asks for the end of the stream.
             self.end()
             close_gracefully(self.transport, self._loop)
 
@@ -220,7 +220,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             return
         self.codec = CODECS.get(core.subprotocol or JSON.name, JSON)
         self._decode = self._serving.decoders[self.codec.name].decode_timed
-        self._first_byte = 0x82 if self.codec.binary else 0x81
+        self._first_byte = 0x82 if self.codec.binary else 0x81  # FIN, and the opcode.
         limits = self.limits
         self._message_max = limits.message_bytes if self.codec.binary else limits.text_bytes
         core.max_message_size = self._message_max
@@ -287,9 +287,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             del self._buffer[:used]
         elif used < len(data):
             self._buffer += data[used:]
-        if self._buffer or self._fragments or self._is_unfinished:
+        if self._buffer or self._fragments or self._has_partial_message:
             held = len(self._buffer) + sum(map(len, self._fragments or ()))
-            self._is_unfinished = held > 0
+            self._has_partial_message = held > 0
             self._serving.partial_requests.hold(self, self._address, held)
 
     def give_up(self, error: Exhausted) -> None:
@@ -315,36 +315,36 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def _take_frames(self, data: bytes | bytearray) -> int:
         """Process all complete frames; return the number of bytes consumed."""
-        at, end, first = 0, len(data), self._first_byte
+        at, end, whole_message = 0, len(data), self._first_byte
         while end - at >= 6 and not self._is_closing:
-            lead, length, longer = _frame_start(data, at)
-            length -= 0x80
-            body = at + 6
+            first_byte, length, longer = _frame_start(data, at)
+            length -= 0x80  # Removes the mask bit; negative if the frame is not masked.
+            body = at + 6  # Two bytes of header and four of the mask.
             if length >= 126:
                 body = at + 8 if length == 126 else at + 14
                 if body > end:
                     break
                 length = longer if length == 126 else int.from_bytes(data[at + 2 : at + 10], "big")
-            if not 0 <= length <= self._message_max or (lead & _CONTROL and length > 125):
+            if not 0 <= length <= self._message_max or (first_byte & _CONTROL and length > 125):
                 # Not masked, or too long: let the core report the protocol error.
                 self._feed_core(data[at:body], None)
                 return end
             stop = body + length
             if stop > end:
                 break
-            if lead == first and self._fragments is None:
+            if first_byte == whole_message and self._fragments is None:
                 self._message(apply_mask(data[body:stop], data[body - 4 : body]))
             else:
-                self._feed_core(data[at:stop], lead)
+                self._feed_core(data[at:stop], first_byte)
             at = stop
-        if 2 <= end - at < 6 and data[at + 1] < 0x80:
+        if 2 <= end - at < 6 and data[at + 1] < 0x80:  # A short frame that is not masked.
             self._feed_core(data[at:], None)
             return end
         return at
 
-    def _feed_core(self, frame: bytes | bytearray, lead: int | None) -> None:
-        """Feed the core one whole frame or, if ``lead`` is None, the start of an invalid one."""
-        if lead is not None and lead & _CONTROL:
+    def _feed_core(self, frame: bytes | bytearray, first_byte: int | None) -> None:
+        """Feed the core a whole frame or, without ``first_byte``, the start of an invalid one."""
+        if first_byte is not None and first_byte & _CONTROL:
             self._control_frames += 1
             if self._control_frames > self.limits.control_frames:
                 self._fail_core(CloseCode.POLICY_VIOLATION, "too many control frames")
@@ -355,7 +355,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._send_core()
         if core.parser_exc is not None:
             return
-        if lead is None:
+        if first_byte is None:
             self._fail_core(CloseCode.PROTOCOL_ERROR, "a control frame is too long")
             return
         for event in events:
@@ -384,7 +384,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             data: Any = payload if self.codec.binary else payload.decode()
             floor, requests, failures, sent_ms = self._decode(data)
         except UnicodeDecodeError:
-            self._fail_core(CloseCode.INVALID_DATA, "text is UTF-8")
+            self._fail_core(CloseCode.INVALID_DATA, "text must be UTF-8")
             return
         except InvalidRequest as error:
             self._items.append(self.codec.encode_closing(error))
@@ -535,7 +535,6 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 self.put(item)
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
-        """Refuse request ``id``, or end stream ``id`` with an error."""
         if self.clocks:
             stop(self.clocks, id)
         stream = self.close_stream(id)

@@ -87,7 +87,6 @@ def record_departure(connection: WebSocketConnection, core: ServerProtocol) -> N
 
 
 def _new_client_id() -> int:
-    """Choose a random positive int63."""
     return secrets.randbelow((1 << 63) - 1) + 1
 
 
@@ -150,7 +149,6 @@ class Greeting:
         self._schedule_leader_check()
 
     def _schedule_leader_check(self) -> None:
-        """Check soon whether a leader can be reached."""
         if ALONE in self.features:
             asyncio.get_running_loop().call_later(LEADER_POLL_SECONDS, self._check_leader)
 
@@ -173,6 +171,7 @@ class Greeting:
             connection.announce()
         else:
             group = connection.node.group
+            # The client takes a leaderless time of 0 to mean that it is registered.
             alone = max(1, group.leader_watch.leaderless_ms), group.reachable_members()
             self._answer(connection.node.revision, hello.client, is_known=False, alone=alone)
         return True
@@ -199,6 +198,7 @@ class Greeting:
             self._connection.fail(self._id, refusal(outcome.error))
             return
         client: ClientRegister = outcome.result
+        # In the result, ``agent`` is "known" if the cluster still had this client, else "new".
         is_known = bool(self._hello.client) and client.agent == "known"
         self._answer(outcome.revision, client.client, is_known=is_known)
 
@@ -233,7 +233,7 @@ class Greeting:
             client_urls(node),
             limits.request_bytes,
             limits.in_flight,
-            *alone,
+            *alone,  # ``leaderless_ms`` and ``reached``
         )
         node.connected_clients.connected(self._connection, client)
         self._connection.greeted(self._id, revision, result)

@@ -63,7 +63,7 @@ def admit_upgrade(serving: Serving, connection: Connection, request: Upgrade) ->
     ]
     # A dashboard served by another member may fail over to this one, with its cookie.
     is_member_page = bool(origins) and all(map(origin_check.is_member, origins))
-    method = "GET" if is_member_page else "WEBSOCKET"
+    method = "GET" if is_member_page else "WEBSOCKET"  # GET skips the CSRF check.
     credential = credential_of(raw, method, origin_check, is_tls=is_tls)
     connection.authenticate(serving.authenticator, credential)
 
@@ -88,6 +88,7 @@ def frame_of(connection: WebSocketConnection, items: Sequence[bytes]) -> bytes:
         machine.keyspace.revision,
         machine.members_version,
         replica.now_ms,
+        # At least 1 while the client's registration is pending.
         node.group.leader_watch.leaderless_ms or int(greeting is not None and greeting.is_early),
     )
     return connection.codec.join_frame(header, items)

@@ -47,7 +47,7 @@ class Parts:
     def take(self, item: bytes) -> bool:
         """Queue an item if it has to be sent in parts; False if it may be sent at once."""
         connection, waiting = self._connection, self.waiting
-        tag = item[1]
+        tag = item[1]  # An item is a MessagePack array that begins with its tag.
         if not connection.codec.binary or tag == Part.__struct_config__.tag:
             return False
         if connection.greeting is None or PARTS not in connection.greeting.features:
