@@ -96,7 +96,7 @@ class CopyFile:
             raise InvalidRequest(f"disk: expected a folder, got {folder!r}", field="disk") from None
         # Unlike the methods of `Path`, these don't raise if the folder is inaccessible.
         if os.path.exists(self._folder) and not os.path.isdir(self._folder):
-            raise InvalidRequest(f"disk: {folder} is no folder", field="disk")
+            raise InvalidRequest(f"disk: {folder} is not a folder", field="disk")
         name = sha256(_encode([scope, sorted(endpoints)])).hexdigest()[:16]
         self.path = self._folder / f"coordinator-{name}.copy"
 
@@ -115,7 +115,7 @@ class CopyFile:
         body_at = len(_HEAD) + _DIGEST_BYTES
         digest, body = content[len(_HEAD) : body_at], content[body_at:]
         if not content.startswith(_HEAD) or sha256(body).digest() != digest:
-            raise ValueError("it is damaged, or something else")
+            raise ValueError("it is damaged, or is not a copy")
         copy = _decode(body)
         return copy, max(0.0, copy.age(boot_id(), now(), time.time()))
 

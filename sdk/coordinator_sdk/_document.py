@@ -119,6 +119,7 @@ class DocumentKeys(NamedTuple):
             version.value = msgspec.json.decode(text_of(document.value), type=dict[str, Any])
         except (ValueError, RecursionError):
             version.error = "is no JSON object"
+        # A change key that is older than the document is left over from a deleted one.
         if change_record is not None and change_record.mod_revision >= document.create_revision:
             change = _Change()
             with suppress(ValueError, RecursionError):
@@ -151,7 +152,7 @@ def keys_of(namespace: str, name: Any) -> DocumentKeys:
     """
     if not one_line(name, "name") or any(letter in name for letter in _FORBIDDEN_IN_NAMES):
         raise InvalidRequest(
-            f"name: expected one without spaces, '!', '\"' and '#', got {name!r}", field="name"
+            f"name: expected a name without spaces, '!', '\"' or '#', got {name!r}", field="name"
         )
     key = (folder_of(namespace) + name).encode()
     return DocumentKeys(name, key, key + _CHANGE_SUFFIX.encode(), key + _KEPT_SUFFIX.encode())
@@ -198,5 +199,5 @@ def one_line(value: Any, field: str) -> str:
         InvalidRequest: It is not.
     """
     if not isinstance(value, str) or not value.isprintable():
-        raise InvalidRequest(f"{field}: expected a text in one line, got {value!r}", field=field)
+        raise InvalidRequest(f"{field}: expected one line of text, got {value!r}", field=field)
     return value

@@ -63,7 +63,7 @@ class DocumentType(Generic[T]):
             self._decode = msgspec.json.Decoder(model, dec_hook=_from_text).decode
         except (TypeError, NameError) as error:
             raise InvalidRequest(
-                f"{field}: {self.name} can't be read out of JSON: {error}", field=field
+                f"{field}: {self.name} can't be decoded from JSON: {error}", field=field
             ) from None
         if _reads_objects(self._decode):
             return
@@ -103,7 +103,7 @@ class DocumentType(Generic[T]):
                 json.dumps(value, allow_nan=False, default=lambda _: None)
             document = msgspec.json.decode(self._encode(value))
         except Exception as error:
-            problems = f"JSON can't hold all of it ({type(error).__name__})"
+            problems = f"can't be encoded as JSON ({type(error).__name__})"
         else:
             problems = self._difference(value, document)
             if not problems:
@@ -129,9 +129,7 @@ class DocumentType(Generic[T]):
         lost = self.differing_fields(read_back, value)
         if not lost:
             return ""
-        return (
-            f"{', '.join(lost)}: can't be read back, as if hidden or of another type than declared"
-        )
+        return f"{', '.join(lost)}: can't be read back; it may be hidden, or of the wrong type"
 
 
 def _is_text(kind: Any) -> bool:
@@ -180,12 +178,12 @@ def _describe_errors(error: Exception) -> list[str]:
     errors = getattr(error, "errors", None)
     if callable(errors):  # a pydantic error
         return [
-            f"{'.'.join(map(str, each['loc'])) or 'all of it'}: {each['type'].replace('_', ' ')}"
+            f"{'.'.join(map(str, each['loc'])) or 'the document'}: {each['type'].replace('_', ' ')}"
             for each in errors()[:LISTED_MAX]
         ]
     what, _, path = str(error).partition(" - at `$")
     if not isinstance(error, msgspec.ValidationError):
-        what = f"is refused with {type(error).__name__}"
+        what = f"failed validation with {type(error).__name__}"
     elif not what.startswith(_WITHOUT_VALUES):
-        what = "has a value that is refused"
-    return [f"{path.strip('.`') or 'all of it'}: {what[0].lower()}{what[1:]}"]
+        what = "has an invalid value"
+    return [f"{path.strip('.`') or 'the document'}: {what[0].lower()}{what[1:]}"]

@@ -98,7 +98,7 @@ class Cache(WarnsIfUnused):
         self._prefixes = tuple(dict.fromkeys(to_bytes(prefix, "prefixes") for prefix in prefixes))
         names = tuple(dict.fromkeys(to_str_list(services, "services")))
         if not self._prefixes and not names and not ranges:
-            raise InvalidRequest("prefixes: name some keys or services", field="prefixes")
+            raise InvalidRequest("prefixes: pass a prefix or a service", field="prefixes")
         if "" in names:
             raise InvalidRequest("services: a name is empty", field="services")
         of_prefixes = (key_range(None, prefix, None) for prefix in self._prefixes)
@@ -114,7 +114,7 @@ class Cache(WarnsIfUnused):
         self._waiters: list[_RevisionWaiter] = []
         self._task: asyncio.Task[None] | None = None
         self._store_task: asyncio.Task[None] | None = None
-        self._stored = (0, 0.0)
+        self._stored_revision, self._stored_at = 0, 0.0
         self._has_warned = False
         self.restarts: int = 0
 
@@ -306,7 +306,7 @@ class Cache(WarnsIfUnused):
         """
         self._creation_site = None
         if self._task is not None:
-            raise ClientClosed("a copy is opened once: make another one")
+            raise ClientClosed("a copy can be opened only once: create a new one")
         self._link.loop  # noqa: B018 - raises if the client is not connected
         await self._read_file()
         has_copy = self._copy.revision > 0
@@ -318,7 +318,7 @@ class Cache(WarnsIfUnused):
                 raise
             if has_copy:
                 _log.warning(
-                    "the cluster does not answer: the local copy is that on disk, %.0f s old",
+                    "the cluster does not answer: using the local copy on disk, %.0f s old",
                     self.age,
                 )
         self._task = asyncio.create_task(self._follow(), name="coordinator-cache")
@@ -383,7 +383,7 @@ class Cache(WarnsIfUnused):
         """Log why the copy is no longer confirmed, once per outage."""
         if not self._has_warned:
             self._has_warned = True
-            _log.warning("the local copy stays as it is, at revision %d: %s", self.revision, error)
+            _log.warning("the local copy is stuck at revision %d: %s", self.revision, error)
 
     async def _switch_cluster(self) -> None:
         """Connect to the cluster that has replaced the previous one."""
@@ -410,12 +410,12 @@ class Cache(WarnsIfUnused):
         cluster = link.conversation.cluster
         is_new_cluster = self._cluster not in (0, cluster)
         if is_leaderless and revision <= (_FIRST_REVISION if is_new_cluster else copy.revision):
-            raise NoLeader("the member at hand has no leader, and nothing newer than the copy")
+            raise NoLeader("the current member has no leader, and nothing newer than the copy")
         if is_new_cluster:
             self.restarts += 1
             _log.warning(
-                "another cluster has taken the place of the former one, as after a restore: the "
-                "local copy begins anew at revision %d",
+                "the cluster was replaced, as after a restore: the local copy starts over at "
+                "revision %d",
                 revision,
             )
         copy.take(revision, scope, results)
@@ -435,7 +435,7 @@ class Cache(WarnsIfUnused):
         try:
             while True:
                 wakeup.clear()
-                has_more = copy.advance()
+                is_uneven = copy.advance()  # Some watches are ahead of the others.
                 for stream in copy.streams:
                     if stream.error is not None:
                         raise stream.error
@@ -444,7 +444,7 @@ class Cache(WarnsIfUnused):
                 self._wake_waiters()
                 has_waiters = any(not waiter.future.done() for waiter in self._waiters)
                 is_due = has_waiters or now() >= due_at
-                ask_at = min(due_at, asked_at + CATCH_UP_SECONDS) if has_more else due_at
+                ask_at = min(due_at, asked_at + CATCH_UP_SECONDS) if is_uneven else due_at
                 if is_due or now() >= ask_at:
                     asked_at = now()
                     if not await self._poll_progress(is_due):
@@ -470,6 +470,7 @@ class Cache(WarnsIfUnused):
             is_due: Whether to have the cluster confirm that the watches are up to date.
         """
         link, copy, at = self._link, self._copy, now()
+        # Waiters need the tightest bound, 1 ms; 0 asks for no confirmation at all.
         staleness_ms = (1 if self._waiters else STALENESS_MS) if is_due else 0
         try:
             self._check_member()
@@ -494,7 +495,7 @@ class Cache(WarnsIfUnused):
                 if waiter.since < at - 2 * staleness_ms / 1000 and not waiter.future.done():
                     waiter.future.set_exception(
                         FutureRevision(
-                            f"revision {waiter.revision} is still to come: the cluster is at "
+                            f"revision {waiter.revision} does not exist yet: the cluster is at "
                             f"{copy.revision}"
                         )
                     )
@@ -512,7 +513,7 @@ class Cache(WarnsIfUnused):
             raise ConnectionLost("the watches are being opened")
         if PROGRESS not in hello.features:
             raise UpgradeNeeded(
-                f"member {hello.member_name} has to be upgraded to confirm it",
+                f"member {hello.member_name} has to be upgraded to confirm local copies",
                 members=[hello.member_name],
             )
 
@@ -520,13 +521,11 @@ class Cache(WarnsIfUnused):
         """Record that the copy was up to date at time ``at``, and store it if that is due."""
         self._confirmed_at = max(self._confirmed_at, at)
         self._is_confirmed, self._has_warned = True, False
-        revision, stored_at = self._stored
         if self._file is not None and self._store_task is None:
-            if revision != self.revision or now() - stored_at >= STORE_SECONDS:
+            if self._stored_revision != self.revision or now() - self._stored_at >= STORE_SECONDS:
                 self._store_task = asyncio.create_task(self._store())
 
     def _wake_waiters(self) -> None:
-        """Wake the callers of `reached` whose revision has arrived."""
         for waiter in self._waiters:
             if waiter.revision <= self._copy.revision and not waiter.future.done():
                 waiter.future.set_result(None)
@@ -564,9 +563,9 @@ class Cache(WarnsIfUnused):
         try:
             await asyncio.to_thread(self._file.write, stored)
         except (OSError, ValueError) as error:
-            if not self._stored[1]:
+            if not self._stored_at:  # Warn only on the first attempt.
                 _log.warning("the local copy can't be kept in %s: %s", self._file.path, error)
-        self._stored, self._store_task = (stored.revision, at), None
+        self._stored_revision, self._stored_at, self._store_task = stored.revision, at, None
 
 
 def _next_due() -> float:

@@ -65,7 +65,7 @@ def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
     for entry in given:
         if not isinstance(entry, str):
             raise InvalidRequest(
-                f"endpoint: expected a URL, got {entry!r}; several are arguments of their own",
+                f"endpoint: expected a URL, got {entry!r}; pass several as separate arguments",
                 field="endpoint",
             )
     urls = [url for entry in given for url in entry.split(",") if url.strip()]
@@ -321,8 +321,8 @@ class Client:
     def age(self) -> float:
         """How stale ``serializable`` reads from the current member may be, in seconds.
 
-        This is how long the member has been without a leader. It is 0 while the member has one, and
-        lags only by the replication delay.
+        This is how long the member has been without a leader. It is 0 while the member has one;
+        reads then lag only by the replication delay.
         """
         state = self._link.leaderless
         return 0.0 if state is None else state.seconds
@@ -358,5 +358,5 @@ def _dereference(reference: weakref.ref[Client]) -> Client:
     """Return the client, which its parts and its connection refer to only weakly."""
     client = reference()
     if client is None:
-        raise ClientClosed("the client is gone")
+        raise ClientClosed("the client has been garbage-collected")
     return client

@@ -283,8 +283,7 @@ class Configuration(ClientPart):
             current = 0 if latest is None else latest.revision
             if if_revision is not None and if_revision != current:
                 raise Conflict(
-                    f"config {name!r} is of revision {current} by now, not of {if_revision}: "
-                    "read it again",
+                    f"config {name!r} is at revision {current}, not {if_revision}: read it again",
                     revision=current,
                 )
             version = await decide(latest)
@@ -314,7 +313,7 @@ class Configuration(ClientPart):
             return
         try:
             version = await self._read(keys, revision)
-            if version is None and not revision:
+            if version is None and not revision:  # Deleted: start just before its last change.
                 lines = await self._blame(name, 1)
                 if lines and lines[0].revision > 1:
                     version = await self._read(keys, lines[0].revision - 1)
@@ -356,5 +355,5 @@ def _readable(version: ConfigVersion) -> ConfigVersion:
 
 def _percent(share: Any) -> float:
     if isinstance(share, bool) or not isinstance(share, int | float) or not 0 <= share <= 100:
-        raise InvalidRequest(f"share: expected per cent, up to 100, got {share!r}", field="share")
+        raise InvalidRequest(f"share: expected 0 to 100 (percent), got {share!r}", field="share")
     return share

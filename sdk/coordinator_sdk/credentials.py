@@ -29,7 +29,7 @@ class _Unpicklable:
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
         raise TypeError(
-            f"{type(self).__name__} holds a secret and is not pickled: make it where it is used"
+            f"{type(self).__name__} holds a secret and can't be pickled: create it where needed"
         )
 
     def __copy__(self) -> Self:
@@ -137,7 +137,7 @@ class TLS(_Unpicklable):
 
     def __post_init__(self) -> None:
         if self.key is not None and self.cert is None:
-            raise InvalidRequest("key: goes with a certificate, cert=", field="key")
+            raise InvalidRequest("key: requires a certificate, cert=", field="key")
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
         if self.password is not None:
@@ -188,7 +188,7 @@ def credential_of(environment: Mapping[str, str]) -> Credential | None:
     user, colon, password = user.partition(":")
     if not colon:
         raise InvalidRequest(
-            f"{USER_VARIABLE}: needs {PASSWORD_VARIABLE} or {PASSWORD_VARIABLE}_FILE beside it",
+            f"{USER_VARIABLE}: needs {PASSWORD_VARIABLE} or {PASSWORD_VARIABLE}_FILE as well",
             field="password",
         )
     return Password(user, password)

@@ -178,7 +178,7 @@ class LiveConfig(Generic[T]):
             )
         self.value, self._document = value, {}
         self._journal.report(
-            "config_defaults", f"{why}: the defaults of {self._model.name} count", config=name
+            "config_defaults", f"{why}: the defaults of {self._model.name} apply", config=name
         )
 
     async def _search_history(self) -> None:
@@ -273,7 +273,6 @@ class LiveConfig(Generic[T]):
             yield self.value
 
     async def _run_callback(self, function: Callable[[T], object], seen: int) -> None:
-        """Call ``on_change`` with each new value."""
         async for value in self._changes_after(seen):
             try:
                 await call_function(partial(function, value), "coordinator-on-change")
@@ -282,20 +281,20 @@ class LiveConfig(Generic[T]):
 
     def _report_change(self, fields: list[str]) -> None:
         trial = ", on trial" if self.on_trial else ""
-        what = f"{', '.join(fields)} changed" if fields else "the newest fits again"
+        what = f"{', '.join(fields)} changed" if fields else "the latest version is valid again"
         self._journal.report(
             "config_changed",
-            f"config {self._keys.name!r} is that of revision {self.revision}{trial}: {what}",
+            f"config {self._keys.name!r} is at revision {self.revision}{trial}: {what}",
             config=self._keys.name,
             revision=self.revision,
             fields=fields,
         )
 
     def _report_refusal(self, error: CoordinatorError) -> None:
-        kept = f"that of revision {self.revision}" if self.revision else "the defaults"
+        kept = f"revision {self.revision}" if self.revision else "the defaults"
         self._journal.report(
             "config_refused",
-            f"{error}; {kept} stay{'s' if self.revision else ''}",
+            f"{error}; keeping {kept}",
             config=self._keys.name,
             reason=str(error),
         )

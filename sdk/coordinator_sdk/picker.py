@@ -124,7 +124,7 @@ class Picker:
         Raises:
             NoInstance: No instance can take the call.
         """
-        return self._pick_again(dict.fromkeys(avoid, "is not wanted"))
+        return self._pick_again(dict.fromkeys(avoid, "is to be avoided"))
 
     def _pick_again(self, tried: Mapping[str, str]) -> Pick:
         """Choose an instance not in ``tried``, which maps ids to the reason for skipping them."""
@@ -143,7 +143,7 @@ class Picker:
             return Pick(self, chosen, load)
 
     def hosts(self) -> list[str]:
-        """Return the ``host:port`` of every available instance, those in the own zone first.
+        """Return the ``host:port`` of every available instance, those in its zone first.
 
         This is for drivers that do their own balancing over a list of hosts.
         """

@@ -29,7 +29,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
         f"{MAY_HOLD}(*names): the test may end while it holds locks, permits, leaderships or "
-        "registrations of these names; of any name without names",
+        "registrations with these names; without arguments, with any name",
     )
 
 
@@ -55,7 +55,7 @@ def _fail_on_leaks(item: pytest.Item, held: Mapping[Dependent, str]) -> None:
     allowed = [mark.args for mark in item.iter_markers(MAY_HOLD)]
     names = {name for args in allowed for name in args}
     leaks = [text for dependent, text in held.items() if names.isdisjoint(_names(dependent))]
-    if leaks and () not in allowed:
+    if leaks and () not in allowed:  # A marker without names allows everything.
         pytest.fail(f"the test has ended and still holds {'; '.join(leaks)}", pytrace=False)
 
 

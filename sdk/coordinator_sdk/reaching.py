@@ -27,7 +27,8 @@ async def addresses_of(host: str, port: int) -> list[Address]:
     Raises:
         OSError: There is no such host.
     """
-    # A str would import the IDNA codec, which a child forked during that import could never do.
+    # Pass bytes: for a str, `getaddrinfo` imports the IDNA codec. A child that another thread forks
+    # during that import would inherit its lock, and hang in its own lookup.
     name: Any = host.encode() if host.isascii() else host
     look_up = partial(socket.getaddrinfo, name, port, type=socket.SOCK_STREAM)
     try:

@@ -62,13 +62,13 @@ class OpenTelemetry:
         self._durations = meter.create_histogram(
             "coordinator.client.operation.duration",
             unit="s",
-            description="How long operations of the client take, with all their retries.",
+            description="Duration of client operations, including retries.",
             explicit_bucket_boundaries_advisory=BUCKET_SECONDS,
         )
         self._events = meter.create_counter(
             "coordinator.client.events",
             unit="{event}",
-            description="What becomes of clients, such as lost sessions.",
+            description="Client events, such as lost sessions.",
         )
 
     def begin(self, operation: str) -> Callable[[BaseException | None], None]:
@@ -132,14 +132,14 @@ def _collectors(registry: CollectorRegistry | None) -> tuple[Any, Any]:
     place = {"registry": registry or library.REGISTRY}
     durations = library.Histogram(
         "coordinator_client_operation_seconds",
-        "How long operations of the client take, with all their retries.",
+        "Duration of client operations, including retries.",
         ("operation", "error"),
         buckets=BUCKET_SECONDS,
         **place,
     )
     events = library.Counter(
         "coordinator_client_events",
-        "What becomes of clients, such as lost sessions.",
+        "Client events, such as lost sessions.",
         ("event",),
         **place,
     )

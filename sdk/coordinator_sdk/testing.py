@@ -148,11 +148,10 @@ class CoordinatorProcess:
         Raises:
             ConnectFailed: Another program uses its port.
         """
-        assert not self.is_running, "it runs already"
+        assert not self.is_running, "the coordinator is already running"
         if is_taken(self.port):
             raise ConnectFailed(
-                f"port {self.port} is taken by another program: give another one, or none to get "
-                "one that is free"
+                f"port {self.port} is taken by another program: omit `port` to get a free one"
             )
         self.data_dir.parent.mkdir(parents=True, exist_ok=True)
         command = [
@@ -233,7 +232,7 @@ class CoordinatorProcess:
 
     def wipe(self) -> None:
         """Delete its data; it must not be running."""
-        assert not self.is_running, "it runs"
+        assert not self.is_running, "the coordinator is still running"
         shutil.rmtree(self.data_dir, ignore_errors=True)
 
     def status(self, within: float = 1.0) -> dict[str, Any]:
@@ -260,7 +259,7 @@ class CoordinatorProcess:
             status = process.poll()
             if status is not None:
                 self._process = None
-                raise ConnectFailed(f"the coordinator ended with {status}:\n{self.output()}")
+                raise ConnectFailed(f"the coordinator exited with {status}:\n{self.output()}")
             try:
                 with _open(f"{self.url}/readyz", 1.0):
                     answered_at = answered_at or time.monotonic()

@@ -32,7 +32,7 @@ __all__ = ["ServiceTransport", "SyncServiceTransport"]
 Copy = TypeVar("Copy", bound="Cache | sync.Cache")
 
 TRIES_MAX: Final = 5
-"""At how many instances a request is tried at most."""
+"""The most instances at which one request is tried."""
 SERVICES_MAX: Final = 256
 """How many services a transport follows at most."""
 CONNECTION_DROPPED: Final = (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError)
@@ -118,7 +118,7 @@ class _Attempts:
                 url = request.url.copy_with(host=parts.hostname, port=parts.port)
             except (httpx.InvalidURL, ValueError):
                 pick.end(is_error=None)
-                self._tried[pick.instance.instance] = "has no host as its address"
+                self._tried[pick.instance.instance] = "has an address that is not a host"
                 continue
             # An instance's certificate is issued for the name of its service.
             extensions = {"sni_hostname": request.url.host, **request.extensions}

@@ -142,7 +142,7 @@ class coordinated:
         if client is not None and not callable(client):
             raise InvalidRequest(
                 "client: expected a function that makes a client, such as "
-                "`lambda: Client(namespace='shop')`: each start has one of its own",
+                "`lambda: Client(namespace='shop')`: each start needs a new one",
                 field="client",
             )
         check_port(port)
@@ -181,7 +181,7 @@ class coordinated:
             ClientClosed: The application is not running.
         """
         if self._client is None:
-            raise ClientClosed(f"the application of {self._service!r} does not run")
+            raise ClientClosed(f"the application of {self._service!r} is not running")
         return self._client
 
     @property
@@ -198,9 +198,7 @@ class coordinated:
         async with AsyncExitStack() as stack:
             self._client = client = self._new_client()
             stack.callback(self._forget)
-            client._link.waits_for_cluster = (
-                False  # `_start_up` decides whether to wait for the cluster.
-            )
+            client._link.waits_for_cluster = False  # `_start_up` decides whether to wait.
             await stack.enter_async_context(client)
             tasks = _Tasks()
             stack.push_async_callback(tasks.end)
@@ -242,7 +240,7 @@ class coordinated:
                     f"for {CONNECT_SECONDS:g} s"
                 ) from None
             names = ", ".join(self._once)
-            _log.warning("%s starts without the cluster; later: %s", self._service, names)
+            _log.warning("%s starts without the cluster; postponed: %s", self._service, names)
             tasks.start(self._run_once_later(client))
         else:
             await self._run_once(client)
@@ -338,8 +336,7 @@ def _by_name(functions: Any, field: str, service: str) -> dict[str, Function]:
             name = getattr(function, "__name__", "<lambda>")
             if name == "<lambda>" or f"{service}/{name}" in named:
                 raise InvalidRequest(
-                    f"{field}: {function!r} has no name of its own: write "
-                    f'{field}={{"name": function}}',
+                    f'{field}: {function!r} has no unique name: write {field}={{"name": function}}',
                     field=field,
                 )
             named[f"{service}/{name}"] = function

@@ -66,25 +66,25 @@ class Authentication:
         """
         prover = self._prover
         while True:
-            proved = _quiet_future()
+            answer = _quiet_future()
             greeting: asyncio.Future[HelloResult] = _quiet_future()
             sent_at, call = now(), None
             if proof is not None:
-                call = PendingCall(proof, proof.decode_answer, BEAT, proved)
+                call = PendingCall(proof, proof.decode_answer, BEAT, answer)
             floor, batch = self._conversation.hello(greeting, AGENT, sent_at, call)
             socket.send(MSGPACK.encode_requests(floor, batch))
             try:
-                if proof is None or await self._await_proof(proof, proved, sent_at):
+                if proof is None or await self._await_proof(proof, answer, sent_at):
                     return await greeting
             finally:
-                proved.cancel()
+                answer.cancel()
                 greeting.cancel()
             proof = await prover.proof(now())
 
-    async def _await_proof(self, proof: Proof, proved: asyncio.Future[Any], sent_at: float) -> bool:
+    async def _await_proof(self, proof: Proof, answer: asyncio.Future[Any], sent_at: float) -> bool:
         """Wait for the answer to a proof; return False if another proof should be tried."""
         try:
-            result = await proved
+            result = await answer
         except CoordinatorError as error:
             if error.retryable or not self._prover.refused(proof, error):
                 raise
@@ -115,13 +115,13 @@ class Authentication:
         try:
             proof = await prover.proof(now(), is_renewal=True)
             if proof is not None:
-                proved = _quiet_future()
+                answer = _quiet_future()
                 sent_at, decode = now(), proof.decode_answer
                 self._conversation.submit(
-                    PendingCall(proof, decode, BEAT, proved, None, ANSWER_SECONDS_MAX)
+                    PendingCall(proof, decode, BEAT, answer, None, ANSWER_SECONDS_MAX)
                 )
                 self._wake()
-                await self._await_proof(proof, proved, sent_at)
+                await self._await_proof(proof, answer, sent_at)
         except CoordinatorError as error:
             failure = error
         self._task = None

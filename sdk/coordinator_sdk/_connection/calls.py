@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 READ, CHANGE, BEAT, NOTICE = 0, 1, 2, 3
 """What a broken connection does to a call. A read is sent again, and so is a change, under its old
-id. A beat (keepalive, ping, greeting) fails. A notice, which gets no answer, is dropped. The first
-two equal `BaseRequest.is_change`."""
+id. A beat (keepalive, ping, greeting) fails. A notice, which gets no answer, is dropped. READ is
+False and CHANGE True, so that `BaseRequest.is_change` can be passed as a mode."""
 
 LEAVE_SECONDS = 5.0
 """How long leaving an ``async with`` block waits for the cluster's answer."""
@@ -109,7 +109,7 @@ class PendingReauth:
     """Calls that were refused until the client authenticates again.
 
     Attributes:
-        calls: The calls that wait for a new proof.
+        calls: The calls that wait for a new *proof*: the request that presents the credential.
         is_requested: Whether a new proof should be sent.
         is_wanted: Returns whether a new proof could fix a refusal.
         advised: Returns a refusal with advice on how to fix it.
@@ -172,10 +172,10 @@ class Sink:
         return False
 
     def set_result(self, result: Any, /) -> None:
-        """Take the answer."""
+        """Ignore the answer."""
 
     def set_exception(self, exception: BaseException, /) -> None:
-        """Take the failure."""
+        """Ignore the failure."""
 
 
 NOBODY = Sink()

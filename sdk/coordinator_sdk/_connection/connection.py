@@ -57,6 +57,7 @@ ATTEMPT_SECONDS_MIN = 0.5
 """Lower bound when a session that expires soon shortens the timeout of a connection attempt."""
 SILENCE_SECONDS_MAX = 10.0
 """How long a connection with pending calls, streams or leases may stay silent."""
+TIMER_SECONDS_MIN = 0.002
 
 
 class ClusterConnection(LoopBound):
@@ -99,7 +100,7 @@ class ClusterConnection(LoopBound):
         )
         self.conversation.no_leader = self._leader_search.no_leader_error
         self.conversation.give_up = self._leader_search.give_up_error
-        self._is_moving = False
+        self._is_moving = False  # whether the client itself has dropped the connection, to switch
         self._outage = Outage(journal)
         self._demand: asyncio.Future[None] | None = None
         self._socket: WebSocket | None = None
@@ -108,7 +109,7 @@ class ClusterConnection(LoopBound):
         self._task: asyncio.Task[None] | None = None
         self._ready: asyncio.Future[None] | None = None
         self._lost: asyncio.Future[Exception] | None = None
-        self._request_bytes_max = 1_572_864
+        self._request_bytes_max = 1_572_864  # the server's default, until a greeting says otherwise
         self._heard_at = 0.0
         self._pinged_at = 0.0
         self._members_version = 0
@@ -267,7 +268,7 @@ class ClusterConnection(LoopBound):
         elif not conversation.is_registered or (
             conversation.is_forgotten and not conversation.awaits_changes()
         ):
-            self._reconnect_to(self.endpoint)
+            self._reconnect_to(self.endpoint)  # Only a new greeting registers the client.
         elif self._leader_search.since:
             self._leader_search.end()
             conversation.hold_changes(wanted=conversation.is_forgotten)
@@ -278,7 +279,7 @@ class ClusterConnection(LoopBound):
         if self._socket is not None:
             self._rotation.choose(endpoint)
             self._is_moving = True
-            self._socket.abort(ConnectionLost(f"the client goes on at {endpoint.url}"))
+            self._socket.abort(ConnectionLost(f"the client is switching to {endpoint.url}"))
 
     # ------------------------------------------------------------- time
 
@@ -293,7 +294,7 @@ class ClusterConnection(LoopBound):
 
         Unlike `run_due` it takes constant time, however many deadlines there are.
         """
-        delay = max(0.002, moment - now())
+        delay = max(TIMER_SECONDS_MIN, moment - now())
         if self._ticker is None or self._ticker.when() > self.own_loop.time() + delay:
             self._set_timer(min(delay, TICK_SECONDS))
 
@@ -312,13 +313,13 @@ class ClusterConnection(LoopBound):
             self._leave_if_stuck(at)
         if conversation.wants_flush():
             self.wake()
-        watched = conversation.busy() or conversation.has_streams()
+        is_active = conversation.busy() or conversation.has_streams()
         deadlines = (conversation.next_at(), renewals.next_at(), self._authentication.next_at())
         moments = [moment for moment in deadlines if moment]
-        if watched or len(renewals):
+        if is_active or len(renewals):
             moments.append(at + TICK_SECONDS)
         if moments:
-            self._set_timer(max(0.002, min(moments) - at))
+            self._set_timer(max(TIMER_SECONDS_MIN, min(moments) - at))
 
     def _renew(self, at: float) -> None:
         due = self.renewals.due(at)
@@ -479,9 +480,9 @@ class ClusterConnection(LoopBound):
         """Return the pause before the next attempt; shorter when a session is about to expire."""
         return self.policy.pause(rounds, random.random, self.renewals.longest_pause(now()))
 
-    def _is_final(self, error: Exception, is_tls: bool) -> TypeGuard[CoordinatorError]:
+    def _is_final(self, error: Exception, is_tls_error: bool) -> TypeGuard[CoordinatorError]:
         """Whether an endpoint's refusal is permanent, so that retrying is pointless."""
-        if is_tls:  # A client that was connected before waits for the certificate to be fixed.
+        if is_tls_error:  # A client that was connected before waits for a fixed certificate.
             return not self.conversation.client
         return isinstance(error, CoordinatorError) and not (
             error.retryable or isinstance(error, TRANSIENT_ERRORS)
@@ -499,7 +500,7 @@ class ClusterConnection(LoopBound):
         self.conversation.fail_all(error)
         if self._ready is not None and not self._ready.done():
             self._ready.set_exception(error)
-            self._ready.exception()
+            self._ready.exception()  # retrieved, so that asyncio does not log it if nobody waits
 
     async def _attempt(self) -> None:
         """Connect to the current endpoint and exchange greetings."""
@@ -507,7 +508,7 @@ class ClusterConnection(LoopBound):
         endpoint = self.endpoint
         context, name = self.trust.context(endpoint), self.trust.name(endpoint)
         proof = await self.prover.proof(now())
-        count = len(self._rotation.all)
+        count = len(self._rotation.all)  # They share the timeout, but each gets at least a second.
         limit = max(self._connect_timeout / count, min(1.0, self._connect_timeout))
         limit = min(limit, max(2 * self.renewals.longest_pause(now()), ATTEMPT_SECONDS_MIN))
         self._lost = lost = self._loop.create_future()

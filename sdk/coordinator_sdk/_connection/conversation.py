@@ -39,7 +39,7 @@ BATCH_REQUESTS_MAX = 1024
 STUCK_SECONDS = 4.0
 """How long a live member may leave a call unanswered before the client tries another: the member
 may be cut off from the rest. Doubled after each move."""
-STUCK_MOVES_MAX = 4
+STUCK_DOUBLINGS_MAX = 4
 
 
 class Conversation(Inbox):
@@ -65,10 +65,11 @@ class Conversation(Inbox):
             now: The time, in seconds.
 
         Returns:
-            The floor and the requests with their ids; None if there is nothing to send.
+            The *floor*, which is the id of the oldest unanswered change, or else the next id; and
+            the requests with their ids. None if there is nothing to send.
         """
         queue, window, calls = self.queue, self._window, self._calls
-        if not self.greeted:
+        if not self.greeted:  # Nothing can be sent; only start the timeouts of new calls.
             for call in reversed(queue):
                 if call.waits_from:
                     break
@@ -79,7 +80,7 @@ class Conversation(Inbox):
         floor = window[0] if window else self._next_id
         batch: list[tuple[int, Struct]] = []
         self._taken_from = self._next_id
-        room = BATCH_REQUESTS_MAX if not self.is_batch_limited else self._take_small(batch, now)
+        room = BATCH_REQUESTS_MAX if not self.is_batch_limited else self._take_reads(batch, now)
         if self._to_resend:
             self._take_to_resend(batch, room)
         blocked = self._blocked
@@ -92,7 +93,7 @@ class Conversation(Inbox):
         else:
             waiting = [queue.popleft() for _ in range(room)]
         next_id, window_max = self._next_id, self.window_max
-        for call in waiting:
+        for call in waiting:  # `_send`, inlined: this is the hot path.
             if call.sink.cancelled():
                 continue
             mode = call.mode
@@ -127,8 +128,8 @@ class Conversation(Inbox):
             self._attach_stream(call, call.stream)
         batch.append((call.id, call.body))
 
-    def _take_small(self, batch: list[tuple[int, Struct]], now: float) -> int:
-        """Let other calls overtake large changes; return the size limit of the batch."""
+    def _take_reads(self, batch: list[tuple[int, Struct]], now: float) -> int:
+        """Let reads, beats and notices overtake large changes; return the batch's size limit."""
         self._room = min(2 * self._room, BATCH_REQUESTS_MAX)
         self.is_batch_limited = self._room < BATCH_REQUESTS_MAX
         waiting = list(self.queue)
@@ -147,14 +148,14 @@ class Conversation(Inbox):
         The requeued requests have not been sent. The next frames carry about ``count`` requests.
         """
         self._room, self.is_batch_limited = count, True
-        again: list[PendingCall] = []
+        to_resend: list[PendingCall] = []
         for id, body in reversed(batch[count:]):
             call = self._calls.get(id)
-            if call is None:
+            if call is None:  # Notices are not tracked.
                 self.queue.appendleft(PendingCall(body, decode_nothing, NOTICE, NOBODY))
                 continue
             if id < self._taken_from:  # It was sent on another connection, or refused for now.
-                again.append(call)
+                to_resend.append(call)
                 continue
             self._untrack(call)
             call.id, call.waits_from = 0, call.waits_from or call.sent_at
@@ -163,7 +164,7 @@ class Conversation(Inbox):
                 self._blocked.appendleft(call)
             else:
                 self.queue.appendleft(call)
-        self._to_resend[:0] = reversed(again)
+        self._to_resend[:0] = reversed(to_resend)
 
     def _take_to_resend(self, batch: list[tuple[int, Struct]], room: int) -> None:
         most = room - len(batch)
@@ -181,12 +182,12 @@ class Conversation(Inbox):
     def _attach_stream(self, call: PendingCall, stream: ClientStream[Any]) -> None:
         """Build the stream's request for its current resume point, and register its id."""
         call.body = body = stream.request()
-        assert call.mode == body.is_change, "a stream is opened again as its request allows"
+        assert call.mode == body.is_change, "the mode must be CHANGE (1) for a change, or READ (0)"
         stream.id = call.id
         self._streams[call.id] = stream
 
     def proved(self, error: CoordinatorError | None) -> None:
-        """Resend the calls that waited for a proof, or fail them with ``error``."""
+        """End a reauthentication: resend the calls that waited, or fail them with ``error``."""
         for call in self.reauth.take():
             if error is None:
                 self._to_resend.append(call)
@@ -202,7 +203,7 @@ class Conversation(Inbox):
         now: float,
         proof: PendingCall | None = None,
     ) -> tuple[int, list[tuple[int, Struct]]]:
-        """Return the first frame of a connection: the proof, if any, and the greeting."""
+        """Like `take`, for a connection's first frame: the credential, if any, and the greeting."""
         hello = Hello(
             client=self.client, cluster=self.cluster, agent=agent, features=CLIENT_FEATURES
         )
@@ -230,7 +231,7 @@ class Conversation(Inbox):
             )
         self.cluster = result.cluster
         self.is_registered, self.is_forgotten = not result.leaderless_ms, False
-        in_doubt = [call for _, call in sorted(self._calls.items()) if call.mode in (READ, CHANGE)]
+        pending = [call for _, call in sorted(self._calls.items()) if call.mode in (READ, CHANGE)]
         is_known = result.resumed and result.client == self.client
         self._window_granted = max(1, min(WINDOW_CHANGES_MAX, result.max_in_flight))
         self.hold_changes(wanted=not self.is_registered)
@@ -238,10 +239,10 @@ class Conversation(Inbox):
             self.client = result.client
         self.greeted, self._greeted_at = True, now
         self._to_resend.clear()  # refilled below, in the order of the ids
-        self.reauth.take()
+        self.reauth.take()  # likewise
         self._delayed = [(at, call) for at, call in self._delayed if not call.id]
         unsent: list[PendingCall] = []
-        for call in in_doubt:
+        for call in pending:
             is_refused = call.refusal is not None and not call.in_doubt
             if call.mode == READ or (is_known and self.is_registered and not is_refused):
                 self._to_resend.append(call)
@@ -256,7 +257,7 @@ class Conversation(Inbox):
         self._idle_streams.clear()
 
     def hold_changes(self, *, wanted: bool) -> None:
-        """Hold changes back, or release them: a member without a leader accepts none."""
+        """If ``wanted``, hold changes back, as while there is no leader; else resume at once."""
         self.window_max = 0 if wanted else self._window_granted
         if not wanted:
             self._delayed = [(0.0, call) for _, call in self._delayed]
@@ -331,7 +332,7 @@ class Conversation(Inbox):
             self._delayed = [(at, call) for at, call in self._delayed if at > now]
             for call in due:
                 (self._to_resend if call.id else self.queue).append(call)
-        no_leader = self.give_up(now)
+        no_leader = self.give_up(now)  # an error once waiting for a leader is futile; else None
         for call in list(self._calls.values()):
             if self._is_overdue(call, now):
                 self._untrack(call)
@@ -349,10 +350,10 @@ class Conversation(Inbox):
         return any(call.mode == CHANGE and not call.refusal for call in self._calls.values())
 
     def stuck(self, now: float) -> bool:
-        """Whether the current member has left a call unanswered for too long."""
+        """Whether the member has left calls unanswered for too long; counts a move for each."""
         is_stuck = False
         for call in self._calls.values():
-            limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_MOVES_MAX)
+            limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_DOUBLINGS_MAX)
             if call.mode != BEAT and now - max(call.sent_at, self._greeted_at) >= limit:
                 call.moves += 1
                 is_stuck = True

@@ -61,13 +61,13 @@ def parse_endpoint(url: str) -> Endpoint:
         text = "http://" + text
     parts = urlsplit(text)
     if parts.username is not None or parts.password is not None:
-        raise ValueError("an endpoint holds no credentials: pass auth= to the client")
+        raise ValueError("an endpoint must not contain credentials: pass auth= to the client")
     try:
         secure, host, port = _SECURE[parts.scheme], parts.hostname, parts.port
     except (KeyError, ValueError):
         host = None
     if not host or parts.path not in ("", "/") or parts.query or parts.fragment:
-        raise ValueError(f"not an endpoint: {url!r}; it looks like {DEFAULT_ENDPOINT}")
+        raise ValueError(f"not an endpoint: {url!r}; a valid one looks like {DEFAULT_ENDPOINT}")
     scheme = "https" if secure else "http"
     endpoint = Endpoint("", host, port or DEFAULT_PORT, secure)
     return Endpoint(f"{scheme}://{endpoint.authority}", endpoint.host, endpoint.port, secure)

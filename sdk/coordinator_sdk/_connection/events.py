@@ -224,7 +224,7 @@ class Outage:
             answers = [f"{url}: {_text_of(self.last_errors[url])}" for url in urls]
             self._journal.report(
                 "unreachable",
-                f"no coordinator can be reached; trying on ({_listed(answers, '; ')})",
+                f"no coordinator can be reached; still trying ({_listed(answers, '; ')})",
                 endpoints=[*urls],
             )
 

@@ -37,7 +37,7 @@ FORGOTTEN = (
 )
 
 
-UNCERTAIN = (
+_INCONCLUSIVE_REFUSALS = (
     Unauthenticated,
     PermissionDenied,
     Exhausted,
@@ -53,7 +53,7 @@ TRANSIENT_ERRORS = (Exhausted, OutcomeUnknown)
 
 def refusal_error(call: PendingCall, error: CoordinatorError) -> CoordinatorError:
     """Return the caller's error for a refusal by a member."""
-    return unknown_if_in_doubt(call, error) if isinstance(error, UNCERTAIN) else error
+    return unknown_if_in_doubt(call, error) if isinstance(error, _INCONCLUSIVE_REFUSALS) else error
 
 
 def unknown_if_in_doubt(call: PendingCall, error: CoordinatorError) -> CoordinatorError:
@@ -111,7 +111,7 @@ def connect_error(urls: Sequence[str], last_errors: Mapping[str, Exception]) -> 
         return ConnectFailed(f"{', '.join(urls)} refused this client{why}", endpoints=[*urls])
     advice = "start one with `make run` or `coordinator serve`"
     if isinstance(last_error, ConnectionLost) and last_error.details.get("is_stranger"):
-        why, advice = f", but another program{why}", "see that the port is right"
+        why, advice = f", but another program does{why}", "check that the port is right"
     if [*urls] == [DEFAULT_ENDPOINT]:
         advice += "; if it runs elsewhere, set COORDINATOR_ENDPOINTS, or the URL in the program"
     return ConnectFailed(

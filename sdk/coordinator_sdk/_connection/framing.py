@@ -32,7 +32,7 @@ def frame(
     """Encode a batch of requests, or as many from its start as fit into one frame.
 
     Args:
-        floor: The client no longer asks for outcomes of changes below this id.
+        floor: The id of the oldest unanswered change; the cluster may forget outcomes below it.
         batch: The requests with their ids.
         clock_ms: The estimated time on the member's clock; 0 if unknown.
         bytes_max: The size limit of a frame.

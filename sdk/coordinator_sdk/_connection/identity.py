@@ -1,4 +1,4 @@
-"""The client's credential: which proof to send on a connection, and when to renew it.
+"""The client's credential: which request (the *proof*) presents it, and when to renew it.
 
 No loop and no socket; time, in seconds of the client's clock, and randomness are passed in. The
 only outside code called from here is the function of a `Token`.
@@ -36,7 +36,7 @@ _ADVICE: dict[type[Any], str] = {
     type(None): "authentication is on: pass auth=Password(...), Token(...) or ApiKey(...)",
     Password: "check the user and the password in auth=Password(...)",
     Token: "the token of auth=Token(...) is wrong, or has expired: pass a fresh one, or a function "
-    "that gives fresh ones",
+    "that returns fresh ones",
     ApiKey: "the key of auth=ApiKey(...) is wrong, revoked or expired: make another one with "
     "`coordctl api-key create`",
 }
@@ -52,7 +52,7 @@ class Prover:
     def __init__(self, auth: Credential | None, random: Callable[[], float]) -> None:
         if not isinstance(auth, Credential | None):
             raise InvalidRequest(
-                "auth: is Password(...), Token(...) or ApiKey(...), or None", field="auth"
+                "auth: expected Password(...), Token(...), ApiKey(...) or None", field="auth"
             )
         self._auth = auth
         self._random = random
@@ -150,11 +150,11 @@ class Prover:
 
     def advised(self, error: CoordinatorError) -> CoordinatorError:
         """Add advice on how to fix it to an `Unauthenticated`; return other errors unchanged."""
-        if not isinstance(error, Unauthenticated) or "reply" in error.details:
+        if not isinstance(error, Unauthenticated) or "reply" in error.details:  # or has it already
             return error
         advice = _ADVICE[type(self._auth)]
         if isinstance(self._auth, Password) and self._auth.password.endswith(("\n", "\r")):
-            advice += ", which ends with a line end"
+            advice += ", which ends with a newline"
         return Unauthenticated(
             f"{error.message}; {advice}", **{**error.details, "reply": error.message}
         )
@@ -187,5 +187,5 @@ async def _fetch_token(auth: Token) -> str:
             f"the function of auth=Token(...) failed with {type(error).__name__}"
         ) from error
     if not isinstance(text, str) or not text.strip():
-        raise Unauthenticated("the function of auth=Token(...) gave no token", reply="")
+        raise Unauthenticated("the function of auth=Token(...) returned no token", reply="")
     return text.strip()

@@ -49,7 +49,7 @@ class Inbox:
         is_registered: Whether changes may be sent on this connection, once there is a leader.
         is_forgotten: Whether the cluster has forgotten this client, which must then greet again.
         no_leader: Returns the `NoLeader` error to report; None if there is a leader.
-        give_up: Like ``no_leader``, but None while calls should still wait for a leader.
+        give_up: Returns that error only once calls should stop waiting for a leader; else None.
         announced_endpoints: Other members' endpoints from a closing notice, until they are learned.
         queue: Calls to be sent; `submit` appends.
         is_batch_limited: Whether batches are kept small, because a recent one did not fit a frame.
@@ -188,7 +188,7 @@ class Inbox:
                 if item.is_last:
                     whole, self._parts = b"".join(self._parts), []
                     self.receive(header, [_decode_item(whole)], now)
-            else:
+            else:  # a closing notice
                 self.announced_endpoints = item.endpoints
 
     def _stream_answered(self, stream: ClientStream[Any], item: Result, value: Any) -> None:
@@ -233,6 +233,7 @@ class Inbox:
         if self.reauth.holds(call, error):
             return
         if call.mode == CHANGE and type(error) is OutcomeUnknown and "client" in error.details:
+            # The cluster has forgotten this client: hold all changes until it has greeted again.
             self.is_forgotten, self.client, self.window_max = True, 0, 0
             call.refusal = error
             return
@@ -252,8 +253,9 @@ class Inbox:
             if not call.stream.done():
                 self._stream_ended(call.stream, error, now)
         else:
-            knows_retries = self.header.clock_ms > 0  # true of every member that sends its clock
-            call.fail(error if knows_retries else refusal_error(call, error))
+            # Members new enough to send their clock refuse a retry only if no attempt was applied.
+            is_conclusive = self.header.clock_ms > 0
+            call.fail(error if is_conclusive else refusal_error(call, error))
 
     def _stream_ended(self, stream: ClientStream[Any], error: CoordinatorError, now: float) -> None:
         stream.id = 0

@@ -103,7 +103,7 @@ class LeaderSearch:
         if self.rounds:
             url = self._rotation.current().url
             self._journal.report(
-                "leader_found", f"{url} has a leader: watches and changes go on", endpoint=url
+                "leader_found", f"{url} has a leader: watches and changes resume", endpoint=url
             )
         self.rounds = 0
         self._others = {}
@@ -131,7 +131,7 @@ class LeaderSearch:
             return None
         return NoLeader(
             f"the cluster has had no leader for {state.seconds:.0f} s: {_listed(state.members)}. "
-            "Reads with serializable=True are answered all the same",
+            "Reads with serializable=True are still answered",
             leaderless_ms=round(state.seconds * 1000),
             members=dict(state.members),
         )
@@ -142,21 +142,21 @@ class LeaderSearch:
         while True:
             current = self._rotation.current()
             others = [endpoint for endpoint in self._rotation.all if endpoint.url != current.url]
-            answers = await asyncio.gather(*map(self._probe, others))
-            if "" in answers:
+            problems = await asyncio.gather(*map(self._probe, others))
+            if "" in problems:  # One of them has a leader.
                 self._task = None
-                self._go_to(others[answers.index("")])
+                self._go_to(others[problems.index("")])
                 return
             self._others = {
-                endpoint.url: answer for endpoint, answer in zip(others, answers, strict=True)
+                endpoint.url: problem for endpoint, problem in zip(others, problems, strict=True)
             }
             self.rounds += 1
             if self.rounds == 1:
                 members = {current.url: NO_LEADER, **self._others}
                 self._journal.report(
                     "leaderless",
-                    f"no leader: {_listed(members)}. Watches stand still and changes wait; "
-                    "reads with serializable=True are answered",
+                    f"no leader: {_listed(members)}. Watches and changes are on hold; "
+                    "reads with serializable=True are still answered",
                     members=members,
                 )
             await asyncio.sleep(self._pause(self.rounds))

@@ -68,7 +68,7 @@ class Process:
             self._generation += 1
 
     def lock_of(self, portal: object) -> threading.RLock:
-        """Return the lock under which a portal starts its thread in this process."""
+        """Return the lock under which a synchronous client's `Portal` starts its thread."""
         with self._lock:
             return self._locks.setdefault(portal, threading.RLock())
 

@@ -14,7 +14,7 @@ from ..trust import dialling_context, is_encrypted
 if TYPE_CHECKING:
     from .endpoints import Endpoint
 
-Stamp = tuple[tuple[int, int, int], ...]
+Stamp = tuple[tuple[int, int, int], ...]  # modification time, size and inode of each file
 
 REPLACING_SECONDS = 2.0
 """How long replacing a certificate and its key is assumed to take at most."""
@@ -56,7 +56,7 @@ class Trust:
         except InvalidRequest as error:
             if self._context is None:
                 # They may have been replaced after their times were read.
-                if stamp and _is_fresh(self._read_stamp()):
+                if stamp and _was_just_written(self._read_stamp()):
                     raise ConnectFailed(error.message, endpoints=[endpoint.url]) from error
                 raise
         return self._context
@@ -106,7 +106,7 @@ def _unusable(tls: TLS, reason: str) -> InvalidRequest:
     if has_password and not tls.password:
         why = "is encrypted: pass its password as tls=TLS(password=...)"
     elif has_password and reason in ("", "BAD_DECRYPT", "BAD_PASSWORD_READ"):
-        why = "is encrypted with another password than that of tls=TLS(password=...)"
+        why = "is encrypted with a different password than the one in tls=TLS(password=...)"
     elif reason == "KEY_VALUES_MISMATCH":
         name, path = "cert", tls.cert
         why = (
@@ -119,8 +119,7 @@ def _unusable(tls: TLS, reason: str) -> InvalidRequest:
     return InvalidRequest(f"tls.{name}: {os.fspath(path)!r} {why}", field=f"tls.{name}")
 
 
-def _is_fresh(stamp: Stamp) -> bool:
-    """Whether a file has just been written."""
+def _was_just_written(stamp: Stamp) -> bool:
     return any(
         abs(time.time() - changed_ns / 1e9) < REPLACING_SECONDS for changed_ns, _, _ in stamp
     )
@@ -136,8 +135,8 @@ def explain_tls_error(error: Exception, endpoint: Endpoint) -> tuple[Exception, 
         return _connect_error(f"{endpoint.url} {_why(error, endpoint)}", error, endpoint), True
     if endpoint.secure and isinstance(error, ConnectionResetError):
         text = (
-            f"{endpoint.url} broke off while TLS began; if it speaks plain text, it is "
-            f"http://{endpoint.authority}"
+            f"{endpoint.url} reset the connection during the TLS handshake; if it speaks plain "
+            f"text, use http://{endpoint.authority}"
         )
         return _connect_error(text, error, endpoint), False
     return error, False
@@ -153,8 +152,8 @@ def explain_silence(endpoint: Endpoint) -> str:
     """Explain a connection that was closed before anything was received on it."""
     reply = f"{endpoint.url} closed the connection without an answer"
     if endpoint.secure:
-        return f"{reply}; it may want a certificate of the client, tls=TLS(cert=..., key=...)"
-    return f"{reply}; if it speaks TLS, it is https://{endpoint.authority}"
+        return f"{reply}; it may require a client certificate, tls=TLS(cert=..., key=...)"
+    return f"{reply}; if it speaks TLS, use https://{endpoint.authority}"
 
 
 def _why(error: Exception, endpoint: Endpoint) -> str:
@@ -164,22 +163,22 @@ def _why(error: Exception, endpoint: Endpoint) -> str:
     if any(word in reason for word in _NO_TLS):
         return f"does not speak TLS: use http://{endpoint.authority}, or turn TLS on there"
     if any(word in reason for word in _WANTS_CERTIFICATE):
-        return "wants to see a certificate of the client: pass tls=TLS(cert=..., key=...)"
+        return "requires a client certificate: pass tls=TLS(cert=..., key=...)"
     if any(word in reason for word in _REFUSES_CERTIFICATE):
         return "does not accept the certificate of this client, given as tls=TLS(cert=...)"
-    return f"can't be spoken to over TLS: {reason or error}"
+    return f"can't be reached over TLS: {reason or error}"
 
 
 def _why_not_trusted(error: ssl.SSLCertVerificationError) -> str:
     code = error.verify_code
     if code in _OTHER_NAME:
         return (
-            "shows a certificate for another name: use the name that stands in it as host, or pass "
+            "shows a certificate for another name: use that name as the host, or pass "
             "tls=TLS(server_name=...)"
         )
     if code in _UNKNOWN_ISSUER:
         return (
-            "shows a certificate of somebody this client does not trust: pass the file of its CA "
+            "shows a certificate whose issuer this client does not trust: pass the file of its CA "
             "as tls=TLS(ca=...)"
         )
     flaw = _FLAWS.get(code, f"can't be trusted: {error.verify_message}")

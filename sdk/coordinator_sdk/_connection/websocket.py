@@ -36,10 +36,10 @@ if TYPE_CHECKING:
     from .endpoints import Endpoint
 
 MESSAGE_BYTES_MAX = 2 * 1024 * 1024 * 1024
-"""Members that support parts never send this much in one message; older ones may, on request."""
+"""Current members split large items into parts; older ones may send this much in one message."""
 _HEAD_BYTES_MAX = 65_536
-_BINARY_FINAL = 0x82
-_TLS_ALERT = 0x15
+_BINARY_FINAL = 0x82  # the first byte of an unfragmented binary frame
+_TLS_ALERT = 0x15  # the first byte of a TLS alert record
 
 
 class WebSocket(asyncio.Protocol):
@@ -152,7 +152,7 @@ class WebSocket(asyncio.Protocol):
         if self._transport is None or self._transport.is_closing():
             return
         size, mask = len(payload), os.urandom(4)
-        if size < 126:
+        if size < 126:  # RFC 6455, 5.2: 0x80 means masked; 126 and 127 announce 2 and 8 size bytes.
             head = bytes((_BINARY_FINAL, 0x80 | size))
         elif size < 65_536:
             head = b"\x82\xfe" + size.to_bytes(2, "big")
@@ -163,7 +163,7 @@ class WebSocket(asyncio.Protocol):
     def close(self) -> None:
         """Begin the closing handshake."""
         if self._is_open and self._core.state is OPEN:
-            self._core.send_close(1000)
+            self._core.send_close(1000)  # normal closure
             self._write_core()
         else:
             self.abort(ConnectionLost("the connection was closed"))
@@ -224,6 +224,7 @@ class WebSocket(asyncio.Protocol):
                 status = event.status_code
                 error = ConnectionLost(
                     f"the server answered HTTP {status} {body}".rstrip(),
+                    # A stranger is a program other than a coordinator; see `connect_error`.
                     is_stranger=status in (200, 404, 405) or (status < 500 and not body),
                     is_refusal=status in (401, 403) and bool(body),
                 )

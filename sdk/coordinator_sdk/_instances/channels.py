@@ -44,7 +44,7 @@ CLOSE_SECONDS: Final = 60.0
 """Grace period for calls in flight at an instance that is no longer registered."""
 POLL_SECONDS: Final = 0.02
 POLLS_MAX: Final = 100
-"""How often to check whether gRPC has released a connection that is to be closed."""
+"""How many times to check whether gRPC has released a connection that is to be closed."""
 INSTANCE_FAULTS: Final = frozenset(
     {
         grpc.StatusCode.UNAVAILABLE,
@@ -56,11 +56,12 @@ INSTANCE_FAULTS: Final = frozenset(
 )
 """Status codes that blame the instance, not the request."""
 READY: Final = grpc.ChannelConnectivity.READY
-PENDING: Final = (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING)
+IDLE: Final = grpc.ChannelConnectivity.IDLE
+CONNECTING: Final = grpc.ChannelConnectivity.CONNECTING
+PENDING: Final = (IDLE, CONNECTING)
 
 
 def _end_pick(pick: Pick, code: grpc.StatusCode) -> None:
-    """End a pick with the outcome of its call."""
     pick.end(is_error=None if code is grpc.StatusCode.CANCELLED else code in INSTANCE_FAULTS)
 
 
@@ -179,11 +180,7 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
             return self._picker
 
     async def _route(self) -> _Route:
-        """Start routing a call.
-
-        Raises:
-            AioRpcError: The service can't be looked up.
-        """
+        """Start routing a call; raise `AioRpcError` if the service can't be looked up."""
         try:
             return _Route(self._picker or await self._follow(), _not_reached)
         except ClientClosed:
@@ -235,7 +232,7 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
             if kind.startswith("unary") and await _was_never_sent(call):
                 route.failed(pick)  # It has just gone away.
                 continue
-            self._spawn(_end_with(call, pick))
+            self._spawn(_end_pick_after(call, pick))
             return call
 
     def _callable(self, kind: str, method: str, codecs: tuple[Any, Any]) -> Any:
@@ -245,7 +242,7 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
         """Return the best state among the connections to instances."""
         states = [subchannel.get_state(try_to_connect) for subchannel in self._subchannels.values()]
-        return next((state for state in (READY, *PENDING[::-1]) if state in states), PENDING[0])
+        return next((state for state in (READY, CONNECTING, IDLE) if state in states), IDLE)
 
     async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
         """Wait until `get_state` changes."""
@@ -316,8 +313,7 @@ async def _was_never_sent(call: Any) -> bool:
     return False
 
 
-async def _end_with(call: grpc.aio.Call, pick: Pick) -> None:
-    """End a pick when its call ends."""
+async def _end_pick_after(call: grpc.aio.Call, pick: Pick) -> None:
     _end_pick(pick, await call.code())
 
 
@@ -373,7 +369,7 @@ class _Subchannel:
 
     def __init__(self, channel: grpc.Channel) -> None:
         self.channel = channel
-        self._state = PENDING[1]
+        self._state = CONNECTING
         self._changed = threading.Condition()
         channel.subscribe(self._on_state, try_to_connect=True)
 
@@ -395,7 +391,7 @@ class _Subchannel:
     def is_ready(self, within: float) -> bool:
         """Wait until the connection is established or fails; return whether it is established."""
         with self._changed:
-            if self._state is PENDING[0]:  # The instance closed it, or it was idle for long.
+            if self._state is IDLE:  # The instance closed it, or it was idle for long.
                 self.channel.unsubscribe(self._on_state)
                 self.channel.subscribe(self._on_state, try_to_connect=True)
             self._changed.wait_for(lambda: self._state not in PENDING, within)
@@ -440,11 +436,7 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
             return self._picker
 
     def _route(self) -> _Route:
-        """Start routing a call.
-
-        Raises:
-            NotReached: The service can't be looked up.
-        """
+        """Start routing a call; raise `NotReached` if the service can't be looked up."""
         try:
             return _Route(self._picker or self._follow(), NotReached)
         except ClientClosed:

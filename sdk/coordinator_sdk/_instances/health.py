@@ -116,13 +116,13 @@ def health_check(check: Any, every: Any, failures: Any) -> HealthCheck | None:
         check.close()
     if not callable(check):
         raise InvalidRequest(
-            f"check: expected a function, got {check!r}; pass it without brackets", field="check"
+            f"check: expected a function, got {check!r}; pass it without calling it", field="check"
         )
     try:
         inspect.signature(check).bind()
     except TypeError:
         raise InvalidRequest(
-            f"check: {check!r} needs arguments, and is called without any; give it them with "
+            f"check: {check!r} needs arguments, but is called without any; bind them with "
             "`functools.partial`",
             field="check",
         ) from None

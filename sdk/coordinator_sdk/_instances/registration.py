@@ -142,7 +142,6 @@ class Registration(WarnsIfUnused):
 
     @property
     def _title(self) -> str:
-        """Its description in messages."""
         return f"registration {self._label}"
 
     @property
@@ -191,6 +190,7 @@ class Registration(WarnsIfUnused):
                     raise
             else:
                 self._body.status, self._status_reason = status, reason
+                # No change while in maintenance means that an operator keeps the instance there.
                 if result.changed or self._listed_status != MAINTENANCE:
                     self._listed_status, self._listed_revision = status, result.revision
                 return result
@@ -267,7 +267,7 @@ class Registration(WarnsIfUnused):
         if not self._sessions_tried or self._link.closed:
             return
         *former, last = self._removals()
-        for body in former:  # it was registering again
+        for body in former:  # only if it was in the middle of registering again
             self._link.send_and_forget(body)
         with contextlib.suppress(NotFound, NotHeld):
             await send_release(self._link, last, lambda: not self._link.closed)

@@ -235,7 +235,7 @@ class ServedPort:
         if not body.address:
             link = self._client._link
             await self._client.sessions.shared(self._ttl)  # waits for a connection
-            while not link.own_address:  # noqa: ASYNC110 - it broke in the same moment
+            while not link.own_address:  # noqa: ASYNC110 - the connection has just broken again
                 await asyncio.sleep(POLL_SECONDS_MAX)
             body.address = await own_address(link.own_address, link.endpoints)
         if not body.instance:
@@ -248,8 +248,8 @@ class ServedPort:
             if loop.time() > warns_at:
                 warns_at = float("inf")
                 _log.warning(
-                    "%s is not registered: it takes no connections. Does the server listen on this "
-                    "address, or on 127.0.0.1 alone?",
+                    "%s is not registered: it accepts no connections. Does the server listen on "
+                    "this address, or only on 127.0.0.1?",
                     self,
                 )
             await asyncio.sleep(pause)
@@ -279,7 +279,7 @@ def check_port(port: Any) -> None:
         InvalidRequest: It is not from 1 to 65535.
     """
     if isinstance(port, bool) or not isinstance(port, int) or not 0 < port < 65_536:
-        raise InvalidRequest(f"port: from 1 to 65535, got {port!r}", field="port")
+        raise InvalidRequest(f"port: must be from 1 to 65535, got {port!r}", field="port")
 
 
 async def own_address(local_address: str, members: Iterable[Endpoint]) -> str:

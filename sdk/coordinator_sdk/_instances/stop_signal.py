@@ -64,7 +64,7 @@ class HeldSignal:
         if sys.platform == "win32" or threading.current_thread() is not threading.main_thread():
             return self
         handler = signal.getsignal(signal.SIGTERM)
-        if handler in (None, signal.SIG_IGN):  # None: not to be restored from Python
+        if handler in (None, signal.SIG_IGN):  # None: set outside Python, so it can't be restored
             return self
         self._previous_handler = handler
         if _is_loop_handler(handler):

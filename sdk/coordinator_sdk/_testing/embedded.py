@@ -114,7 +114,7 @@ def _expire(members: Sequence[EmbeddedCoordinator], leases: list[int]) -> None:
 def _active(members: Sequence[EmbeddedCoordinator]) -> list[EmbeddedCoordinator]:
     """Return the members that are running and not paused."""
     active = [member for member in members if member.is_running and not member.is_paused]
-    assert active, "no coordinator runs, or it is paused"
+    assert active, "every coordinator is stopped or paused"
     return active
 
 
@@ -142,7 +142,8 @@ def session_id(holder: Any) -> int:
     session = getattr(inner, "session", None) or getattr(inner, "_session", None) or inner
     if not isinstance(session, int) and not isinstance(getattr(session, "id", None), int):
         raise InvalidRequest(
-            f"session: expected a session, a lease or what is held, got {holder!r}", field="session"
+            f"session: expected a session, a lease or a held object, got {holder!r}",
+            field="session",
         )
     return lease_id(session)
 
@@ -202,7 +203,7 @@ class EmbeddedCoordinator:
         return self
 
     def _spawn(self) -> None:
-        assert not self.is_running, "it runs already"
+        assert not self.is_running, "the coordinator is already running"
         member = self._new_member()
         self._started = Future()
         self._thread = threading.Thread(
@@ -282,7 +283,7 @@ class EmbeddedCoordinator:
             paused.set()
             resumed.wait()
 
-        assert self.is_running, "it does not run"
+        assert self.is_running, "the coordinator is not running"
         self._loop.call_soon_threadsafe(hang)
         paused.wait()
         self.is_paused = True
@@ -321,7 +322,7 @@ class EmbeddedCoordinator:
     def _leader_view(self) -> tuple[int, int, int]:
         """Return its term, the leader that it knows, and its own id."""
         if not self._started.done() or self.is_paused:
-            return (0, 0, -1)
+            return (0, 0, -1)  # It follows nobody, and can't be taken for the leader.
         node = self._member.node
         return node.term, node.replica.standing.lead, node.member_id
 
@@ -335,8 +336,8 @@ class EmbeddedCoordinator:
 
     def _await(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine in the coordinator's thread, and return its result."""
-        assert self.is_running, "it does not run"
-        assert not self.is_paused, "it is paused"
+        assert self.is_running, "the coordinator is not running"
+        assert not self.is_paused, "the coordinator is paused"
         return asyncio.run_coroutine_threadsafe(work(), self._loop).result()
 
     def __enter__(self) -> Self:

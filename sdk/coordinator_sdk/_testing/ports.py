@@ -55,8 +55,8 @@ def _first_ephemeral() -> int:
 def is_taken(port: int, *, by_connections: bool = False) -> bool:
     """Whether a program listens on a loopback port.
 
-    Connections left over from a program that has just exited count only with ``by_connections``: a
-    server can listen there again.
+    With ``by_connections``, connections left over from a program that has just exited count too,
+    although a server could listen there again.
     """
     with socket.socket() as probe:
         if os.name == "posix" and not by_connections:

@@ -126,7 +126,7 @@ class Scheduler(beat.Scheduler):
     def _await_election(self, client: Client) -> None:
         """Wait briefly to be elected, and then continue where the last leader stopped."""
         if self._candidacy is None:
-            self.logger.info("beat: Stands by for %r.", self.election)
+            self.logger.info("beat: Standing by for %r.", self.election)
             lead = partial(client.elections.lead, value=process_facts()[1], ttl=self.ttl)
             self._candidacy = Candidacy(partial(lead, self.election))
             self._candidacy.start()
@@ -135,10 +135,10 @@ class Scheduler(beat.Scheduler):
             self._term, self._candidacy = self._candidacy.term, None
         if self._term is not None:
             self._load_last_runs(client, self._term)
-            self.logger.info("beat: Leads %r.", self.election)
+            self.logger.info("beat: Leading %r.", self.election)
 
     def _step_down(self, reason: object) -> None:
-        self.logger.warning("beat: Does not lead any more: %s", reason)
+        self.logger.warning("beat: No longer leading: %s", reason)
         term, self._term = self._term, None
         if term is not None and term.held:
             with contextlib.suppress(CoordinatorError):
@@ -158,7 +158,7 @@ class Scheduler(beat.Scheduler):
                 entry.last_run_at = datetime.fromisoformat(last_run.decode()).astimezone(now.tzinfo)
         for key in last_runs:
             client.kv.delete(key, guard=term)
-        self._heap = None
+        self._heap = None  # Celery rebuilds its queue of due times.
 
     def _save_last_run(self, client: Client, term: Leadership, entry: beat.ScheduleEntry) -> None:
         client.kv.put(self._key(client, entry.name), entry.last_run_at.isoformat(), guard=term)

@@ -86,13 +86,13 @@ class Fences:
         """
         if hasattr(session, "run_sync"):
             raise InvalidRequest(
-                "session: call it by `await session.run_sync(fences.guard, lock)`", field="session"
+                "session: is async; use `await session.run_sync(fences.guard, lock)`",
+                field="session",
             )
         guard = to_guard(held)
         if guard is None or guard.kind in SHARED_KINDS or getattr(held, "shared", False):
             raise InvalidRequest(
-                "held: expected what one owner holds at a time, such as a lock or a leadership, "
-                f"not {held!r}",
+                f"held: expected an exclusive grant, such as a lock or a leadership, not {held!r}",
                 field="held",
             )
         # In a fixed order, so that two transactions can't deadlock.

@@ -125,7 +125,7 @@ class _Msgpack:
         self._decoders: dict[Any, Any] = {}
 
     def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
-        return self._encode((0, id, revision, result))
+        return self._encode((0, id, revision, result))  # 0 to 3 are the tags of `frames.Item`.
 
     def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
         whole = Raw(b"".join((_array_header(len(items)), *items)))
@@ -138,7 +138,7 @@ class _Msgpack:
         return self._encode(value)
 
     def encode_stream(self, ids: Sequence[int], value: bytes) -> bytes:
-        return b"\x93\x02" + self._encode(ids) + value
+        return b"\x93\x02" + self._encode(ids) + value  # [2, ids, value]
 
     def encode_closing(self, error: CoordinatorError, endpoints: Sequence[str] = ()) -> bytes:
         return self._encode((3, error.code, error.message, endpoints))
@@ -275,8 +275,8 @@ class RequestDecoder:
             data: The bytes or the text of one WebSocket message.
 
         Returns:
-            The floor; the well-formed requests; the id and error of each malformed one; and when
-            the frame was sent, 0 if it does not say.
+            The floor (see `frames`); the well-formed requests; the id and error of each malformed
+            one; and when the frame was sent, 0 if it does not say.
 
         Raises:
             InvalidRequest: The frame itself is malformed, so none of its requests can be answered.
@@ -332,7 +332,7 @@ class RequestDecoder:
         broken = InvalidRequest(
             f"a frame is [floor, [[id, [operation, ...]], ...]]: {error}", field="frame"
         )
-        if self._decode_whole is not None:
+        if self._decode_whole is not None:  # MessagePack
             raise broken
         try:
             floor, plain, *_ = json.loads(data if isinstance(data, str | bytes) else bytes(data))

@@ -20,7 +20,7 @@ AnswerT = TypeVar("AnswerT")
 ItemT = TypeVar("ItemT")
 
 OVERLOOKED: Final = 1
-"""Marks a newer field that may always be sent: members that do not know it ignore it."""
+"""For `fields_since`: a newer field that needs no format, as older members may safely ignore it."""
 
 
 class _LazyDecoder:
