@@ -147,7 +147,7 @@ class Child:
                     if stopping is None:
                         stopping = asyncio.ensure_future(before_stop())
                         stopping.add_done_callback(lambda _: self.send(signal.SIGTERM))
-                elif self._has_group or number != signal.SIGINT:
+                elif self._has_group or number != signal.SIGINT:  # A terminal sends Ctrl-C itself.
                     self.send(number)
         finally:
             exited.cancel()

@@ -251,7 +251,7 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
         "-w",
         "--write-out",
         metavar="FORMAT",
-        help=f"{', '.join(ALL_FORMATS)}; not all commands have all [simple]",
+        help=f"{', '.join(ALL_FORMATS)}; support varies by command [simple]",
     )
     add("--hex", action="store_true", help="print bytes as hexadecimal digits")
     add("--namespace", metavar="NAME", help="namespace of services, locks, topics etc. [default]")

@@ -45,7 +45,7 @@ def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
     async def run(context: Context) -> None:
         [shell] = context.arguments(1, 1, f"completion takes one of {', '.join(SHELLS)}")
         if shell not in SHELLS:
-            raise UsageError(f"completion: {shell!r} is none of {', '.join(SHELLS)}")
+            raise UsageError(f"completion: {shell!r} is not one of {', '.join(SHELLS)}")
         output.write(script(shell, build()).encode())
 
     usage = "|".join(SHELLS)

@@ -80,7 +80,7 @@ def hint(error: Exception) -> str:
     """Suggest how to fix a refused request, for people at a terminal; empty for most errors."""
     if isinstance(error, Unauthenticated) and not _is_refused_login(error):
         return (
-            "authentication is on: say who you are with --user NAME, or with COORDCTL_USER, "
+            "authentication is on: log in with --user NAME, or with COORDCTL_USER, "
             "COORDCTL_TOKEN or COORDCTL_API_KEY in the environment"
         )
     return ""

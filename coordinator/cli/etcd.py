@@ -230,7 +230,6 @@ def _clamped(flag: str, value: str, warnings: list[str]) -> str:
 
 
 def _add_defaults(translation: Translation) -> None:
-    """Add etcd's defaults."""
     flags = translation.flags
     for flag, value in DEFAULTS.items():
         flags[flag] = flags.get(flag) or value
@@ -279,7 +278,7 @@ def _usage() -> str:
         f"Usage:\n  {PROGRAM} [flags]\n    Start a member of Coordinator with etcd's own flags.\n"
         f"  {PROGRAM} --version\n  {PROGRAM} -h | --help\n\n"
         f"Flags that mean the same: {', '.join(sorted(SAME))}.\n"
-        "Others of etcd's flags are accepted with a warning. --config-file names a file as etcd's."
+        "Other etcd flags are accepted with a warning. --config-file takes etcd's YAML file."
     )
 
 

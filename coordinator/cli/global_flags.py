@@ -137,7 +137,7 @@ def tls_of(settings: Settings) -> TLS | None:
     ca, cert, key = (settings.text(name) or None for name in ("cacert", "cert", "key"))
     skips_verify = settings.switch("insecure_skip_tls_verify", False)
     if key and not cert:
-        raise InvalidRequest("--key: goes with --cert", field="tls.key")
+        raise InvalidRequest("--key: needs --cert", field="tls.key")
     return TLS(ca, cert, key, verify=not skips_verify) if ca or cert or skips_verify else None
 
 
@@ -177,6 +177,5 @@ def _credential(settings: Settings, kind: str, value: str) -> tuple[Credential |
 
 
 def _with_https(endpoints: str) -> str:
-    """Add ``https://`` to endpoints without a scheme."""
     urls = [url.strip() for url in endpoints.split(",")]
     return ",".join(url if "://" in url or not url else f"https://{url}" for url in urls)

@@ -30,9 +30,9 @@ def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
     )
     parser.is_raw = True
     parser.epilog = (
-        "A bare number is a revision, a length of time such as 10m is that long ago, a date with "
-        "time is local unless it names a zone. For get, and for ls and show of what the cluster "
-        "keeps, such as lock ls or service show."
+        "A bare number is a revision; a duration such as 10m means that long ago; a date with "
+        "time is local unless it names a zone. Works with get, and with the ls and show "
+        "commands of stored state, such as lock ls or service show."
     )
 
 
@@ -65,7 +65,7 @@ def _globals(flags: argparse.Namespace) -> argparse.Namespace:
 async def _revision(context: Context, text: str) -> int:
     if text.isascii() and text.isdigit():
         if not 0 < int(text) < 1 << 63:
-            raise UsageError(f"at: {text} is no revision; they count from 1")
+            raise UsageError(f"at: {text} is not a revision; they start at 1")
         return int(text)
     moment = moment_of(text, time.time())
     async with context.client() as client:
@@ -85,6 +85,6 @@ def moment_of(text: str, now: float, label: str = "at") -> float:
         return datetime.fromisoformat(text).timestamp()
     except ValueError:
         raise UsageError(
-            f"{label}: {text!r} is neither a revision, nor a length of time such as 10m, nor a "
+            f"{label}: {text!r} is neither a revision, nor a duration such as 10m, nor a "
             "date with time such as 2030-01-31T12:00"
         ) from None

@@ -60,7 +60,7 @@ def _without_echo(descriptor: int) -> Iterator[None]:
         return
     original = termios.tcgetattr(descriptor)
     silent = list(original)
-    silent[3] &= ~termios.ECHO
+    silent[3] &= ~termios.ECHO  # 3: the local flags.
     termios.tcsetattr(descriptor, termios.TCSAFLUSH, silent)
     try:
         yield

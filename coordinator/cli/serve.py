@@ -355,5 +355,5 @@ def _announce(config: Config, node: Node) -> None:
         node.name,
         node.member_id,
         (time.monotonic() - _BEGAN) * 1000,
-        "" if has_dashboard() else " · no dashboard: the page at / tells how to get it",
+        "" if has_dashboard() else " · no dashboard: the page at / explains how to get it",
     )

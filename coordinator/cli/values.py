@@ -31,7 +31,7 @@ def seconds(text: str) -> float:
         total += float(match[1]) * _UNIT_SECONDS[match[2]]
         at = match.end()
     if not text or at != len(text):
-        raise argparse.ArgumentTypeError(f"{text!r} is no duration; it looks like 5s, 100ms or 7d")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration, such as 5s, 100ms or 7d")
     return total
 
 
@@ -40,7 +40,7 @@ def integer(text: str) -> int:
     try:
         number = int(text)
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no whole number") from None
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number") from None
     if not -(1 << 63) <= number < 1 << 63:
         raise argparse.ArgumentTypeError(f"{text!r} does not fit 64 bits")
     return number
@@ -52,7 +52,7 @@ def pairs(words: list[str]) -> dict[str, str]:
     for word in words:
         name, equals, value = word.partition("=")
         if not equals or not name:
-            raise UsageError(f"bad pair {word!r}; it looks like NAME=VALUE")
+            raise UsageError(f"bad pair {word!r}; expected NAME=VALUE")
         values[name] = value
     return values
 

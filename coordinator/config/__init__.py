@@ -105,7 +105,7 @@ class Config:
     name: str = _flag("default", "Name of this member.", _MEMBER)
     data_dir: str = _flag("", "Data directory; <name>.coordinator if empty.", _MEMBER)
     listen_client_urls: Names = _flag(
-        ("http://127.0.0.1:2379",), "Where clients connect: URLs, by commas.", _MEMBER, names
+        ("http://127.0.0.1:2379",), "URLs to listen on for clients.", _MEMBER, names
     )
     advertise_client_urls: Names = _flag(
         (), "Client URLs to advertise; the listen URLs if empty.", _MEMBER, names
@@ -113,7 +113,7 @@ class Config:
     listen_metrics_urls: Names = _flag(
         (), "Extra URLs that serve only health and metrics.", _MEMBER, names
     )
-    heartbeat_interval: int = _flag(100, "Pause between heartbeats.", _MEMBER, duration_ms)
+    heartbeat_interval: int = _flag(100, "Time between heartbeats.", _MEMBER, duration_ms)
     election_timeout: int = _flag(
         1000, "Silence after which a leader is replaced.", _MEMBER, duration_ms
     )
@@ -126,7 +126,7 @@ class Config:
     )
     log_format: str = _flag("text", "Format of log lines.", _MEMBER, choices=("text", "json"))
     quota_backend_bytes: int = _flag(
-        DEFAULT_QUOTA_BYTES, "Size of all records; 0 for the default.", _HISTORY, size_bytes
+        DEFAULT_QUOTA_BYTES, "Quota for all records; 0 for the default.", _HISTORY, size_bytes
     )
     auto_compaction_mode: str = _flag(
         "periodic",
@@ -135,7 +135,7 @@ class Config:
         choices=("periodic", "revision"),
     )
     auto_compaction_retention: str = _flag(
-        "1h", "History kept: 5m, a bare number of hours, or of revisions; 0 for all.", _HISTORY
+        "1h", "History kept: 5m, or a number of hours or revisions; 0 for all.", _HISTORY
     )
     history_bytes: int = _flag(
         512 << 20, "Compact when history reaches this size; 0 for no limit.", _HISTORY, size_bytes
@@ -144,28 +144,30 @@ class Config:
         "", "Folder for the leader's scheduled backups; empty for none.", _BACKUPS
     )
     backup_interval: int = _flag(HOUR_MS, "Time between backups.", _BACKUPS, duration_ms)
-    backup_retention: str = _flag("48", "How many are kept, or for how long: 48, 14d.", _BACKUPS)
-    max_txn_ops: int = _flag(128, "Operations in a transaction.", _LIMITS, count)
-    max_request_bytes: int = _flag(1_572_864, "Size of a request.", _LIMITS, size_bytes)
-    max_connections: int = _flag(10_000, "Connections of clients.", _LIMITS, count)
+    backup_retention: str = _flag("48", "Backups kept, by number or age: 48, 14d.", _BACKUPS)
+    max_txn_ops: int = _flag(128, "Maximum operations in a transaction.", _LIMITS, count)
+    max_request_bytes: int = _flag(1_572_864, "Maximum size of a request.", _LIMITS, size_bytes)
+    max_connections: int = _flag(10_000, "Maximum client connections.", _LIMITS, count)
     max_connections_per_address: int = _flag(
-        5_000, "Connections from one other machine.", _LIMITS, count
+        5_000, "Maximum connections from one remote address.", _LIMITS, count
     )
     max_connections_per_user: int = _flag(
-        0, "Connections of one user; half of --max-connections if 0.", _LIMITS, count
+        0, "Maximum connections per user; half of --max-connections if 0.", _LIMITS, count
     )
-    max_in_flight: int = _flag(1024, "Unanswered requests of a connection.", _LIMITS, count)
+    max_in_flight: int = _flag(1024, "Maximum unanswered requests per connection.", _LIMITS, count)
     max_streams_per_connection: int = _flag(
-        10_000, "Watches and subscriptions of a connection.", _LIMITS, count
+        10_000, "Maximum streams, such as watches, per connection.", _LIMITS, count
     )
-    max_streams: int = _flag(200_000, "Streams of all connections.", _LIMITS, count)
-    max_streams_per_user: int = _flag(100_000, "Streams of one user or address.", _LIMITS, count)
-    max_leases: int = _flag(1_000_000, "Leases and sessions.", _LIMITS, count)
+    max_streams: int = _flag(200_000, "Maximum streams of all connections.", _LIMITS, count)
+    max_streams_per_user: int = _flag(
+        100_000, "Maximum streams per user or address.", _LIMITS, count
+    )
+    max_leases: int = _flag(1_000_000, "Maximum leases and sessions.", _LIMITS, count)
     max_leases_per_user: int = _flag(
-        0, "Leases of one user; half of --max-leases if 0.", _LIMITS, count
+        0, "Maximum leases per user; half of --max-leases if 0.", _LIMITS, count
     )
     max_session_records_per_user: int = _flag(
-        1_000_000, "Grants, waits and instances of one user's sessions.", _LIMITS, count
+        1_000_000, "Maximum grants, waits and instances in one user's sessions.", _LIMITS, count
     )
     max_unread_bytes: int = _flag(64 << 20, "Output buffered for one client.", _LIMITS, size_bytes)
     max_unfinished_bytes: int = _flag(
@@ -173,8 +175,10 @@ class Config:
     )
     header_timeout: int = _flag(10_000, "Time to receive HTTP headers.", _LIMITS, duration_ms)
     body_timeout: int = _flag(30_000, "Time to receive an HTTP body.", _LIMITS, duration_ms)
-    keep_alive_timeout: int = _flag(75_000, "Between HTTP requests.", _LIMITS, duration_ms)
-    ping_interval: int = _flag(10_000, "Between WebSocket pings.", _LIMITS, duration_ms)
+    keep_alive_timeout: int = _flag(
+        75_000, "Idle time between HTTP requests.", _LIMITS, duration_ms
+    )
+    ping_interval: int = _flag(10_000, "Time between WebSocket pings.", _LIMITS, duration_ms)
     silence_timeout: int = _flag(
         30_000, "Silence after which a WebSocket is closed.", _LIMITS, duration_ms
     )
@@ -185,10 +189,10 @@ class Config:
         (), "More host names of this member: a.example,*.b.example.", _PROTECTION, names
     )
     allowed_origins: Names = _flag(
-        (), "Origins of web pages that may call it, by commas.", _PROTECTION, names
+        (), "Origins of web pages that may call this member.", _PROTECTION, names
     )
     require_auth: bool = _flag(
-        False, "Until authentication is on, serve this machine alone.", _PROTECTION, switch
+        False, "Until authentication is on, serve only this machine.", _PROTECTION, switch
     )
     probe_networks: Names = _flag(
         (), "Networks in which members may probe instances: 10.0.0.0/8,...", _PROTECTION, names
@@ -204,28 +208,28 @@ class Config:
     )
     jwt_issuer: str = _flag("coordinator", "Issuer of tokens.", _AUTH)
     jwt_audience: str = _flag("", "Audience of tokens; the cluster's id if empty.", _AUTH)
-    password_cost: int = _flag(15, "log2 of the KiB that hashing a password takes.", _AUTH, count)
+    password_cost: int = _flag(15, "Memory to hash a password, as log2 of KiB.", _AUTH, count)
     oidc_issuer: str = _flag("", "External issuer whose tokens are accepted.", _AUTH)
-    oidc_audience: str = _flag("", "Audience that its tokens must have.", _AUTH)
-    oidc_jwks_file: str = _flag("", "Its keys, a JSON Web Key Set.", _AUTH)
-    oidc_jwks_url: str = _flag("", "URL to fetch its keys from.", _AUTH)
+    oidc_audience: str = _flag("", "Audience required in OIDC tokens.", _AUTH)
+    oidc_jwks_file: str = _flag("", "Keys of the OIDC issuer, a JSON Web Key Set.", _AUTH)
+    oidc_jwks_url: str = _flag("", "URL of the OIDC issuer's keys.", _AUTH)
     oidc_user_claim: str = _flag("sub", "The claim that names the user.", _AUTH)
-    oidc_user_prefix: str = _flag("", "Prefix added to its user names.", _AUTH)
+    oidc_user_prefix: str = _flag("", "Prefix added to OIDC user names.", _AUTH)
     cert_file: str = _flag("", "Certificate for https, PEM.", _TLS)
-    key_file: str = _flag("", "Its private key, PEM.", _TLS)
+    key_file: str = _flag("", "Private key of --cert-file, PEM.", _TLS)
     trusted_ca_file: str = _flag("", "CAs of client certificates, PEM.", _TLS)
-    client_cert_auth: bool = _flag(False, "Clients must show a certificate.", _TLS, switch)
+    client_cert_auth: bool = _flag(False, "Require client certificates.", _TLS, switch)
     client_cert_allowed_hostname: str = _flag(
         "", "Host name required in client certificates.", _TLS
     )
     client_crl_file: str = _flag("", "Revoked client certificates: a CRL, PEM.", _TLS)
     auto_tls: bool = _flag(False, "Self-sign if --cert-file is empty.", _TLS, switch)
     listen_peer_urls: Names = _flag(
-        ("http://127.0.0.1:2380",), "Where members connect.", _CLUSTER, names
+        ("http://127.0.0.1:2380",), "URLs to listen on for peers.", _CLUSTER, names
     )
     initial_advertise_peer_urls: Names = _flag((), "Peer URLs to advertise.", _CLUSTER, names)
     peer_cert_file: str = _flag("", "Certificate for https between members, PEM.", _CLUSTER)
-    peer_key_file: str = _flag("", "Its private key, PEM.", _CLUSTER)
+    peer_key_file: str = _flag("", "Private key of --peer-cert-file, PEM.", _CLUSTER)
     peer_trusted_ca_file: str = _flag("", "CAs of peer certificates, PEM.", _CLUSTER)
     peer_client_cert_auth: bool = _flag(
         False, "Require peer certificates; implied by --peer-trusted-ca-file.", _CLUSTER, switch
@@ -240,27 +244,27 @@ class Config:
     tls_max_version: str = _flag(
         "", "Newest TLS; any if empty.", _BOTH, choices=("", "TLS1.2", "TLS1.3")
     )
-    cipher_suites: Names = _flag((), "Suites of TLS 1.2, by commas: Go's names.", _BOTH, names)
+    cipher_suites: Names = _flag((), "TLS 1.2 cipher suites, by Go's names.", _BOTH, names)
     self_signed_cert_validity: int = _flag(
         1, "Validity of --auto-tls certificates, in years.", _BOTH, count
     )
     initial_cluster: str = _flag("", "The first members: name=url,...", _CLUSTER)
     initial_cluster_state: str = _flag(
-        "new", "Whether the cluster is made or joined.", _CLUSTER, choices=("new", "existing")
+        "new", "Whether to create or join a cluster.", _CLUSTER, choices=("new", "existing")
     )
     initial_cluster_token: str = _flag(
         "coordinator", "Distinguishes clusters.", _CLUSTER, is_secret=True
     )
     strict_reconfig_check: bool = _flag(
-        True, "Refuse changes of the members that would cost the quorum.", _CLUSTER, switch
+        True, "Refuse membership changes that would cost the quorum.", _CLUSTER, switch
     )
     force_new_cluster: bool = _flag(
         False, "Become the only member of a new cluster; the others are lost.", _CLUSTER, switch
     )
-    max_learners: int = _flag(1, "Most learners at a time.", _CLUSTER, count)
+    max_learners: int = _flag(1, "Maximum learners at a time.", _CLUSTER, count)
     discovery: str = _flag("", "URL of a discovery token.", _CLUSTER, is_secret=True)
     discovery_token: str = _flag("", "A bare discovery token.", _CLUSTER, is_secret=True)
-    discovery_endpoints: Names = _flag((), "URLs that serve the token, by commas.", _CLUSTER, names)
+    discovery_endpoints: Names = _flag((), "URLs that serve --discovery-token.", _CLUSTER, names)
     discovery_srv: str = _flag("", "Domain whose SRV records name the members.", _CLUSTER)
     discovery_srv_name: str = _flag("", "Suffix of the SRV service name: -NAME.", _CLUSTER)
     engine: str = _flag(
@@ -269,21 +273,21 @@ class Config:
         LOG_GROUP,
         choices=ENGINES,
     )
-    etcd_endpoints: Names = _flag((), "Members of that etcd: URLs, by commas.", LOG_GROUP, names)
+    etcd_endpoints: Names = _flag((), "Client URLs of the etcd with the log.", LOG_GROUP, names)
     etcd_prefix: str = _flag(
         "coordinator/", "Key prefix in that etcd; one for each cluster.", LOG_GROUP
     )
     etcd_cacert: str = _flag("", "CAs of that etcd, PEM.", LOG_GROUP)
     etcd_cert: str = _flag("", "Client certificate for that etcd, PEM.", LOG_GROUP)
-    etcd_key: str = _flag("", "Its private key, PEM.", LOG_GROUP)
-    etcd_user: str = _flag("", "User there; COORDINATOR_ETCD_PASSWORD has the password.", LOG_GROUP)
+    etcd_key: str = _flag("", "Private key of --etcd-cert, PEM.", LOG_GROUP)
+    etcd_user: str = _flag("", "etcd user; password in COORDINATOR_ETCD_PASSWORD.", LOG_GROUP)
     etcd_allow_faulty: bool = _flag(
         False, "Allow an etcd release that may lose acknowledged writes.", LOG_GROUP, switch
     )
     postgres_url: str = _flag(
-        "", "That PostgreSQL: postgresql://user@host/database.", LOG_GROUP, is_secret=True
+        "", "Connection URL: postgresql://user@host/database.", LOG_GROUP, is_secret=True
     )
-    postgres_schema: str = _flag("coordinator", "Schema there; one for each cluster.", LOG_GROUP)
+    postgres_schema: str = _flag("coordinator", "PostgreSQL schema; one per cluster.", LOG_GROUP)
     postgres_password_file: str = _flag(
         "", "File with the password; or COORDINATOR_POSTGRES_PASSWORD.", LOG_GROUP, is_secret=True
     )
@@ -451,7 +455,9 @@ def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> 
         elif (text := file_value_text(value)) is not None:
             texts[flag] = text
         else:
-            problems.append(f"--config-file {path}: {key}: a text, number, list, true or false")
+            problems.append(
+                f"--config-file {path}: {key}: must be a string, number, list or boolean"
+            )
     return texts
 
 

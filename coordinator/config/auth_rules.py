@@ -79,5 +79,7 @@ def warnings(config: Config) -> list[str]:
         texts.append(f"--insecure-open: whoever reaches {', '.join(peers)} can pass for a member")
     unencrypted = [url for url in exposed if url.startswith("http:")]
     if unencrypted and not config.insecure_open:
-        texts.append(f"passwords and tokens travel in clear to {', '.join(unencrypted)}: use https")
+        texts.append(
+            f"passwords and tokens are sent unencrypted to {', '.join(unencrypted)}: use https"
+        )
     return texts

@@ -51,7 +51,7 @@ def problems(config: Config) -> Iterator[str]:
         elif flag in RAFT_FLAGS and config.engine != RAFT:
             yield (
                 f"--{flag} ({origin}): is for --engine raft; on {system_of(config.engine)} "
-                "replicas find each other by the log"
+                "replicas find each other through the log"
             )
     if config.engine != RAFT and config.max_request_bytes > COMMAND_BYTES_MAX:
         yield (

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
-RULE: Final = "written as postgresql://USER@HOST:PORT/DATABASE, with parameters as libpq has them"
+RULE: Final = "written as postgresql://USER@HOST:PORT/DATABASE, with libpq's parameters"
 
 _PASSED_TO_DRIVER: Final = frozenset(
     (
@@ -86,7 +86,7 @@ def _hosts(hosts: str, ports: str) -> tuple[tuple[str, int | None], ...]:
     for number, text in enumerate(names):
         match = re.fullmatch(r"(?:\[([^\[\]]+)\]|([^:\[\]]*))(?::([0-9]{0,5}))?", text)
         if match is None:
-            raise ValueError(f"{RULE}; an address of IPv6 stands in brackets")
+            raise ValueError(f"{RULE}; put an IPv6 address in brackets")
         port = match[3] or default_ports[number % len(default_ports)]
         if port and not (port.isdigit() and 0 < int(port) < 65_536):
             raise ValueError("port: a number from 1 to 65535")
@@ -100,7 +100,7 @@ def _driver_parameters(parameters: dict[str, str]) -> dict[str, str]:
         if name in _SUPPORTED_VALUES and value not in _SUPPORTED_VALUES[name]:
             raise ValueError(f"{name}: only {' or '.join(_SUPPORTED_VALUES[name])} is supported")
         if name not in _PASSED_TO_DRIVER | _IGNORED | _SUPPORTED_VALUES.keys():
-            raise ValueError(f"{name}: there is no such parameter here")
+            raise ValueError(f"{name}: unsupported parameter")
     return {name: value for name, value in parameters.items() if name in _PASSED_TO_DRIVER}
 
 

@@ -42,16 +42,16 @@ def warnings(config: Config) -> list[str]:
     urls = [url for url in config.advertise_client_urls if parse_url(url).is_unspecified]
     if urls:
         texts.append(
-            f"clients on other machines can't use what they are told, {', '.join(urls)}: name this "
-            "member as they reach it with --advertise-client-urls"
+            f"clients on other machines can't use the advertised {', '.join(urls)}: set "
+            "--advertise-client-urls to an address that they can reach"
         )
     texts += [
-        problem("allowed-hosts", host, "a star stands alone, or first as in *.db.example")
+        problem("allowed-hosts", host, "* must stand alone, or first as in *.db.example")
         for host in config.allowed_hosts
         if "*" in host.removeprefix("*.") and host != "*"
     ]
     texts += [
-        problem("allowed-origins", origin, "no page has that origin: https://db.example is one")
+        problem("allowed-origins", origin, "an origin needs a scheme, as in https://db.example")
         for origin in config.allowed_origins
         if "://" not in origin and origin not in ("*", "null")
     ]
@@ -93,7 +93,7 @@ def _member_problems(config: Config) -> Iterator[str]:
     except ValueError as error:
         rule = "a duration such as 90m, 12h, 7d, or a number of hours; 0 for all history"
         if config.auto_compaction_mode == "revision":
-            rule = f"{error}, of revisions"
+            rule = f"{error} (the revisions to keep)"
         yield problem("auto-compaction-retention", retention, rule)
 
 
@@ -151,7 +151,7 @@ def _network_problems(config: Config) -> Iterator[str]:
         try:
             ipaddress.ip_network(network)
         except ValueError:
-            rule = "a network such as 10.0.0.0/8, with nothing set behind its prefix"
+            rule = "a network such as 10.0.0.0/8, without host bits"
             yield problem("probe-networks", network, rule)
 
 
@@ -166,7 +166,7 @@ def _zone_problems(config: Config) -> Iterator[str]:
             continue
         for other in domains:
             if f".{domain}".endswith(f".{other}") or f".{other}".endswith(f".{domain}"):
-                yield problem("dns-zones", text, f"not together with {other}")
+                yield problem("dns-zones", text, f"overlaps with {other}")
         domains.append(domain)
 
 
@@ -219,7 +219,7 @@ def _discovery_problems(config: Config) -> Iterator[str]:
     }
     ways_in_use = [f"--{flag}" for flag, value in ways.items() if value]
     if len(ways_in_use) > 1:
-        yield f"{' and '.join(ways_in_use)}: only one of them can tell the first members"
+        yield f"{' and '.join(ways_in_use)}: use only one of them to name the first members"
     if bool(config.discovery_token) != bool(config.discovery_endpoints):
         yield "--discovery-token and --discovery-endpoints: one needs the other"
     if config.discovery_srv_name and not config.discovery_srv:

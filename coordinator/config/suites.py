@@ -49,7 +49,7 @@ def problems(suites: tuple[str, ...]) -> list[str]:
             )
     if suites and not complaints and not any(suite in SUITES for suite in suites):
         complaints.append(
-            f"--cipher-suites {','.join(suites)}: TLS 1.2 would have no suite; add one of its own, "
+            f"--cipher-suites {','.join(suites)}: TLS 1.2 would have no suite; add one for it, "
             "or set --tls-min-version TLS1.3"
         )
     return complaints

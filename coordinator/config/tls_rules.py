@@ -83,7 +83,7 @@ def _version_problems(config: Config) -> Iterator[str]:
             f"{config.tls_min_version}"
         )
     if config.cipher_suites and config.tls_min_version == "TLS1.3":
-        yield "--cipher-suites: TLS 1.3 has none to choose; leave out --tls-min-version"
+        yield "--cipher-suites: those of TLS 1.3 are fixed; leave out --tls-min-version"
     yield from suites.problems(config.cipher_suites)
     if not 1 <= config.self_signed_cert_validity <= 100:
         yield f"--self-signed-cert-validity {config.self_signed_cert_validity}: from 1 to 100 years"

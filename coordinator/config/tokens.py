@@ -62,7 +62,7 @@ def parse_token_setting(text: str) -> TokenSetting:
             raise ValueError(f"the options are {_OPTIONS}, each written as NAME=VALUE")
         options.setdefault(name, []).append(value)
     if any(len(values) > 1 for name, values in options.items() if name != "pub-key"):
-        raise ValueError("only pub-key may stand there several times")
+        raise ValueError("only pub-key may be repeated")
     ttl_ms = duration_ms(options["ttl"][0]) if "ttl" in options else 0
     if "ttl" in options and not 1000 <= ttl_ms <= TTL_MS_MAX:
         raise ValueError("ttl from 1s to 744h")

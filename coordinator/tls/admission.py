@@ -49,7 +49,7 @@ def _refusal(port: TlsPort, material: Material, certificate: x509.Certificate) -
         return f"the certificate of {name} is revoked"
     # A member's certificate is for both purposes; a client's is for only one.
     if port.is_peer and (missing := missing_purposes(certificate, (SERVER, CLIENT))):
-        return f"the certificate of {name} is no member's: it is not for {' and '.join(missing)}"
+        return f"the certificate of {name} is not a member's: it is not for {' and '.join(missing)}"
     if port.allowed_cn and common_names_of(certificate) != [port.allowed_cn]:
         return f"the common name of {name} is not the allowed one"
     allowed = port.allowed_hostname.lower()

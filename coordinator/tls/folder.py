@@ -68,11 +68,11 @@ class CertificateRequest:
                 raise CannotMake(f"--host {host}: is neither a host name nor an address")
         for name in self.clients:
             if not _NAME.fullmatch(name) or name in (*AUTHORITIES, "server", "peer"):
-                raise CannotMake(f"--client {name}: can't be the name of a client and of its file")
+                raise CannotMake(f"--client {name}: is reserved, or not usable as a file name")
             if name.endswith("-key"):
-                raise CannotMake(f"--client {name}: must not end in -key, as the files of keys do")
+                raise CannotMake(f"--client {name}: must not end in -key, as key files do")
         if not 1 <= self.days <= self.authority_days <= 36_500:
-            raise CannotMake("--days: from 1 to --ca-days, and that at most 36500")
+            raise CannotMake("--days: from 1 to --ca-days, which is at most 36500")
 
 
 class CertificateFolder:
@@ -179,7 +179,7 @@ class CertificateFolder:
         issuers = {authority.certificate.subject for authority in newest.values()}
         for name in self._leaf_names():
             if x509.load_pem_x509_certificate(self._read(f"{name}.pem")).issuer not in issuers:
-                raise CannotMake(f"{name}.pem is of an old authority: renew it first")
+                raise CannotMake(f"{name}.pem was issued by an old authority: renew it first")
         dropped = []
         for name, authority in newest.items():
             if len(x509.load_pem_x509_certificates(self._read(f"{name}.pem"))) > 1:

@@ -180,9 +180,9 @@ class _PendingConnection:
                 ssl_handshake_timeout=seconds,
             )
         except ssl.SSLError as error:
-            reason = f"TLS was not agreed on: {error.reason or error}"
+            reason = f"TLS handshake failed: {error.reason or error}"
         except OSError as error:
-            reason = f"TLS was not agreed on: {str(error) or 'it took too long'}"
+            reason = f"TLS handshake failed: {str(error) or 'it took too long'}"
         finally:
             self._task = None
             listener.discard(self)

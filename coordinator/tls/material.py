@@ -91,7 +91,7 @@ class _MaterialReader:
         try:
             return x509.load_pem_x509_certificates(content)
         except ValueError:
-            self._report(file, "is no certificate in PEM")
+            self._report(file, "is not a certificate in PEM")
             return []
 
     def chain(self) -> list[x509.Certificate]:
@@ -118,9 +118,9 @@ class _MaterialReader:
         try:
             key = serialization.load_pem_private_key(content, None)
         except TypeError:
-            self._report("key", "is encrypted; it must be without a passphrase")
+            self._report("key", "is encrypted; remove its passphrase")
         except (ValueError, UnsupportedAlgorithm):
-            self._report("key", "is no private key in PEM")
+            self._report("key", "is not a private key in PEM")
         else:
             match = [
                 place
@@ -130,9 +130,8 @@ class _MaterialReader:
             if match and match[0] > 0:
                 self._report(
                     "cert",
-                    "is in the wrong order: the certificate of this member stands at place "
-                    f"{match[0] + 1} of {len(chain)} and must be the first, followed by the one of "
-                    "whoever signed it",
+                    "is in the wrong order: the certificate of this member is number "
+                    f"{match[0] + 1} of {len(chain)} and must be the first, then its issuer's",
                 )
             elif chain and not match:
                 self._report("key", f"is not the key of {self._port.flag('cert')}")
@@ -158,14 +157,14 @@ class _MaterialReader:
             else:
                 crls = [x509.load_der_x509_crl(content)]
         except ValueError:
-            self._report("crl", "is no list of revoked certificates in PEM or DER")
+            self._report("crl", "is not a list of revoked certificates in PEM or DER")
             return []
         for crl in crls:
             # The issuer may be an intermediate authority that is not in our files.
             issuers = [authority for authority in authorities if authority.subject == crl.issuer]
             if issuers and not any(_has_signed(authority, crl) for authority in issuers):
                 name = crl.issuer.rfc4514_string()
-                self._report("crl", f"it is not {name} who has signed it")
+                self._report("crl", f"is not signed by {name}")
         return crls
 
     def _validity_problem(self, certificate: x509.Certificate) -> str:

@@ -35,13 +35,13 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
     )
     metrics.counter(
         "coordinator_tls_reloads_total",
-        "Changed files that were taken over.",
+        "Successful reloads of changed certificate files.",
         lambda: [(_labels(port), port.reloads) for port in ports()],
         ("port",),
     )
     metrics.counter(
         "coordinator_tls_reload_failures_total",
-        "Changed files that could not be used; the old ones stayed.",
+        "Failed reloads of certificate files; the old ones stayed in use.",
         lambda: [(_labels(port), port.failures) for port in ports()],
         ("port",),
     )

@@ -47,8 +47,8 @@ def provide(port: TlsPort, hosts: Sequence[str], years: int) -> None:
     except OSError as error:
         raise ConfigError([f"{port.flag('cert')}: can't be written: {error.strerror}"]) from error
     logger.warning(
-        "made a certificate for the %s port that signs itself: %s. It keeps what is said from "
-        "whoever listens, and does not prove who says it",
+        "made a self-signed certificate for the %s port: %s. It encrypts connections, but "
+        "proves no identity",
         port.name,
         cert,
     )

@@ -43,7 +43,7 @@ async def create(context: Context) -> None:
         output.say_json({"id": f"{created.key:016x}", "key": created.secret, "user": name})
         return
     output.say(created.secret)
-    output.notify(f"API key {created.key:016x} of user {name}; nobody can read it again")
+    output.notify(f"API key {created.key:016x} of user {name}; it cannot be shown again")
 
 
 async def revoke(context: Context) -> None:
@@ -51,7 +51,7 @@ async def revoke(context: Context) -> None:
     [text] = context.arguments(1, 1, "api-key revoke command requires the id of a key")
     full_key = KEY_TEXT.fullmatch(text)
     if full_key is None and text.startswith("ck_"):
-        raise CommandError("this is no API key: one has 16 hexadecimal digits after ck_")
+        raise CommandError("not an API key: expected 16 hexadecimal digits after ck_")
     key = hexadecimal(full_key[1] if full_key else text, "bad API key ID")
     async with context.client() as client:
         await client.auth.revoke_key(key)

@@ -43,7 +43,7 @@ async def blame(context: Context) -> None:
     query = {"limit": flags.limit, "before": flags.before}
     if len(words) == 2:
         if words[0] not in KINDS:
-            raise UsageError(f"blame: a kind is one of {', '.join(KINDS)}")
+            raise UsageError(f"blame: the kind must be one of {', '.join(KINDS)}")
         name = "" if words[1] == "*" and words[0] == "auth" else words[1]
         if not name.isprintable():
             raise UsageError("blame: the name is not UTF-8")
@@ -94,7 +94,7 @@ def _print_grants(result: GrantHistoryResult) -> None:
     if result.more:
         output.say(f"older ones: --before {result.grants[-1].token}")
     elif not result.grants:
-        output.say("nobody has held it since the history begins")
+        output.say("nobody has held it within the retained history")
 
 
 def _moment(milliseconds: int) -> str:

@@ -66,7 +66,7 @@ async def certs(context: Context) -> None:
     flags = context.flags
     verb, *names = context.args or ["create"]
     if verb not in VERBS:
-        raise UsageError(f"certs: {verb!r} is none of {', '.join(VERBS)}")
+        raise UsageError(f"certs: {verb!r} is not one of {', '.join(VERBS)}")
     if names and verb != "client":
         raise UsageError(f"certs {verb} takes no arguments")
     clients = [*flags.client, *names]
@@ -111,17 +111,17 @@ def _next_steps(path: str, verb: str, names: list[str]) -> list[str]:
     if verb == "renew":
         return [
             f"{folder}: new certificates and keys for {', '.join(names)}.",
-            "Copy them over the old ones: members and clients take them by themselves.",
+            "Copy them over the old ones: members and clients reload them automatically.",
         ]
     if verb == "drop-ca":
         files = " and ".join(f"{name}.pem" for name in names)
-        return [f"{folder}: {files or 'no file'} held old authorities; now the newest alone."]
+        return [f"{folder}: {files or 'no file'} held old authorities; only the newest remain."]
     client = next(name for name in names if name not in NOT_CLIENTS)
     pair = f"--cert {quoted}/{client}.pem --key {quoted}/{client}-key.pem"
     lines = [f"{folder}: {', '.join(f'{name}.pem' for name in names)}, and their keys (-key.pem)."]
     if verb == "create":
         lines += [
-            "No server needs ca-key.pem and peer-ca-key.pem: who has them can be anybody.",
+            "No server needs ca-key.pem and peer-ca-key.pem; their holder can impersonate anyone.",
             "",
             "Members:",
             f"  --cert-file {quoted}/server.pem --key-file {quoted}/server-key.pem \\",

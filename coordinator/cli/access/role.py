@@ -185,13 +185,13 @@ def _is_action(word: str) -> bool:
 def _namespace_and_name(context: Context, action: str, rest: list[str]) -> tuple[str, str]:
     kind = action.partition(":")[0]
     if context.flags.prefix or context.flags.from_key:
-        raise UsageError("--prefix and --from-key are for keys; end a name in *")
+        raise UsageError("--prefix and --from-key apply only to keys; end the name in * instead")
     if len(rest) == 2:
         return rest[0], rest[1]
     if rest or kind in NAMED:
         raise UsageError(
-            f"{action} needs a namespace and a name; '*' stands for all, 'jobs/*' for those that "
-            "begin so"
+            f"{action} needs a namespace and a name; '*' matches all, 'jobs/*' those with "
+            "that prefix"
         )
     return "*", "*"
 

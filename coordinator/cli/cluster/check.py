@@ -70,7 +70,7 @@ def load_of(name: str, loads: dict[str, Load]) -> Load:
     """Return the workload that a name stands for, such as ``s`` or ``small``."""
     short = _NAMES.get(name.lower(), name.lower())
     if short not in loads:
-        raise CommandError(f"--load: {name!r} is none of s, m, l, xl")
+        raise CommandError(f"--load: {name!r} is not one of s, m, l, xl")
     return loads[short]
 
 
@@ -130,7 +130,6 @@ async def _write(
 
 
 async def _with_progress(what: str, total: float, done: Callable[[], float], work: Any) -> None:
-    """Await work while a progress bar shows how far it is."""
     with bar(what, total) as show:
         working = asyncio.ensure_future(work)
         try:
@@ -145,7 +144,7 @@ async def _require_empty(client: Client, prefix: bytes) -> None:
     result = await client.kv.range(prefix=prefix, limit=1)
     if result.kvs:
         raise CommandError(
-            f"prefix {output.decoded(prefix)!r} has keys; choose another by "
+            f"prefix {output.decoded(prefix)!r} has keys; choose another with "
             "--prefix, or delete them first"
         )
 
@@ -261,7 +260,6 @@ async def datascale(context: Context) -> int:
 
 
 async def _resident_bytes(context: Context, endpoint: str) -> float:
-    """Ask a member how much memory its process takes, in bytes."""
     try:
         metrics = await metrics_of(context, endpoint)
     except OSError as error:
@@ -269,4 +267,4 @@ async def _resident_bytes(context: Context, endpoint: str) -> float:
     for name, _, value in metrics:
         if name == "process_resident_memory_bytes":
             return value
-    raise CommandError(f"{endpoint}/metrics does not tell process_resident_memory_bytes")
+    raise CommandError(f"{endpoint}/metrics does not report process_resident_memory_bytes")

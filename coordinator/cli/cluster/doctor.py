@@ -44,7 +44,7 @@ BACKUPS_MISSED = 3
 """Backups are late after this many intervals without one."""
 _SYNC = "etcd_disk_wal_fsync_duration_seconds"
 QUORUM_LOST = (
-    "start members until a majority runs; meanwhile discovery and reads go on "
+    "start members until a majority runs; meanwhile discovery and reads still work "
     "(--consistency=s). If their disks are gone: serve --force-new-cluster on the best survivor"
 )
 TITLES = ("", "CHECK", "FOUND", "WHAT TO DO")
@@ -150,14 +150,14 @@ async def _urls(context: Context) -> tuple[list[str], list[MemberInfo], list[Fin
         async with context.client() as client:
             members = await client.cluster.members()
     except CoordinatorError as error:
-        finding = Finding("fail", "members", str(error), "see that a member runs, and --endpoints")
+        finding = Finding("fail", "members", str(error), "check --endpoints, or start a member")
         return context.endpoints, [], [finding]
     urls = [member.client_urls[0] for member in members if member.client_urls]
     silent = [
         Finding(
             "fail",
             f"member {member.name or format(member.member, 'x')}",
-            "was added and has not come",
+            "was added but has not started",
             f"start it, or remove it: coordctl member remove {member.member:x}",
         )
         for member in members
@@ -232,7 +232,7 @@ def _found_by_members(reports: list[MemberReport]) -> Iterator[Finding]:
 def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
     name = report.url
     if report.status is None:
-        advice = "see that it runs and that this machine reaches it; its log tells more"
+        advice = "check that it is running and reachable from this machine; see its log"
         yield Finding("fail", f"{name} reachable", report.error, advice)
         return
     status = report.status
@@ -240,9 +240,9 @@ def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
     yield from _check_disk(report)
     for alarm in status.alarms:
         advice = (
-            "delete keys, free space, or raise --quota-backend-bytes; the alarm then ends by itself"
+            "delete keys, free space, or raise --quota-backend-bytes; the alarm then clears itself"
             if alarm == "NOSPACE"
-            else "it is rebuilt from the others by itself; if this stays, see its log and "
+            else "it is rebuilt from the others automatically; if this persists, see its log and "
             "docs/operating.md, Members that differ"
         )
         diverged = [
@@ -256,7 +256,7 @@ def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
     yield warn_if(share > QUOTA_SHARE, f"{name} space", space, advice)
     behind = status.index - status.applied_index
     if behind > LAG_ENTRIES:
-        advice = "it is busy or its disk is slow; see its load"
+        advice = "it is busy or its disk is slow; check its load"
         yield Finding("warn", f"{name} applied", f"{behind} entries behind its log", advice)
     yield from _check_process(report, now)
 
@@ -267,7 +267,7 @@ def _divergence(alarm: Alarm) -> str:
 
 def _check_disk(report: MemberReport) -> Iterator[Finding]:
     """Check how long the log takes to sync: on one member's disk, and at a majority."""
-    sync, faster = report.sync_time(), "put the data directory on a faster disk, away from others"
+    sync, faster = report.sync_time(), "put the data directory on a faster disk of its own"
     is_disk_slow = sync is not None and sync.slow_seconds > SYNC_SECONDS
     if sync is not None:
         yield warn_if(is_disk_slow, f"{report.url} disk", f"{sync}", faster)
@@ -275,11 +275,11 @@ def _check_disk(report: MemberReport) -> Iterator[Finding]:
         return
     advice = faster
     if sync is not None and not is_disk_slow:
-        advice = "its disk is quick: look at the other members' disks, the network and the load"
+        advice = "its disk is fast: check the other members' disks, the network and the load"
     until = "a majority had synced an entry"
     if report.status is not None and _is_shared([report.status]):
         system = system_of(report.status.engine)
-        until, advice = f"{system} had taken an entry", f"look at {system}, the way there, the load"
+        until, advice = f"{system} had stored an entry", f"check {system}, network and load"
     took = f"{report.commit_seconds * 1000:.0f} ms until {until}"
     yield warn_if(report.commit_seconds > COMMIT_SECONDS, f"{report.url} commit", took, advice)
 
@@ -298,7 +298,7 @@ def _check_process(report: MemberReport, now: float) -> Iterator[Finding]:
                 level,
                 f"{report.url} certificate {labels}",
                 f"expires in {output.span(left)}" if left > 0 else "has expired",
-                "" if level == "ok" else "make a new one (coordctl certs) and put it in its place",
+                "" if level == "ok" else "replace it with a new one (coordctl certs)",
             )
 
 
@@ -306,9 +306,7 @@ def _check_versions(statuses: list[ClusterStatusResult]) -> Finding:
     versions = sorted({status.version for status in statuses})
     if len(versions) > 1:
         difference = f"members have {', '.join(versions)}"
-        return Finding(
-            "warn", "versions", difference, "finish the upgrade, one member after the other"
-        )
+        return Finding("warn", "versions", difference, "finish the upgrade, one member at a time")
     if versions and versions[0] != __version__:
         difference = f"members have {versions[0]}, coordctl {__version__}"
         return Finding("warn", "versions", difference, "use the coordctl of the cluster's version")
@@ -317,16 +315,16 @@ def _check_versions(statuses: list[ClusterStatusResult]) -> Finding:
 
 def _check_leader(statuses: list[ClusterStatusResult]) -> Finding:
     leaders = {status.leader for status in statuses}
-    if len(leaders) == 1 and 0 not in leaders:
+    if len(leaders) == 1 and 0 not in leaders:  # 0: a member knows no leader.
         return Finding(
             "ok", "leader", f"{leaders.pop():x}, term {max(status.term for status in statuses)}"
         )
     if not leaders - {0}:
-        advice = "start members until a majority runs; see that they reach each other's peer URLs"
+        advice = "start members until a majority runs; check that they reach each other's peer URLs"
         return Finding("fail", "leader", "nobody leads", advice)
     names = ", ".join(sorted(f"{leader:x}" if leader else "nobody" for leader in leaders))
     return Finding(
-        "warn", "leader", f"members name {names}", "ask again; it passes after elections"
+        "warn", "leader", f"members disagree: {names}", "retry; normal just after an election"
     )
 
 
@@ -339,18 +337,18 @@ def _check_shared_log(statuses: list[ClusterStatusResult]) -> Finding:
     system = system_of(statuses[0].engine)
     silent = [status.name for status in statuses if not status.leader]
     if silent:
-        advice = f"see that {system} runs, and that these replicas reach it; their logs tell more"
+        advice = f"check that {system} is running and reachable from these replicas; see their logs"
         return Finding("fail", "log", f"{system} does not answer {', '.join(silent)}", advice)
     slow = max(statuses, key=lambda status: status.behind)
     facts = f"in {system}; replicas there: {len(statuses)}, at most {slow.behind} batches behind"
-    advice = f"{slow.name} is busy, or its way to {system} is slow"
+    advice = f"{slow.name} is busy, or its connection to {system} is slow"
     return warn_if(slow.behind > LAG_ENTRIES, "log", facts, advice)
 
 
 def _check_clocks(reports: list[MemberReport]) -> Finding:
     clocks = [report.clock_seconds for report in reports if report.clock_seconds is not None]
     if not clocks:
-        return Finding("warn", "clocks", "no member told its time", "")
+        return Finding("warn", "clocks", "no member reported its time", "")
     skew = max(*clocks, 0.0) - min(*clocks, 0.0)
     difference = f"at most {skew:.3f} s apart, this machine included"
     advice = "run a time service (chrony, ntpd) everywhere"
@@ -364,7 +362,7 @@ def _check_backups(statuses: list[ClusterStatusResult], now: float) -> Iterator[
     leader = next((status for status in statuses if status.member == status.leader), None)
     if leader is None:
         return
-    report, retry = leader.backup, "see that the folder can be written and has room"
+    report, retry = leader.backup, "check that the folder is writable and has space"
     if report is None:
         advice = "start every member with the same --backup-dir: whoever leads makes the backups"
         yield Finding("warn", "backups", f"the leader, {leader.name}, makes none", advice)
@@ -387,7 +385,7 @@ def _check_quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Find
     lost = [member.name or f"{member.member:x}" for member in voters if member.member not in ids]
     reachable, count = len(voters) - len(lost), len(voters)
     can_fail = reachable - (count // 2 + 1)
-    summary = f"{reachable} of {count} voters are there"
+    summary = f"{reachable} of {count} voters are reachable"
     if lost:
         summary += f"; not reached: {', '.join(lost)}"
     if can_fail < 0:
@@ -395,8 +393,8 @@ def _check_quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Find
             (report.leaderless.seconds for report in reports if report.leaderless), default=0.0
         )
         if since:
-            summary += f"; nothing has been changed for {output.span(since)}"
+            summary += f"; no writes possible for {output.span(since)}"
         return Finding("fail", "majority", summary, QUORUM_LOST)
     if count > 1 and can_fail == 0:
-        return Finding("warn", "majority", f"{summary}; none more may fail", "start the others")
+        return Finding("warn", "majority", f"{summary}; no more may fail", "start the others")
     return Finding("ok", "majority", f"{summary}; {can_fail} may fail")

@@ -93,6 +93,7 @@ async def drain(context: Context) -> None:
                 )
             ids = {session.session for session in sessions}
             left = []
+            # Each hold is "domain/namespace/name".
             holds = {held for session in sessions for held in session.holds}
             for name in sorted({held.split("/")[1] for held in holds}):
                 if name not in drains:
@@ -116,8 +117,8 @@ async def drain(context: Context) -> None:
             await asyncio.sleep(POLL_SECONDS)
             left = await poll()
     if left:
-        raise CommandError(f"{shown} may not go yet: {'; '.join(left)}")
-    output.answer(context, {"host": host, "drained": True}, f"{shown} may go")
+        raise CommandError(f"{shown} cannot be stopped yet: {'; '.join(left)}")
+    output.answer(context, {"host": host, "drained": True}, f"{shown} can be stopped")
 
 
 class _Drain:
@@ -126,7 +127,7 @@ class _Drain:
     def __init__(self, context: Context, host: str, client: Client) -> None:
         self._host = host
         self._client = client
-        self._is_off = context.flags.off
+        self._is_undoing = context.flags.off
         self._is_json = context.is_json
         self._asked_holders: set[tuple[object, str, int]] = set()
         """Domain, name and token of each holder that this drain has asked to leave."""
@@ -145,7 +146,7 @@ class _Drain:
             holds: What those sessions hold, as in `SessionInfo.holds`.
             seconds_left: How long holders have to leave.
         """
-        if self._is_off:
+        if self._is_undoing:
             await self._set_status(sessions, [DRAINING], PASSING, "")
             return []
         await self._set_status(sessions, [PASSING, WARNING], DRAINING, self._reason)
@@ -168,7 +169,7 @@ class _Drain:
             else:
                 await getattr(self._client, domain).get(name)
         except PermissionDenied:
-            return [f"you may not see what it has of {domain} {name}"]
+            return [f"you lack permission to see what it holds in {domain} {name}"]
         except NotFound:
             pass
         return []
@@ -224,7 +225,7 @@ class _Drain:
         self, what: str, queue: Sequence[LockWaiter | ElectionCandidate]
     ) -> list[str]:
         """Report that a waiter on this host will succeed a holder that was asked to leave."""
-        return [f"it is to follow in {what}"] if queue and queue[0].host == self._host else []
+        return [f"it is next in line for {what}"] if queue and queue[0].host == self._host else []
 
     def _other_hosts(self, queue: Sequence[LockWaiter | ElectionCandidate]) -> list[str]:
         """Return the hosts of possible successors; waiters that need more locks come last."""
@@ -255,7 +256,7 @@ class _Drain:
                 name, to=hosts[0], within=within, reason=self._reason, token=holder.token
             )
             self._asked_holders.add(request)
-            self._say(f"{name}: {hosts[0]} is to follow")
+            self._say(f"{name}: {hosts[0]} will take over")
 
     async def _unmovable(self, holds: set[str]) -> AsyncIterator[str]:
         """Yield what only the process itself can end: permits, group memberships and runs."""

@@ -249,7 +249,7 @@ def _warn_of_mixed_releases(statuses: list[tuple[str, ClusterStatusResult]]) -> 
         used = min(status.format for _, status in statuses)
         output.notify(
             f"members of two releases: the cluster uses format {used} until {', '.join(behind)} "
-            f"is upgraded to know format {newest}"
+            f"is upgraded to support format {newest}"
         )
 
 

@@ -44,7 +44,7 @@ async def compact(context: Context) -> None:
     try:
         revision = int(text)
     except ValueError:
-        raise CommandError(f"bad revision {text!r}: a whole number is meant", ERROR) from None
+        raise CommandError(f"bad revision {text!r}: expected an integer", ERROR) from None
     async with context.client() as client:
         await client.kv.compact(revision, physical=context.flags.physical)
     output.answer(context, {"revision": revision}, f"compacted revision {revision}")
@@ -81,7 +81,7 @@ async def defragment(context: Context) -> int:
     context.arguments(0, 0, "defrag takes no argument")
     if context.flags.data_dir:
         raise UsageError(
-            "--data-dir: a stopped member needs no defragmenting; it gives space back once it runs"
+            "--data-dir: a stopped member needs no defragmenting; it frees space once it runs"
         )
     endpoints = await endpoint.endpoints_of(context)
     failed = 0

@@ -42,7 +42,7 @@ def add(command_set: CommandSet) -> None:
     add_flag("--max-txn-ops", type=integer, default=128, help="keys per transaction")
     for name in ("cacert", "cert", "key", "user", "password"):
         add_flag(f"--dest-{name}", default="", help=f"as --{name}, of the destination")
-    add_flag("--dest-insecure-transport", nargs="?", const="true", default="true", help="http")
+    add_flag("--dest-insecure-transport", nargs="?", const="true", default="true", help="use http")
 
 
 @dataclass
@@ -88,7 +88,7 @@ class Mirror:
             try:
                 await self.target.kv.txn((), part)
             except (ConnectFailed, OutcomeUnknown, Unavailable) as error:
-                output.notify(f"the destination cannot be written to, trying on: {error}")
+                output.notify(f"the destination cannot be written to, retrying: {error}")
                 await asyncio.sleep(RETRY_SECONDS)
                 parts.appendleft(part)
             except RequestTooLarge as error:

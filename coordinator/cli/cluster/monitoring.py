@@ -34,7 +34,7 @@ async def events(context: Context) -> None:
         result = await client.cluster.events()
         tables.show(context, EVENT_TITLES, list(map(_row, result.events)), result)
         if context.write_out == "simple":
-            output.say(f"this member has looked since {moment(result.since_ms)}")
+            output.say(f"this member has recorded events since {moment(result.since_ms)}")
         while context.flags.follow:
             await asyncio.sleep(context.flags.interval)
             after = result.events[-1].id if result.events else 0

@@ -30,9 +30,9 @@ def histories(folder: str) -> list[BackupHistory]:
         try:
             backups.append(read_history(path))
         except StorageError as error:
-            output.notify(f"left out: {error}")
+            output.notify(f"skipped: {error}")
     if not backups:
-        raise CommandError(f"{folder} has no backup; their names end in .db")
+        raise CommandError(f"{folder} contains no backup (*.db)")
     return sorted(backups, key=lambda backup: (backup.revision, backup.saved_ms))
 
 
@@ -58,26 +58,25 @@ def choose(path: str, when: str) -> tuple[str, int]:
         return str(backups[-1].path), 0
     if when.isascii() and when.isdigit():
         revision = int(when)
-        # Take the oldest: its unversioned state is the closest to that revision.
+        # Take the oldest: state that has no history is then closest to that revision.
         for backup in backups:
             if backup.has(revision):
                 return str(backup.path), revision
         ranges = ", ".join(
             f"{max(1, backup.compact_revision)} to {backup.revision}" for backup in backups
         )
-        raise CommandError(f"--to: no backup has revision {when}; there are {ranges}")
+        raise CommandError(f"--to: no backup has revision {when}; they cover {ranges}")
     moment_ms = round(moment_of(when, time.time(), "--to") * 1000)
     for backup in backups:
         revision = backup.revision_at(moment_ms)
         if revision and backup.has(revision):
             return str(backup.path), revision
     raise CommandError(
-        f"--to: no backup reaches {output.moment(moment_ms)}; {_time_ranges(backups)}"
+        f"--to: no backup covers {output.moment(moment_ms)}; {_time_ranges(backups)}"
     )
 
 
 def _time_ranges(backups: Iterable[BackupHistory]) -> str:
-    """Describe the time ranges that the backups cover."""
     spans = [
         f"{output.moment(backup.times[0][0])} to {output.moment(backup.saved_ms)}"
         for backup in backups
@@ -85,7 +84,7 @@ def _time_ranges(backups: Iterable[BackupHistory]) -> str:
     ]
     if not spans:
         return "name a revision: the backups have no timestamps"
-    return f"they have {', '.join(spans)}"
+    return f"they cover {', '.join(spans)}"
 
 
 def print_plan(file: str, revision: int, is_json: bool) -> None:
@@ -110,12 +109,12 @@ def print_plan(file: str, revision: int, is_json: bool) -> None:
     output.say(
         f"{file}: revisions {max(1, backup.compact_revision)} to {backup.revision}",
         f"restored as of revision {revision}, {output.moment(moment_ms) if moment_ms else '?'}; "
-        "beside the newest state that it has,",
+        "compared with its newest state,",
     )
     for sign, verb, keys in (
         ("+", "come back", changes.revived),
         ("~", "get an earlier value", changes.reverted),
-        ("-", "go", changes.removed),
+        ("-", "disappear", changes.removed),
     ):
         output.say(f"{len(keys)} keys {verb}")
         output.say(*(f"  {sign} {output.clean(output.decoded(key))}" for key in keys[:NAMES_SHOWN]))

@@ -129,7 +129,7 @@ async def last(context: Context) -> int:
             member_status = await client.cluster.status()
     report = member_status.backup
     if member_status.member != member_status.leader or report is None:
-        reason = "the cluster has no leader, who would make the backups"
+        reason = "the cluster has no leader to make the backups"
         if member_status.leader:
             reason = f"the leader, {member_status.name}, makes no backups"
         raise CommandError(f"{reason}: start every member with --backup-dir")
@@ -221,11 +221,11 @@ async def restore(context: Context) -> None:
     flags = context.flags
     if flags.skip_hash_check:
         raise UsageError(
-            "--skip-hash-check is not offered: a backup ends with its own digest, and one that "
-            "differs from it is damaged. Use a file made by coordctl snapshot save"
+            "--skip-hash-check is not supported: a backup that does not match its own digest "
+            "is damaged. Use a file made by coordctl snapshot save"
         )
     if flags.wal_dir:
-        raise UsageError("--wal-dir is not offered: the log lies in the data directory")
+        raise UsageError("--wal-dir is not supported: the log is kept in the data directory")
     if (log := _shared_log(context)) is None:
         restore_from = partial(_restore_directory, context, _origin(context))
     else:
@@ -259,7 +259,6 @@ def _origin(context: Context) -> Origin:
 async def _restore_directory(
     context: Context, origin: Origin, file: str, revision: int, shown_path: str
 ) -> None:
-    """Restore a backup into a new data directory."""
     from coordinator.domains import DOMAINS
     from coordinator.node.snapshots.restore import restore_directory
 
@@ -280,8 +279,8 @@ async def _restore_directory(
         f"Restored {shown_path} into {folder}",
         f"sha256 {restored.backup.sha256}, verified",
         f"member {member} of the new cluster {cluster}",
-        f"it has {state} of a backup of revision {restored.backup.revision}; the new cluster goes "
-        "on above all revisions that there ever were",
+        f"it has {state} of a backup of revision {restored.backup.revision}; the new cluster "
+        "continues above all earlier revisions",
         f"{restored.sessions_ended} {_SESSIONS_ENDED}",
     )
 
@@ -311,7 +310,6 @@ def _shared_log(context: Context) -> SharedLog | None:
 async def _restore_log(
     context: Context, log: SharedLog, file: str, revision: int, shown_path: str
 ) -> None:
-    """Restore a backup into a shared log."""
     from coordinator.domains import DOMAINS
     from coordinator.node.group import LogUnusable
     from coordinator.node.shared_log.restore import restore_log
@@ -333,6 +331,6 @@ async def _restore_log(
         f"Restored {shown_path} into the shared log",
         f"sha256 {restored.backup.sha256}, verified",
         f"start replicas of the new cluster {restored.cluster_id:016x} with the same --engine; it "
-        "goes on above all revisions that there ever were",
+        "continues above all earlier revisions",
         f"{restored.sessions_ended} {_SESSIONS_ENDED}",
     )

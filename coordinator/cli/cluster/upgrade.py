@@ -26,7 +26,7 @@ LAG_ENTRIES = 100
 """A member that is further behind has not caught up."""
 SILENT_SECONDS = 15.0
 """How long a member may be silent before the command gives up."""
-AGAIN = "run the same command again then: it goes on with the members that are left"
+AGAIN = "then run the same command again: it continues with the remaining members"
 
 
 def add(command_set: CommandSet) -> None:
@@ -49,7 +49,7 @@ def add(command_set: CommandSet) -> None:
     add_flag("--all", action="store_true", help="restart every member, e.g. for new settings")
     add_flag("--within", type=seconds, default=600.0, help="timeout for each member; 10m")
     parser.epilog = (
-        "Install the new release on each machine before, or in the command: --restart "
+        "Install the new release on each machine beforehand, or in the command: --restart "
         "'ssh $HOST sudo systemctl restart coordinator'. Leadership is moved away from a member "
         "first. The command waits until it serves and has caught up, and stops at the first one "
         "that does not."
@@ -102,7 +102,7 @@ def _health_problem(statuses: dict[int, ClusterStatusResult]) -> str:
         CommandError: A member has an alarm, which waiting does not clear.
     """
     newest = max(status.commit_index for status in statuses.values())
-    if len({status.leader for status in statuses.values()} | {0}) != 2:
+    if len({status.leader for status in statuses.values()} | {0}) != 2:  # 0 means no leader.
         return "the members do not agree on a leader"
     for status in statuses.values():
         name = output.clean(status.name)
@@ -166,7 +166,7 @@ class _Upgrade:
             timeout = SILENT_SECONDS if silent else self._context.flags.within
             if time.monotonic() >= begun + timeout:
                 raise CommandError(
-                    f"{reason}: no member is restarted while another one is not well. "
+                    f"{reason}: no member is restarted while another is unhealthy. "
                     f"`coordctl doctor` tells what to do; {AGAIN}"
                 )
             await asyncio.sleep(POLL_SECONDS)
@@ -208,13 +208,13 @@ class _Upgrade:
         await self.require_health()
         self._say(f"{name} serves with {status.version}")
 
-    def _timeout_message(self, name: str, answers: bool) -> str:
+    def _timeout_message(self, name: str, is_up: bool) -> str:
         within = output.span(self._context.flags.within)
-        if answers:
+        if is_up:
             return f"{name} was not restarted within {within}; {AGAIN}"
         return (
-            f"{name} is not back after {within}, and the others go on without it: its log tells "
-            f"why. Mend it, or start the former release on it again; {AGAIN}"
+            f"{name} is not back after {within}, and the others continue without it: see its "
+            f"log. Fix it, or start the previous release on it again; {AGAIN}"
         )
 
     async def _move_leadership(
@@ -262,6 +262,6 @@ class _Upgrade:
                 process.terminate()
         if status:
             raise CommandError(
-                f"the command for {name} ended with {status}; no other member was restarted. "
-                f"Mend it; {AGAIN}"
+                f"the command for {name} exited with {status}; no other member was restarted. "
+                f"Fix it; {AGAIN}"
             )

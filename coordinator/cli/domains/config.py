@@ -43,7 +43,7 @@ def add(command_set: CommandSet) -> None:
         "--share", type=_share, default=0, metavar="10", help="only for this %% of instances"
     )
     putting.add_argument(
-        "--instances", default="", metavar="NAMES", help="only for these, by commas"
+        "--instances", default="", metavar="NAMES", help="only for these, comma-separated"
     )
     putting.add_argument("--model", default="", help="validate against a type: module:Class")
     usage = "<name> [revision | file] [revision]"
@@ -70,7 +70,7 @@ def _share(text: str) -> float:
     try:
         return float(text.removesuffix("%"))
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no share; it looks like 10 or 10%") from None
+        raise argparse.ArgumentTypeError(f"{text!r} is not a share, such as 10 or 10%") from None
 
 
 # ---------------------------------------------------------------- reading
@@ -78,7 +78,7 @@ def _share(text: str) -> float:
 
 async def ls(context: Context) -> None:
     """List the documents."""
-    words = context.arguments(0, 1, "config ls takes at most the beginning of the names")
+    words = context.arguments(0, 1, "config ls takes at most a name prefix")
     async with context.client() as client:
         versions = await client.config.list(*words, revision=context.revision)
     rows = [
@@ -99,7 +99,7 @@ async def get(context: Context) -> None:
     if value is None:
         raise CommandError(f"config {name!r} has nothing on trial")
     if version.error and not context.is_json:
-        raise CommandError(f"config {name!r} {version.error}; see `get` of its key")
+        raise CommandError(f"config {name!r} {version.error}; read its key with `get`")
     output.answer(context, msgspec.to_builtins(version), _text(value))
 
 
@@ -145,7 +145,7 @@ async def _documents_to_compare(
 ) -> list[tuple[str, dict[str, Any]]]:
     """Return the two documents to compare, each with a title."""
     if len(others) == 2 and not all(map(_is_revision, others)):
-        raise UsageError("config diff: two documents are named by revisions")
+        raise UsageError("config diff: to compare two documents, give two revisions")
     if others and not _is_revision(others[0]):
         now = await client.config.get(name)
         return [_titled(now), (others[0], documents.read_document(others[0]))]
@@ -213,7 +213,7 @@ async def rollback(context: Context) -> None:
     name, *revision = context.arguments(1, 2, "config rollback takes a name, and a revision")
     flags = context.flags
     if revision and not _is_revision(revision[0]):
-        raise UsageError(f"config rollback: {revision[0]!r} is no revision")
+        raise UsageError(f"config rollback: {revision[0]!r} is not a revision")
     async with context.client() as client:
         version = await client.config.rollback(
             name,

@@ -98,7 +98,7 @@ async def run(context: Context) -> None:
     )
     name, pattern, *command = context.arguments_and_command(2, usage)
     require_program(command[0])
-    left = context.flags.count or -1
+    left = context.flags.count or -1  # Below 0 it never reaches 0: no limit.
 
     async with context.client() as client:
         consumer = client.topics.consume(pattern, group=name, **_settings(context))
@@ -145,7 +145,7 @@ async def change(context: Context) -> None:
     async with context.client() as client:
         result = await client.consumers.set(name, *pattern, **_settings(context))
     if not result.changed:
-        lines = [f"consumer group {name} is so already"]
+        lines = [f"consumer group {name} is unchanged"]
     else:
         lines = result.differences or [f"consumer group {name} is there"]
     output.answer(context, {"name": name, **output.plain(result)}, *map(output.clean, lines))
@@ -225,7 +225,7 @@ async def drop(context: Context) -> None:
 
 
 async def _change_dead_letters(context: Context, verb: str, words: str) -> None:
-    usage = f"consumer {verb} takes a group, and letters as `consumer dead` tells them"
+    usage = f"consumer {verb} takes a group, and letters as `consumer dead` lists them"
     name, *letters = context.arguments(1, 1000, usage)
     async with context.client() as client:
         count = await getattr(client.consumers, verb)(name, letters or None)

@@ -82,12 +82,11 @@ def _parse(data: bytes, name: str, suffix: str) -> dict[str, Any]:
     except (ValueError, TypeError, RecursionError) as error:
         raise CommandError(f"{name}: {error}", BAD_INPUT) from None
     if not isinstance(document, dict):
-        raise CommandError(f"{name}: a document has names and values, as in {{...}}", BAD_INPUT)
+        raise CommandError(f"{name}: a document must be a mapping, as in {{...}}", BAD_INPUT)
     return document
 
 
 def _is_json(word: str) -> bool:
-    """Return whether a word is JSON, and not the name of a file."""
     try:
         json.loads(word)
     except ValueError:
@@ -130,5 +129,5 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(values) < len(pairs):
         names = [name for name, _ in pairs]
         duplicate = next(name for name in names if names.count(name) > 1)
-        raise ValueError(f"{duplicate!r} is there twice")
+        raise ValueError(f"{duplicate!r} appears twice")
     return values

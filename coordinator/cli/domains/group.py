@@ -57,11 +57,11 @@ show = listing.show("groups", lines)
 
 async def remove(context: Context) -> None:
     """Remove a member from its group, for example one that hangs."""
-    usage = "group remove takes a name, and a ticket as `group show` tells it"
+    usage = "group remove takes a name, and a ticket as `group show` lists it"
     name, ticket = context.arguments(2, 2, usage)
     reason = context.flags.reason
     if not reason:
-        raise UsageError("group remove needs --reason, which the member is told")
+        raise UsageError("group remove needs --reason, which is shown to the member")
     async with context.client() as client:
         changed = await client.groups.remove(name, ticket, reason)
         value = {"name": name, "ticket": ticket, "revision": changed.revision}

@@ -49,7 +49,7 @@ async def hold(
             context, grant.lost, lambda: f"{name} was lost: {grant.reason_lost}"
         )
         if grant.lost.is_set():
-            end = "went on without it" if context.flags.on_lost == "ignore" else "was stopped"
+            end = "continued without it" if context.flags.on_lost == "ignore" else "was stopped"
             raise CommandError(f"{name} was lost, {command[0]!r} {end}")
     else:
         await wait_for_signal(context, grant.lost, announce)
@@ -58,7 +58,7 @@ async def hold(
     try:
         await release()
     except OutcomeUnknown:
-        output.notify("Warning: the cluster does not answer; what was held ends with its TTL")
+        output.notify("Warning: the cluster does not answer; the grant expires with its TTL")
     if code:
         output.notify(f"Error: exit status {code}")
     return code

@@ -59,18 +59,18 @@ def _parties(text: str) -> int | Iterable[str]:
 
 async def arrive(context: Context) -> None:
     """Arrive at a latch."""
-    usage = "latch arrive takes a name, how many have to arrive or their names, and who does"
+    usage = "latch arrive takes a name, a count or party names, and optionally the party"
     name, parties, *party = context.arguments(2, 3, usage)
     async with context.client() as client:
         latch = client.groups.latch(name, _parties(parties))
-        result = await latch.arrive(party[0] if party else process_facts()[1])
+        result = await latch.arrive(party[0] if party else process_facts()[1])  # The host.
     line = f"{output.clean(name)}: {result.arrived} of {result.count} have arrived"
     output.answer(context, result, line)
 
 
 async def wait(context: Context) -> None:
     """Wait until a latch is open."""
-    usage = "latch wait takes a name, and how many have to arrive or their names"
+    usage = "latch wait takes a name, and a count or party names"
     name, parties = context.arguments(2, 2, usage)
     async with context.client() as client:
         await client.groups.latch(name, _parties(parties)).wait(timeout=context.flags.timeout)

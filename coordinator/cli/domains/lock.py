@@ -30,12 +30,12 @@ def add(command_set: CommandSet) -> None:
     summary = "hold a lock until a signal or while a command runs; ls, show, release"
     parser = command_set.command("lock", hold, "<name> [[--] command [arguments]]", summary, 1)
     parser.epilog = (
-        "`lock ls [prefix]` lists the locks that are held, `lock show <name>` tells who holds one, "
+        "`lock ls [prefix]` lists the locks that are held, `lock show <name>` shows the holder "
         "and the queue, `lock why <name>` what its holders wait for and who holds that, "
         "`lock force-release <name> --reason <why>` takes it from them. A lock "
         "called ls, show, why, release or force-release is taken with `lock --name`. With "
-        "ETCDCTL_API=3 in the environment the lock is a key, as with etcdctl, and the exit code 1 "
-        "if the command fails."
+        "ETCDCTL_API=3 in the environment the lock is a key, as with etcdctl, and the exit code is "
+        "1 if the command fails."
     )
     add_flag = parser.add_argument
     add_flag("--name", help="name of the lock; all arguments are then the command")
@@ -57,7 +57,7 @@ def add(command_set: CommandSet) -> None:
         "--permits",
         type=integer,
         metavar="N",
-        help="take one permit of the semaphore of that name, which has N",
+        help="treat the name as a semaphore with N permits, and take one",
     )
     add_flag("--reason", default="", help="reason, shown to operators")
     loss_flags(parser)
@@ -91,10 +91,10 @@ async def hold(context: Context) -> int | None:
     if flags.shared and flags.permits is not None:
         raise UsageError(
             "--shared and --permits: a lock can be shared by any number, a semaphore has a limit; "
-            "name one of them"
+            "choose one"
         )
     if flags.also and flags.permits is not None:
-        raise UsageError("--also and --permits: only locks are taken at once")
+        raise UsageError("--also and --permits: only locks can be taken together")
     async with context.client() as client:
         if recipe.is_wanted():
             if flags.shared:
@@ -102,7 +102,7 @@ async def hold(context: Context) -> int | None:
             if flags.permits is not None:
                 raise UsageError("--permits: etcd's kind of lock has one holder")
             if flags.also:
-                raise UsageError("--also: etcd's kind of lock is taken alone")
+                raise UsageError("--also: etcd's kind of lock cannot be combined with others")
             await recipe.lock(context, client, name, args)
             return None
         options = {"timeout": flags.timeout, "ttl": flags.ttl, "reason": flags.reason}
@@ -159,7 +159,7 @@ def lines(lock: LockInfo) -> Iterator[str]:
     """Describe the holders and the waiters of a lock."""
     if lock.holder is None:
         also = " and ".join(lock.queue[0].also) if lock.queue else ""
-        yield f"{lock.name} is free" + (f", and kept until {also} is, too" if also else "")
+        yield f"{lock.name} is free" + (f", but reserved until {also} is free too" if also else "")
     if lock.shared:
         yield f"{lock.name} is shared by {len(lock.holders)}"
     for holder in lock.holders:
@@ -191,7 +191,7 @@ async def release(context: Context) -> None:
     """Release a lock that other owners hold."""
     [name] = context.arguments(1, 1, "lock release takes a lock name")
     if not context.flags.reason:
-        raise UsageError("lock release needs --reason, which the holder is told")
+        raise UsageError("lock release needs --reason, which is shown to the holder")
     async with context.client() as client:
         reason, ticket = context.flags.reason, context.flags.ticket
         released = await client.locks.force_release(name, reason, ticket=ticket)

@@ -35,7 +35,7 @@ def since(text: str) -> datetime | timedelta:
         return datetime.fromisoformat(text)
     except ValueError:
         raise argparse.ArgumentTypeError(
-            f"{text!r} is neither a length of time such as 10m, nor a date with time such as "
+            f"{text!r} is neither a duration such as 10m, nor a date with time such as "
             "2030-01-31T12:00"
         ) from None
 

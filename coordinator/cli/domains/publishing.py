@@ -30,7 +30,7 @@ def add(group: CommandSet) -> None:
         "--expect",
         type=integer,
         metavar="SEQUENCE",
-        help="only if the topic ends at this; 0 if empty",
+        help="only if this is the topic's last sequence; 0 for an empty topic",
     )
     add_flag(
         "--lines", action="store_true", help="publish each line of standard input, all or none"
@@ -59,9 +59,7 @@ async def publish(context: Context) -> None:
 
 async def _publish_lines(context: Context, args: list[str], options: dict[str, Any]) -> None:
     if len(args) > 1 or context.flags.id or context.flags.expect is not None:
-        raise UsageError(
-            "topic publish --lines takes a topic alone, without payload, --id and --expect"
-        )
+        raise UsageError("topic publish --lines takes only a topic: no payload, --id or --expect")
     lines = output.read_input("a message in each line").splitlines()
     async with context.client() as client:
         result = await client.topics.publish_many(

@@ -42,7 +42,7 @@ async def run(context: Context) -> int:
         raise UsageError("run takes a service, and a command after --")
     service, *command = context.args
     if flags.port is None:
-        raise UsageError("run needs --port, at which the command will listen")
+        raise UsageError("run needs --port, on which the command will listen")
     client = context.client(waits=flags.required)
     options = registration_options(flags)
     served = ServedPort(client, service, flags.port, address=flags.address, **options)
@@ -51,5 +51,5 @@ async def run(context: Context) -> int:
         async with served:
             code = await child.wait_and_forward(context.signals, partial(served.drain, flags.drain))
         if served.registration is None:
-            output.notify(f"{command[0]} has ended before port {flags.port} was registered")
+            output.notify(f"{command[0]} exited before port {flags.port} was registered")
     return code

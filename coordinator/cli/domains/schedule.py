@@ -39,7 +39,7 @@ def lines(schedule: ScheduleInfo) -> Iterator[str]:
     """Describe the timing of a schedule, its ready workers and its runs."""
     yield f"{schedule.name} runs every {schedule.every} ({schedule.zone}); next: {_next(schedule)}"
     if not schedule.ready and not any(run.state == "running" for run in schedule.runs):
-        yield "no worker stands ready: start a program that serves it"
+        yield "no worker is ready: start a program that serves it"
     for worker in schedule.workers:
         yield f"  ready: {output.process(worker)}, for {output.since(worker.since_ms)}"
     rows = [

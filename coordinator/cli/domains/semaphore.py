@@ -78,11 +78,11 @@ async def resize(context: Context) -> None:
 
 async def force_release(context: Context) -> None:
     """Release the permits of a holder, or cancel a waiter."""
-    usage = "semaphore force-release takes a name, and a ticket as `semaphore show` tells it"
+    usage = "semaphore force-release takes a name, and a ticket as `semaphore show` lists it"
     name, ticket = context.arguments(2, 2, usage)
     reason = context.flags.reason
     if not reason:
-        raise UsageError("semaphore force-release needs --reason, which the holder is told")
+        raise UsageError("semaphore force-release needs --reason, which is shown to the holder")
     async with context.client() as client:
         changed = await client.semaphores.force_release(name, ticket, reason)
         value = {"name": name, "ticket": ticket, "revision": changed.revision}

@@ -76,7 +76,7 @@ def registration_flags(parser: Parser) -> None:
     add_flag("--weight", type=integer, default=1, help="its share of traffic")
     add_flag("--check", metavar="COMMAND", help="shell command that checks its health")
     add_flag("--every", type=seconds, default=CHECK_EVERY, help="pause between checks")
-    summary = "consecutive checks that have to fail"
+    summary = "consecutive failed checks before it is critical"
     add_flag("--failures", type=integer, default=CHECK_FAILURES, help=summary)
 
 
@@ -155,7 +155,7 @@ def split_address(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     is_port = port.isascii() and port.isdigit() and int(port) < 65_536
     if not host or not is_port or "/" in host or (":" in host and host[0] + host[-1] != "[]"):
-        raise UsageError(f"bad address {text!r}; it looks like 10.0.0.5:8080")
+        raise UsageError(f"bad address {text!r}; expected host:port, such as 10.0.0.5:8080")
     return host.strip("[]"), int(port)
 
 

@@ -33,7 +33,7 @@ def add(group: CommandSet) -> None:
     serve_parser = group.command("serve", serve, "<pattern> -- <command> [arguments]", summary, 1)
     serve_parser.epilog = (
         "The command gets the payload on standard input, the topic in COORD_TOPIC, and a header "
-        "such as currency in COORD_HEADER_CURRENCY. If it does not end with 0, the caller gets an "
+        "such as currency in COORD_HEADER_CURRENCY. If its exit code is not 0, the caller gets an "
         "error. Any number of servers can run; each request goes to one of them."
     )
     serve_parser.add_argument("--workers", type=integer, default=1, help="concurrent commands")
@@ -61,7 +61,7 @@ async def listen(context: Context) -> None:
     async with context.client() as client, client.topics.listen(pattern) as listener:
         async for signal in listener:
             if listener.lost > lost:
-                output.notify(f"{listener.lost - lost} signals were lost: they come too fast")
+                output.notify(f"{listener.lost - lost} signals were lost: they arrive too fast")
                 lost = listener.lost
             messages.print_message(context, signal, signal.topic)
             left -= 1

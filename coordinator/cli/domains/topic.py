@@ -61,7 +61,7 @@ async def create(context: Context) -> None:
             max_messages=flags.max_messages,
             max_bytes=flags.max_bytes,
         )
-        word = "created" if result.changed else "is so already"
+        word = "created" if result.changed else "is unchanged"
         output.answer(context, result, f"topic {output.clean(topic)} {word}")
 
 
@@ -83,7 +83,7 @@ def start_of(text: str, after_revision: int | None) -> dict[str, Any]:
         return {"start": text}
     if text.isascii() and text.isdigit() and int(text) < 1 << 63:
         return {"start": "sequence", "position": int(text)}
-    raise UsageError(f"bad --start {text!r}: it is latest, earliest, last or a sequence")
+    raise UsageError(f"bad --start {text!r}: expected latest, earliest, last or a sequence")
 
 
 async def subscribe(context: Context) -> None:
@@ -109,7 +109,7 @@ async def subscribe(context: Context) -> None:
                     gap = subscription.gaps[-1]
                     output.notify(
                         f"{output.clean(gap.topic)}: retention removed messages before they "
-                        f"came; going on with {gap.first_sequence}"
+                        f"were read; continuing at sequence {gap.first_sequence}"
                     )
                 _print(context, message)
                 left -= 1

@@ -53,9 +53,8 @@ def _holders(info: Any) -> list[Any]:
 
 
 def _print_reserved(waiter: LockWaiter) -> None:
-    """Print the waiter for which a free lock is reserved."""
     output.say(
-        f"  it is kept for {output.clean(output.process(waiter))}, owner "
+        f"  it is reserved for {output.clean(output.process(waiter))}, owner "
         f"{output.clean(waiter.owner)}, who waits for {_and(waiter.also)} as well"
     )
 

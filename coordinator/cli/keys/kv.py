@@ -149,7 +149,7 @@ def _warn_of_extra_arguments(args: list[str], what: str) -> None:
     """
     if len(args) > 2:
         left_out = " ".join(args[2:])
-        output.notify(f"warning: {left_out!r} is left out; {what} with spaces is written in quotes")
+        output.notify(f"warning: {left_out!r} is ignored; put {what} with spaces in quotes")
 
 
 def bounds(args: list[str], prefix: bool, from_key: bool) -> tuple[bytes, bytes]:

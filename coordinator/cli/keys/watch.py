@@ -25,7 +25,7 @@ from coordinator_sdk.files import LineDecoder
 if TYPE_CHECKING:
     from argparse import Namespace
 
-CANCELLED = 5
+CANCELLED = 5  # The exit code when the cluster ends a watch.
 PROGRESS = "progress"
 VARIABLE_BYTES_MAX = 100_000
 """The largest key or value that is passed in an environment variable."""
@@ -224,7 +224,7 @@ async def _execute(command: list[str], event: KeyEvent) -> None:
             else:
                 output.notify(
                     f"revision {event.revision}: {len(data)} bytes are too many for "
-                    f"ETCD_WATCH_{name}: they are in the file that COORDCTL_WATCH_{name}_FILE names"
+                    f"ETCD_WATCH_{name}: read the file named by COORDCTL_WATCH_{name}_FILE"
                 )
         child = await Child.start(command, environment)
         code = await child.wait()

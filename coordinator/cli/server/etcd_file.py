@@ -55,7 +55,7 @@ def _add_setting(flag: str, value: Any, settings: dict[str, str], problems: list
     if value is None:
         return
     if (text := file_value_text(value)) is None:
-        problems.append(f"{flag}: a text, number, list, true or false")
+        problems.append(f"{flag}: must be a string, number, list or boolean")
     else:
         settings[flag] = text
 

@@ -121,7 +121,7 @@ class Source:
         try:
             return response.status, json.loads(data)
         except ValueError:
-            raise SourceError(f"{self._url}: its answer is no JSON") from None
+            raise SourceError(f"{self._url}: its answer is not JSON") from None
 
     def log_in(self, user: str, password: str) -> None:
         """Log in, if a user was given.
@@ -149,13 +149,13 @@ class Source:
         live = [key for key in contents.keys if not key.lease or key.lease in lease_ids]
         if expired := len(contents.keys) - len(live):
             contents.keys = live
-            contents.warnings.append(f"{expired} keys are left out: their leases have ended since")
+            contents.warnings.append(f"{expired} keys are left out: their leases expired meanwhile")
         try:
             self._read_users(contents)
         except SourceError as error:
             contents.users, contents.roles = {}, {}
             contents.warnings.append(
-                f"users and roles are left out, they are root's to read: {error}"
+                f"users and roles are left out, as only root can read them: {error}"
             )
         return contents
 

@@ -58,9 +58,9 @@ def run(arguments: argparse.Namespace) -> int:
     """
     path = Path(arguments.file).absolute()
     if urlsplit(arguments.source).scheme not in ("http", "https"):
-        return _fail(f"--from {arguments.source}: a URL with http or https")
+        return _fail(f"--from {arguments.source}: must be an http or https URL")
     if path.exists():
-        return _fail(f"{path}: exists already; a backup never takes the place of anything")
+        return _fail(f"{path}: exists already; a backup never overwrites a file")
     if not path.parent.is_dir():
         return _fail(f"{path}: there is no such directory")
     name, _, password = arguments.user.partition(":")
@@ -79,7 +79,7 @@ def run(arguments: argparse.Namespace) -> int:
         if contents.revision >= REVISIONS_SKIPPED:
             return _fail(
                 f"revision {contents.revision}: a restored backup begins at {REVISIONS_SKIPPED}, "
-                "so that clients would see revisions go back"
+                "so clients would see revisions go back"
             )
         backup = asyncio.run(_write_backup(contents, path))
     except (SourceError, CoordinatorError, ConfigError, OSError) as error:
@@ -109,7 +109,7 @@ def _print_summary(contents: Contents, backup: BackupStatus, path: Path) -> None
         print(f"note: {warning}")
     if contents.users:
         print(
-            "note: etcd tells no passwords: the users have none yet, and authentication is off; "
+            "note: etcd hides passwords: the users have none yet, and authentication is off; "
             "set them with `coordctl user passwd NAME`, then `coordctl auth enable`"
         )
     print(f"next: coordctl snapshot restore {path} --data-dir DIR, then start a member there")

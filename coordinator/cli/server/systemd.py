@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("coordinator")
 
 FIRST_SECONDS = 3.0
-"""Delay of the first report that a member is still starting; each later one doubles."""
+"""Delay of the first report that a member is still starting; it doubles after each report."""
 PAUSE_SECONDS_MAX = 60.0
 
 
@@ -77,7 +77,7 @@ async def reporting_startup(
                 logger.info("not serving yet: %s", text)
             systemd.notify(
                 STATUS=f"Not serving yet: {text or 'starting'}",
-                EXTEND_TIMEOUT_USEC=round(3e6 * pause_s),
+                EXTEND_TIMEOUT_USEC=round(3e6 * pause_s),  # Three pauses, in microseconds.
             )
 
     reporting = asyncio.create_task(report())
