@@ -61,7 +61,7 @@ class AuditLog:
 
     def __init__(self) -> None:
         self._first_revisions = array("q")
-        self._first = 0
+        self._first = 0  # How many of those, at the front, belong to dropped records.
         self._last: AuditRecord | None = None
         self.changed: dict[int, bytes | None] = {}
 
@@ -128,10 +128,7 @@ class AuditLog:
             self._first = 0
 
     def clear(self) -> None:
-        """Forget everything; the next revision begins a new record.
-
-        For a restore.
-        """
+        """Forget everything, for a restore; the next revision begins a new record."""
         for begin in self.begins():
             self.changed[begin] = None
         self._first_revisions = array("q")

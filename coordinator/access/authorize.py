@@ -34,7 +34,7 @@ class State(Protocol):
 
 
 class Sender(Protocol):
-    """The sender of a request: its user, when that authenticated, and its scope.
+    """The sender of a request: its user, the auth revision of the login, and its scope.
 
     See `coordinator.access.rights.rights_of`.
     """

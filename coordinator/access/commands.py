@@ -202,9 +202,9 @@ def explain_useless(permission: auth.DomainPermission) -> str:
     ):
         if text not in ("", "*") and actions <= lacking:
             return (
-                f"{permission.action} is on nothing that has a {field}, so this allows nothing: "
-                "leave it out, or say `*`"
+                f"{permission.action} has no {field}, so this permission allows nothing: "
+                f"omit the {field}, or use `*`"
             )
         if not text and not actions & (lacking | {"cluster:read"}):
-            return f"an empty {field} is that of nothing, so this allows nothing: `*` is for all"
+            return f"an empty {field} never matches, so this allows nothing: use `*` for all"
     return ""

@@ -228,7 +228,7 @@ def _may_do_anything(requester: Requester, op: Any) -> bool:
 
 
 def _may_blame(requester: Requester, op: audit.Blame) -> bool:
-    """The audit log is for operators, and for a key only if they may read that key."""
+    """The audit log is for operators; asking about a key also needs the right to read it."""
     rights = requester.rights
     if op.domain == "auth":
         return _is_admin(requester)
@@ -268,12 +268,14 @@ def _hide_events(requester: Requester, op: Any, result: monitoring.ClusterEvents
     result.events = [each for each in result.events if _may_see_item(requester, each)]
 
 
-_ABOUT_READABLE = "`cluster:read`, or to read services, locks, elections or topics; shows those"
+_ABOUT_READABLE = (
+    "`cluster:read`, or to read services, locks, elections or topics; shows only those"
+)
 _SYSTEM = "; system keys: `cluster:admin`"
 _LEASE_USE = "`lease:use`, or to write any key"
 _ADMIN = allowed("auth:admin", on="")
-_ABOUT_USER = Rule("`auth:admin`; about `root` the role `root`", _may_change_user)
-_ABOUT_ROLE = Rule("`auth:admin`; about `root` the role `root`", _may_change_role)
+_ABOUT_USER = Rule("`auth:admin`; the role `root` if it concerns `root`", _may_change_user)
+_ABOUT_ROLE = Rule("`auth:admin`; the role `root` if it concerns `root`", _may_change_role)
 _ROOT_ONLY = Rule("the role `root`", _is_root)
 _CLUSTER_READ = allowed("cluster:read", on="")
 _CLUSTER_ADMIN = allowed("cluster:admin", on="")
@@ -298,7 +300,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     kv.Progress: OPEN,
     kv.LeaseGrant: Rule(_LEASE_USE, _may_use_leases),
     kv.LeaseRevoke: Rule(
-        _LEASE_USE + "; and to write all its keys; a session has to be own", _may_revoke
+        _LEASE_USE + "; and to write all its keys; for a session, to own it", _may_revoke
     ),
     kv.LeaseKeepAlive: Rule(
         _LEASE_USE + "; for own sessions `session:open` is enough, others are refused",
@@ -314,7 +316,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     sessions.SessionClose: Rule("own session; or `session:operate`", _may_close_session),
     sessions.SessionGet: Rule("own session; or `session:read`", _may_get_session),
     sessions.SessionList: Rule(
-        "`session:read` or `session:open`; shows own ones and what `session:read` is allowed on",
+        "`session:read` or `session:open`; shows own sessions and those that may be read",
         _may_list_sessions,
         _hide_sessions,
     ),
@@ -340,7 +342,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     monitoring.ClusterEvents: Rule(_ABOUT_READABLE, _may_see_some, _hide_events),
     monitoring.ClusterMetrics: _CLUSTER_READ,
     audit.Blame: Rule(
-        "`cluster:read`; of a key also to read it; of users and roles `auth:admin` instead",
+        "`cluster:read`; for a key, also to read it; for users and roles, `auth:admin` instead",
         _may_blame,
     ),
     audit.GrantHistory: allowed("cluster:read"),
@@ -368,12 +370,13 @@ CORE_RULES: dict[type[Any], Rule] = {
     auth.RoleGet: Rule("to have the role; or `auth:admin`", _may_see_role),
     auth.RoleList: _ADMIN,
     auth.ApiKeyCreate: Rule(
-        "to be the user, without a limit; or `auth:admin`, for `root` the role `root`",
+        "to be the user, not limited to a role or API key; or `auth:admin` (the role `root` if it "
+        "concerns `root`)",
         _may_create_key,
     ),
     auth.ApiKeyRevoke: Rule(
-        "to be its user, without a limit, or to come with it; or `auth:admin`, for `root` the role "
-        "`root`",
+        "to be its user, and either to use this key or not to be limited to a role or API key; or "
+        "`auth:admin` (the role `root` if it concerns `root`)",
         _may_revoke_key,
     ),
     auth.ApiKeyList: Rule("to be the user; or `auth:admin`", _may_see_user),

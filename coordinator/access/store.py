@@ -453,7 +453,7 @@ class AuthStore:
             Exhausted: There are too many API keys.
         """
         user = self.user(record.user)
-        if len(record.secret_hash) != 32:
+        if len(record.secret_hash) != 32:  # Not a SHA-256 hash.
             raise InvalidRequest("secret: must not be empty", field="secret")
         if record.role and record.role not in user.roles:
             raise Conflict(texts.ROLE_NOT_GRANTED, user=record.user, role=record.role)

@@ -4,6 +4,9 @@ Pure: no clock, no I/O, no randomness, no threads; time, ids and limits arrive a
 semantics are those of etcd v3: every entry that changes a key makes one revision, old revisions
 stay readable until they are compacted, and watches see every change in order.
 
+Keys lie in two *spaces*, user and system. The *published* state is that of the last commit. The
+*tail* is the recent history that is in memory. ``sub`` is a change's position within its revision.
+
 - `Keyspace` holds the published state; `Keyspace.begin` opens the `Transaction` of one log entry.
 - `check.check` rejects an operation that can never succeed, before it is proposed.
 - `WatchHub` delivers committed changes to watchers.

@@ -1,7 +1,8 @@
 """Catches up many lagging watchers at a time with events from the history.
 
 Pure. One pass over a stretch of history serves many watchers. They are grouped into cohorts with
-the same position, filter and credit, and every event is matched once.
+the same key range, filter, position and credit, and every event is matched once. A watcher's
+*credit* is how many more events its client has allowed; they go to its *sink*, often a connection.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ _CohortKey = tuple["Span", "WatchFilter", int, int | None]
 
 
 class Cohort:
-    """Lagging watchers with the same position, filter and credit, during one pass."""
+    """Lagging watchers that get the same events during one pass."""
 
     __slots__ = ("_bytes", "_credit", "closed", "events", "last", "next", "watchers")
 
@@ -62,7 +63,7 @@ class Cohort:
 
 
 class LaggingWatchers:
-    """The lagging watchers that have credit, and the passes that catch them up."""
+    """Lagging watchers with credit: ready for a pass, stalled by a full sink, or `deep` behind."""
 
     __slots__ = ("_ready", "_stalled", "deep")
 
@@ -111,7 +112,7 @@ class LaggingWatchers:
                     self.add(watcher)
 
     def take(self, first: int) -> list[Watcher]:
-        """Dequeue watchers for a pass from revision ``first``; older ones go to `deep`."""
+        """Dequeue watchers for a pass; those before ``first``, the tail's start, go to `deep`."""
         taken: list[Watcher] = []
         for watcher in tuple(islice(self._ready, PASS_WATCHERS_MAX)):
             del self._ready[watcher]
@@ -137,7 +138,7 @@ class LaggingWatchers:
         """Deliver missed events to watchers, up to a revision, and advance their positions.
 
         Args:
-            watchers: Dequeued watchers; the hub must settle them afterwards.
+            watchers: Dequeued watchers; the caller must then requeue them, or mark them synced.
             source: Returns the events of a revision.
             last: The last revision to deliver.
             budget: Approximate limit on the events examined; None for no limit.
@@ -159,13 +160,13 @@ class LaggingWatchers:
                 by_span[watcher.span].append((watcher.variant, cohort))
             cohort.watchers.append(watcher)
         examined = 1
-        waiting = len(cohorts)
+        unclosed = len(cohorts)
         revision = min((cohort.next for cohort in cohorts.values()), default=last + 1)
-        while revision <= last and waiting and (budget is None or examined <= budget):
+        while revision <= last and unclosed and (budget is None or examined <= budget):
             events = source(revision)
             if events is not None:
                 examined += len(events)
-                waiting -= _match_revision(revision, events, matcher)
+                unclosed -= _match_revision(revision, events, matcher)
             revision += 1
         for cohort in cohorts.values():
             _deliver(cohort, revision)
@@ -179,16 +180,16 @@ def _match_revision(
     hits: dict[Cohort, tuple[WatchFilter, list[Event]]] = {}
     for space, event in events:
         for candidates in matcher.match(space, event.kv.key):
-            for variant, cohort in candidates:
+            for watch_filter, cohort in candidates:
                 if cohort.closed or cohort.next > revision:
                     continue
                 if cohort in hits:
                     hits[cohort][1].append(event)
                 else:
-                    hits[cohort] = (variant, [event])
+                    hits[cohort] = (watch_filter, [event])
     closed = 0
-    for cohort, (variant, matched) in hits.items():
-        seen = variant.view(matched)
+    for cohort, (watch_filter, matched) in hits.items():
+        seen = watch_filter.view(matched)
         if seen:
             cohort.add(revision, seen)
             closed += cohort.closed

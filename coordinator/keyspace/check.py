@@ -2,7 +2,7 @@
 
 Pure. It runs before an operation is proposed, so an invalid one never reaches the log. The rules,
 their order and their texts are etcd's. In addition, ``strict`` rejects negative numbers that etcd
-silently treats as zero; the etcd API leaves it off.
+silently treats as zero; the etcd API leaves it off. ``at`` is the path to a nested operation.
 """
 
 from __future__ import annotations
@@ -30,8 +30,7 @@ from . import refusals
 from .records import SPACES
 
 OPS_MAX: Final = 128
-"""Limit on the compares, and on the operations of a branch, in a transaction. A nested one gets
-what is left."""
+"""Limit on a transaction's compares, and on the operations per branch; nested ones get the rest."""
 
 GUARD_NAME_MAX: Final = 256
 """Limit on the characters of each name in a guard; no grant has a longer one."""

@@ -7,7 +7,6 @@ the key.
 
 from __future__ import annotations
 
-# The C constructor itself: hashlib.blake2b is this very object, re-exported.
 from hashlib import blake2b
 from typing import Generic, TypeVar
 

@@ -80,8 +80,7 @@ class Keyspace:
         self.superseded: deque[Version] = deque()
         """Versions in the order they were superseded in. Bounded by the quota, as ``late`` is."""
         self.late: deque[Version] = deque()
-        """Tombstones, and versions superseded by their own entry: these are droppable one revision
-        later."""
+        """Tombstones, and versions superseded by their own entry: droppable one revision later."""
         self.log = RevisionLog(FIRST_REVISION, tail_bytes_max)
         self.times = TimeIndex()
         self.leases = LeaseTable()

@@ -71,7 +71,7 @@ class Loader:
         """Add rows, ordered by (mod_revision, sub) across all calls.
 
         Raises:
-            Internal: A row is out of order, or is a tombstone with a value.
+            Internal: A row is out of order.
         """
         keyspace = self._keyspace
         lives = [store.live for store in keyspace.stores]

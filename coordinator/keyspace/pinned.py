@@ -93,9 +93,9 @@ class PinnedSpace:
         return before[key] if key in before else self._store.live.get(key)
 
     def chunks(self, lower: bytes, upper: bytes | None, size: int = 0) -> Iterator[list[KeyValue]]:
-        """The records of a range in order, in lists of at most ``size`` or 500; some may be empty.
+        """The records of a range in order, in lists of at most ``size``; some may be empty.
 
-        The caller may pause between lists.
+        A ``size`` of 0 means `CHUNK_KEYS`. The caller may pause between lists.
         """
         store, before = self._store, self._before
         live = store.live
@@ -118,8 +118,7 @@ class PinnedSpace:
         if not self._before:
             return self._store.last(lower, upper, count)
         keys, changed = self._store.keys, self._changed
-        # Some of these keys may not have existed at the pinned revision: read more until there are
-        # enough.
+        # Some keys may not have existed at the pinned revision: read more until there are enough.
         size = count
         while True:
             names = keys.last(lower, upper, size)

@@ -189,7 +189,7 @@ def past_steps(
     Returns:
         The answer, or the answer without the values that are not in memory.
     """
-    want = wanted(op) or -1
+    want = wanted(op) or -1  # -1: no limit.
     kvs: list[KeyValue] = []
     unresolved: dict[bytes, RowPosition] = {}
     count = 0

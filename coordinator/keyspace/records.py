@@ -9,8 +9,6 @@ within its entry.
 from __future__ import annotations
 
 from collections.abc import Sequence
-
-# The C constructor itself: hashlib.blake2b is this very object, re-exported.
 from hashlib import blake2b
 from struct import Struct as Layout
 from typing import Final
@@ -96,8 +94,7 @@ class WrittenRun(Struct, gc=False):
     counts: list[int]
     """How many events each has."""
     row_digests: list[bytes]
-    """For each revision, the digests of the rows that it wrote or deleted, packed for the hash
-    chain."""
+    """For each, the digests of the rows that it wrote or deleted, packed for the hash chain."""
 
 
 class KeyspaceMeta(Struct, array_like=True):
@@ -197,5 +194,5 @@ def rows_of(events: Events, first_sub: int = 0) -> list[Row]:
 
 
 def upper_bound(range_end: bytes) -> bytes | None:
-    """The exclusive upper bound that a non-empty ``range_end`` stands for; None for none."""
+    """The exclusive upper bound that a non-empty ``range_end`` stands for; None if unbounded."""
     return None if range_end == FROM_KEY else range_end

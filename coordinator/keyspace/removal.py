@@ -106,7 +106,7 @@ def _move_to_history(
             len(record.key) + len(record.value) + OVERHEAD_BYTES,
             revision,
         )
-        for record, sub in zip(records, old_subs)  # noqa: B905 - one may have no end
+        for record, sub in zip(records, old_subs)  # noqa: B905 - `repeat` is endless
     ]
     tombstones = [
         Version(key, space, revision, sub, 0, 0, 0, len(key) + OVERHEAD_BYTES, revision + 1)

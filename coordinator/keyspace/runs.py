@@ -60,14 +60,14 @@ def write_run(
     if len(digests) >= DIGESTS_MAX:
         digests.clear()
     supersede = keyspace.superseded.append
-    first, total, grown, aged = keyspace.revision + 1, keyspace.digest, 0, 0
+    first, total, added_bytes, history_bytes = keyspace.revision + 1, keyspace.digest, 0, 0
     run = WrittenRun([], [], [], [1] * len(writes), [])
     changes, rows, totals, row_digests = run.changes, run.rows, run.digests, run.row_digests
     sizes = []
     for revision, (key, value, _, deleted) in enumerate(writes, first):
         old = live.get(key)
         size = len(key) + len(value) + OVERHEAD_BYTES
-        grown += size
+        added_bytes += size
         if old is None:
             created, version, before = revision, 1, 0
             store.keys.insert(key)
@@ -78,7 +78,7 @@ def write_run(
             before = digests.get(key) or row_digest(old)
             old_size = len(key) + len(old.value) + OVERHEAD_BYTES
             size += old_size
-            aged += old_size
+            history_bytes += old_size
             sub = subs.pop(key, 0) if subs else 0
             former = Version(
                 key, space, old.mod_revision, sub, created, old.version, 0, old_size, revision
@@ -100,15 +100,15 @@ def write_run(
         if deleted:
             run.counts[revision - first] += len(deleted)
             total, tombstones, freed = _delete(keyspace, run, space, revision, total, deleted)
-            grown += tombstones
-            aged += tombstones + freed
+            added_bytes += tombstones
+            history_bytes += tombstones + freed
             size += 2 * tombstones + freed
         totals.append(total)
         sizes.append(size)
     keyspace.revision, keyspace.digest = revision, total
-    keyspace.bytes_used += grown
-    keyspace.written_bytes += grown
-    keyspace.history_bytes += aged
+    keyspace.bytes_used += added_bytes
+    keyspace.written_bytes += added_bytes
+    keyspace.history_bytes += history_bytes
     keyspace.log.extend(first, changes, sizes)
     keyspace.times.note(clock_ms, first)
     return run
@@ -125,8 +125,7 @@ def _delete(
     """Delete keys in the last revision of a run.
 
     Returns:
-        The digest of the keyspace, the bytes of the tombstones, and the bytes of the deleted
-        records.
+        The keyspace's new digest (``total``), and the bytes of the tombstones and of the records.
     """
     store, events, tombstones, freed = keyspace.stores[space], run.changes[-1], 0, 0
     for sub, key in enumerate(keys, 1):

@@ -100,9 +100,9 @@ class Selection:
         self._op = op
         self._is_filtered = is_filtered(op)
         self._is_reversed = op.sort_target == _KEY and op.sort_order == _DESCEND
-        self._is_ordered = op.sort_target != _KEY
+        self._needs_sorting = op.sort_target != _KEY
         self._keep_max = op.limit + 1 if op.limit > 0 else 0
-        self._takes_first = bool(wanted(op)) or not (self._is_ordered or self._is_reversed)
+        self._takes_first = bool(wanted(op)) or not (self._needs_sorting or self._is_reversed)
         self._kvs: list[KeyValue] = []
 
     @property
@@ -131,7 +131,7 @@ class Selection:
         op, kvs = self._op, self._kvs
         if self._is_reversed:
             kvs.reverse()
-        elif self._is_ordered:
+        elif self._needs_sorting:
             runs = []
             for start in range(0, len(kvs), SORT_CHUNK_RECORDS):
                 runs.append(_ordered(op, kvs[start : start + SORT_CHUNK_RECORDS]))

@@ -231,13 +231,15 @@ class WatchHub:
             item = batch.item
             assert isinstance(item, WatchEvents)
             first = item.events[0].kv.mod_revision
-            # Only a single revision is never split, whatever credit is left.
-            is_too_much = (
+            # Several revisions must fit the credit; a single one is sent whole, even beyond it.
+            exceeds_credit = (
                 first < revision and sink_group.spent + len(item.events) > sink_group.ends_at
             )
-            # The server's own watches are exempt from the limit: there are few of them.
-            is_late = self._deliveries >= deliveries_max and type(sink_group.sink) is not LocalSink
-            if is_too_much or sink_group.sink.is_full or is_late:
+            # The server's own watches are exempt from the limit per turn: there are few of them.
+            must_wait = (
+                self._deliveries >= deliveries_max and type(sink_group.sink) is not LocalSink
+            )
+            if exceeds_credit or sink_group.sink.is_full or must_wait:
                 for watcher in tuple(sink_group.watchers.values()):
                     self._fall_behind(watcher, first)
                 continue
@@ -345,7 +347,7 @@ class WatchHub:
         elif not watcher.has_credit:
             watcher.state = WatcherState.BLOCKED
         elif watcher.next_revision <= self.revision or self._is_publishing:
-            # While a revision is published nobody joins: its group may have been passed.
+            # Nobody joins while a revision is being published: the group may have had it already.
             self._lagging.add(watcher)
         else:
             self._join(watcher)
@@ -419,10 +421,10 @@ class WatchHub:
     @property
     def has_lagging(self) -> bool:
         """Like `is_lagging`, but cheaper: it ignores watchers whose sink was full."""
-        feeder = self._lagging
+        lagging = self._lagging
         if self._is_publishing:
             return False
-        return bool(feeder.deep and self._fetch is None) or feeder.has_ready
+        return bool(lagging.deep and self._fetch is None) or lagging.has_ready
 
     def catch_up(self, budget: int) -> list[Fetch]:
         """Feed lagging watchers from the tail of history.
@@ -435,19 +437,19 @@ class WatchHub:
         """
         if self._is_publishing:
             return []
-        feeder = self._lagging
-        feeder.wake_sinks()
-        while budget > 0 and (watchers := feeder.take(self._log.first)):
-            budget -= feeder.feed(watchers, self._tail_events, self.revision, budget)
+        lagging = self._lagging
+        lagging.wake_sinks()
+        while budget > 0 and (watchers := lagging.take(self._log.first)):
+            budget -= lagging.feed(watchers, self._tail_events, self.revision, budget)
             budget -= DELIVERY_EVENTS * len(watchers)
             self._deliveries += len(watchers)
             self._settle_fed(watchers)
         self._end_all_compacted()
-        if self._fetch is not None or not feeder.deep:
+        if self._fetch is not None or not lagging.deep:
             return []
-        first = min(watcher.next_revision for watcher in feeder.deep)
+        first = min(watcher.next_revision for watcher in lagging.deep)
         last = min(first + FETCH_REVISIONS_MAX, self._log.first) - 1
-        prev_kv = any(watcher.needs_prev_kv for watcher in feeder.deep)
+        prev_kv = any(watcher.needs_prev_kv for watcher in lagging.deep)
         self._fetch = Fetch(first, last, prev_kv)
         return [self._fetch]
 

@@ -1,8 +1,9 @@
 """A watcher, its filter and its state, and the groups of watchers that share deliveries.
 
-Pure. Watchers of one sink with the same span and filter form a `SinkGroup` within the span's
-`SpanGroup`: they get one delivery with all their ids. Their credit is counted together: the group
-counts the events delivered, and each watcher knows the count at which its credit ends.
+Pure. Watchers of one sink with the same span (key range) and filter (``variant``) form a
+`SinkGroup` within the span's `SpanGroup`: they get one delivery with all their ids. Credit is how
+many more events a client has allowed. The group counts the events delivered, and each watcher knows
+the count at which its credit ends.
 """
 
 from __future__ import annotations

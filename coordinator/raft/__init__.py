@@ -3,17 +3,17 @@
 It follows "Consensus: Bridging Theory and Practice" (Ongaro, 2014; "the Raft thesis") in the form
 etcd has given it, message for message. It may import `coordinator.wire.raft` and nothing else of
 the project. Everything is bounded: the window of every follower in messages and bytes, the
-uncommitted tail, the committed entries handed out, the reads waiting. What is put out between two
-calls to `ready` is bounded by what was put in.
+uncommitted tail, the committed entries handed out, the reads waiting. The output between two calls
+to `ready` is bounded by the input.
 
 The caller's part
 -----------------
 
 A `RawNode` is stepped (`step`, `tick`, `propose`, ...) and asked for the work that follows from it
-(`ready`). Nothing happens in between: no call waits, and none has an effect outside. Take in all
-there is, then ask for work once: one bundle for many inputs is what makes it quick.
+(`ready`). Nothing happens in between: no call waits, and none has an effect outside. Step all
+pending input, then call `ready` once: one `Ready` (a "bundle") for many inputs is faster.
 
-With `RaftConfig.async_storage_writes` off, each `Ready` is worked off in this order:
+With `RaftConfig.async_storage_writes` off, each `Ready` is processed in this order:
 
 1. Store `hard_state`, `entries` and `snapshot`, if set, so that a crash leaves either all or a
    prefix of it: entries first or together with the hard state, never a commit index ahead of the
@@ -26,7 +26,7 @@ With `RaftConfig.async_storage_writes` off, each `Ready` is worked off in this o
    end, and for messages that cannot be delivered `report_unreachable`.
 3. Apply `snapshot`, then `committed_entries`, in order. For every entry that carries a
    configuration change, call `apply_conf_change` with it, and record what it returns in snapshots.
-   Empty entries apply to nothing.
+   Empty entries change nothing.
 4. Answer the reads in `read_states` whose index has been applied.
 5. Call `advance`, then ask for the next bundle. What has been stored must be visible through the
    `Storage` by then.
@@ -36,7 +36,7 @@ used:
 
 - `MSG_STORAGE_APPEND` to `LOCAL_APPEND` asks to store `entries`, the hard state (`hard_state_of`)
   and `snapshot`. When they are durable, deliver `responses`: to `step` of this member, or to
-  others. One without responses need not be made durable at once. Work them off strictly in order;
+  others. One without responses need not be made durable at once. Process them strictly in order;
   several may be made durable together.
 - `MSG_STORAGE_APPLY` to `LOCAL_APPLY` asks to apply `entries`; then deliver `responses`. Strictly
   in order as well, but independently of the other queue.
@@ -106,7 +106,7 @@ from coordinator.raft.storage import MemoryStorage, Storage
 from coordinator.raft.tracker import TrackerConfig
 
 Config = RaftConfig
-"""Its name in etcd's library, for who uses this core alone."""
+"""Its name in etcd's library, for code that uses this core on its own."""
 
 __all__ = [
     "LOCAL_APPEND",

@@ -41,7 +41,6 @@ class _Draft:
     def __init__(
         self, tracker: ProgressTracker, membership: ChangedMembership, last_index: int
     ) -> None:
-        """Start from a membership."""
         config = membership.config
         self.tracker = tracker
         self.last_index = last_index
@@ -184,7 +183,7 @@ class Changer:
     def __init__(
         self, tracker: ProgressTracker, last_index: int, current: ChangedMembership | None = None
     ) -> None:
-        """Look at a membership without taking hold of it.
+        """Start from a membership, which is never modified.
 
         Args:
             tracker: Where the membership in force and the size of the windows come from.
@@ -211,7 +210,7 @@ class Changer:
         if draft.outgoing:
             raise ConfChangeRefused("config is already joint")
         if not draft.incoming:
-            # An empty configuration may be filled for convenience, but not by two majorities.
+            # Only a simple change may add voters to an empty configuration.
             raise ConfChangeRefused("can't make a zero-voter config joint")
         draft.outgoing = list(draft.incoming)
         draft.apply(changes)

@@ -88,7 +88,7 @@ class Raft:
             table: What to do with each message in each role.
         """
         self._table = table
-        self._row = table[FOLLOWER]
+        self._row = table[FOLLOWER]  # The handlers of the current role.
         self.config = config
         self.id = config.id
         self.logger = config.logger
@@ -416,9 +416,9 @@ class Raft:
         if kind in (MessageType.MSG_HEARTBEAT, MessageType.MSG_APP) and (
             self.check_quorum or self.config.pre_vote
         ):
-            # A leader of a lower term: delayed messages, or we have moved on while cut off and can
-            # neither win an election nor, as votes are refused in its lease, make it notice our
-            # term. An answer with our term deposes it and frees us.
+            # A leader of a lower term: its messages are delayed, or our term rose while we were cut
+            # off. Members that hear from it ignore our vote requests, so we can neither win nor
+            # make it notice our term. An answer with our term deposes it, and lets us rejoin.
             self.send(Message(MessageType.MSG_APP_RESP, message.from_))
         elif kind == MessageType.MSG_PRE_VOTE:
             # Answered, not dropped: a candidate of a lower term with the better log could otherwise

@@ -14,7 +14,7 @@ class CampaignType(Enum):
     """To find out whether it could win, before it makes anyone move to a new term."""
     ELECTION = "election"
     TRANSFER = "transfer"
-    """Because the leader asked it to; voters do not protect that leader."""
+    """Because the leader asked it to; voters then vote although they hear from that leader."""
 
 
 def hup(raft: Raft, kind: CampaignType) -> None:
@@ -24,7 +24,7 @@ def hup(raft: Raft, kind: CampaignType) -> None:
     elif not raft.promotable():
         raft.logger.warning("%x is unpromotable and can not campaign", raft.id)
     elif raft.log.applied < raft.log.committed and raft.log.has_unapplied_conf_change():
-        # It might count on voters that are none any more, or lose one it has already gained.
+        # Its list of voters may be out of date.
         raft.logger.warning("%x cannot campaign: configuration changes to apply", raft.id)
     else:
         campaign(raft, kind)

@@ -67,9 +67,9 @@ def on_snapshot(raft: Raft, message: Message) -> None:
 
 
 def on_forget_leader(raft: Raft, _message: Message) -> None:
-    """Stop protecting the leader, so that pre-votes for others can be granted at once."""
+    """Forget the leader, so that pre-votes for others can be granted at once."""
     if raft.config.read_only_option == ReadOnlyOption.LEASE_BASED:
-        # The leader answers reads because followers protect it.
+        # Such reads rely on followers electing nobody else while they hear from the leader.
         raft.logger.error("ignoring MSG_FORGET_LEADER due to LEASE_BASED reads")
         return
     raft.lead = NO_ONE

@@ -172,10 +172,10 @@ def on_snapshot_status(_raft: Raft, message: Message, progress: FollowerProgress
     if progress.state != SNAPSHOT:
         return
     if message.reject:
-        # Before probing, lest it begins behind a snapshot that never arrived.
+        # Clear it first, or probing would begin after a snapshot that never arrived.
         progress.pending_snapshot = 0
     progress.become_probe()
-    # Delivered: its answer comes before the next message. Failed: not before the next heartbeat.
+    # Send nothing until the follower has answered the snapshot or, if that failed, a heartbeat.
     progress.flow_paused = True
 
 

@@ -109,7 +109,7 @@ class RaftLog:
             return 0
 
     def match_term(self, index: int, term: int) -> bool:
-        """Whether the entry at an index is there and has a term."""
+        """Whether the entry at an index exists and has this term."""
         try:
             return self.term(index) == term
         except RaftStorageError:
@@ -160,7 +160,7 @@ class RaftLog:
         if size >= size_max:
             return stored
         rest = limit_size(self.unstable.slice(offset, hi), size_max - size)
-        # Only a single entry may exceed what is left: it has come without being asked for.
+        # `limit_size` returns at least one entry, even if that does not fit.
         if len(rest) == 1 and size + entries_size(rest) > size_max:
             return stored
         return stored + rest
@@ -279,7 +279,7 @@ class RaftLog:
         """Whether `hand_out_committed` would return anything."""
         if self.applying >= self.committed or self.applying_paused:
             return False
-        # A snapshot goes first; whether entries come before or after it must never be a question.
+        # A pending snapshot is applied before any further entries.
         if self.unstable.snapshot is not None:
             return False
         return allow_unstable or self.applying < self.unstable.offset - 1

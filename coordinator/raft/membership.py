@@ -48,11 +48,11 @@ def restore(raft: Raft, state: ConfState) -> None:
         membership = confchange.restore(tracker, raft.log.last_index, state)
     except ConfChangeRefused as error:
         raise InvariantBroken(f"unable to restore configuration: {error}") from error
-    if _normal(switch_to(raft, membership)) != _normal(state):
+    if _normalized(switch_to(raft, membership)) != _normalized(state):
         raise InvariantBroken("configuration restored differs from the one stored")
 
 
-def _normal(state: ConfState) -> ConfState:
+def _normalized(state: ConfState) -> ConfState:
     return ConfState(
         voters=tuple(sorted(state.voters)),
         learners=tuple(sorted(state.learners)),

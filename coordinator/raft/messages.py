@@ -25,7 +25,7 @@ LOCAL_APPLY: Final = -2
 """Target of MSG_STORAGE_APPLY: the local state machine."""
 
 TRANSFER_CONTEXT: Final = b"CampaignTransfer"
-"""Context of a vote asked for on the leader's own request: voters do not protect that leader."""
+"""Marks the vote requests of a leadership transfer: they count although the leader is alive."""
 
 
 def _flags(*kinds: MessageType) -> tuple[bool, ...]:
@@ -135,7 +135,7 @@ def entries_size(entries: Sequence[Entry]) -> int:
 
 def all_normal(entries: Sequence[Entry]) -> bool:
     """Whether there is no configuration change among entries."""
-    # Adding up a list is the quickest way through it, and this is on the way of every proposal.
+    # Adding up a list is the quickest way through it, and this runs for every proposal.
     return not sum([entry.type for entry in entries])
 
 

@@ -49,8 +49,8 @@ class Inflights:
         """Start with an empty window.
 
         Args:
-            count_max: Messages that may be on their way.
-            bytes_max: Bytes of payload that may be on their way; 0 for no limit.
+            count_max: Messages that may be in flight.
+            bytes_max: Bytes of payload that may be in flight; 0 for no limit.
         """
         self.count_max = count_max
         self.bytes_max = bytes_max
@@ -92,7 +92,7 @@ class Inflights:
         return len(self._window) == self.count_max or 0 < self.bytes_max <= self.bytes
 
     def count(self) -> int:
-        """Return how many messages are on their way."""
+        """Return how many messages are in flight."""
         return len(self._window)
 
     def reset(self) -> None:
@@ -108,10 +108,10 @@ class FollowerProgress:
     match: int
     """Highest index at which its log is known to agree with the leader's."""
     next: int
-    """Index of the next entry to send. Invariant: match < next; what lies between is on its way.
+    """Index of the next entry to send. Invariant: match < next; what lies between is in flight.
     In SNAPSHOT it is pending_snapshot + 1."""
     sent_commit: int = 0
-    """Highest commit index on its way to it. Falls back when messages may have been lost."""
+    """Highest commit index in flight to it. Falls back when messages may have been lost."""
     state: ProgressState = PROBE
     pending_snapshot: int = 0
     """In SNAPSHOT: index of the snapshot that was sent. The follower leaves the state when it
@@ -142,7 +142,7 @@ class FollowerProgress:
         self.inflights.reset()
 
     def become_probe(self) -> None:
-        """Look again for the place where the logs agree; after a snapshot, start behind it."""
+        """Look again for the place where the logs agree; after a snapshot, start at its end."""
         base = self.match
         if self.state == SNAPSHOT:
             base = max(base, self.pending_snapshot)

@@ -14,10 +14,10 @@ INFINITE_INDEX: Final = (1 << 64) - 1
 
 
 class VoteResult(IntEnum):
-    """How an election stands."""
+    """The state of an election."""
 
     PENDING = 1
-    """Votes still missing decide."""
+    """It depends on the votes that are still missing."""
     LOST = 2
     """Enough voters refused: it cannot be won any more."""
     WON = 3
@@ -50,7 +50,7 @@ def majority_index(indexes: list[int]) -> int:
 
 
 def majority_vote(voters: tuple[int, ...], votes: Mapping[int, bool]) -> VoteResult:
-    """Return how an election stands in one configuration.
+    """Return the state of an election in one configuration.
 
     Args:
         voters: The configuration.
@@ -86,7 +86,7 @@ def joint_committed(
 def joint_vote(
     incoming: tuple[int, ...], outgoing: tuple[int, ...], votes: Mapping[int, bool]
 ) -> VoteResult:
-    """Return how an election stands that has to be won in each half."""
+    """Return the state of an election that has to be won in each half."""
     first = majority_vote(incoming, votes)
     second = majority_vote(outgoing, votes)
     if first == second:

@@ -95,7 +95,7 @@ class RawNode:
         """
         kind = message.type
         sender = message.from_
-        if sender >= 0:
+        if sender >= 0:  # Not the local storage, whose ids are negative.
             if IS_LOCAL[kind]:
                 raise StepLocalMessage
             if IS_RESPONSE[kind] and sender not in self.raft.tracker.progress:
@@ -195,7 +195,7 @@ class RawNode:
         self.raft.step(Message(MessageType.MSG_TRANSFER_LEADER, from_=successor))
 
     def forget_leader(self) -> None:
-        """Stop protecting the leader, without standing for election; only a follower does so.
+        """Forget the leader, without standing for election; only a follower does so.
 
         For callers that have other evidence of the leader's death. With pre-vote and check-quorum a
         follower refuses to elect anyone while it hears from a leader; a quorum that forgets it can
@@ -247,7 +247,7 @@ class RawNode:
         log = raft.log
         unstable = log.unstable
         return (
-            # Inlined up to the usual "no": this is called several times a turn.
+            # Inlined, so that the usual answer, False, takes no call: this runs very often.
             bool(raft.read_states or raft.msgs or raft.msgs_after_append)
             or log.committed != self._prev_commit
             or unstable.offset_in_progress <= log.last_index
@@ -262,7 +262,7 @@ class RawNode:
         Without asynchronous storage writes, `advance` must be called before the next one.
 
         Raises:
-            InvariantBroken: The previous bundle has not been advanced over.
+            InvariantBroken: `advance` was not called for the previous `Ready`.
         """
         raft = self.raft
         log = raft.log
@@ -418,7 +418,7 @@ class RawNode:
 
     @property
     def role(self) -> str:
-        """The role's name: leader, follower, learner or candidate."""
+        """The role's name: leader, follower, learner, candidate or pre_candidate."""
         return "learner" if self.raft.is_learner else self.raft.state.name.lower()
 
     @property

@@ -60,7 +60,7 @@ def maybe_send_append(raft: Raft, to: int, progress: FollowerProgress, *, if_emp
 
 
 def _maybe_send_snapshot(raft: Raft, to: int, progress: FollowerProgress) -> bool:
-    """Send the latest snapshot to a follower that is there to take it."""
+    """Send the latest snapshot to a follower, if that was recently active."""
     if not progress.recent_active:
         raft.logger.debug("%x sends no snapshot to %x: not recently active", raft.id, to)
         return False

@@ -18,7 +18,7 @@ from coordinator.wire.raft import ConfState, Entry, HardState, Snapshot, Snapsho
 class Storage(Protocol):
     """The durable log as the core sees it: indexes first_index .. last_index, after a snapshot.
 
-    What the core has been told to be written (by `advance`, or by an answer to MSG_STORAGE_APPEND)
+    Whatever the core has been told is written (by `advance`, or by an answer to MSG_STORAGE_APPEND)
     must be seen by every later call. An error other than the ones named stops the member.
     """
 

@@ -1,8 +1,8 @@
 """Finds out which members have the same state, from the hash chains that they report. Pure.
 
-Chains that differ after one entry differ after every later one. So two members agree up to the last
-entry with equal chains, and differ from the first entry with unequal ones. Comparing in between
-finds the exact entry at which they diverged.
+A chain is a running hash of all that a member has applied, so chains that differ after one entry
+differ after every later one. Two members agree up to the last entry with equal chains, and differ
+from the first with unequal ones. Comparing in between finds the exact entry at which they diverged.
 """
 
 from __future__ import annotations
@@ -64,8 +64,8 @@ class ChainTable:
     def __init__(self, own: int) -> None:
         self._own = own
         self._chains: dict[int, dict[int, bytes]] = {}
-        self._same: dict[int, int] = {}
-        self._first: dict[int, int] = {}
+        self._same: dict[int, int] = {}  # Per member: the last index at which it agreed with us.
+        self._first: dict[int, int] = {}  # Per member: the first index at which it differed.
 
     def clear(self) -> None:
         """Forget all chains, because this member's state was replaced."""

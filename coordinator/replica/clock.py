@@ -68,5 +68,5 @@ class ClockJump:
         length_ms = self.end_ms - self.begin_ms
         if self.worked_ms * 10 <= length_ms:
             self.end_ms = stamp_ms  # Hardly any activity in between: count both as one jump.
-        elif stamp_ms - clock_ms >= length_ms:
+        elif stamp_ms - clock_ms >= length_ms:  # Only the longer of the two can be corrected.
             self.begin_ms, self.end_ms, self.worked_ms = clock_ms, stamp_ms, 0

@@ -83,7 +83,7 @@ def _check_txn(txn: EntryTxn, command: Txn) -> None:
 
 
 def apply_compact(txn: EntryTxn, command: Compact) -> CompactResult:
-    """Compact the history. This needs no open transaction, so the entry's own is reopened."""
+    """Compact the history. No transaction may be open meanwhile, so the entry's is reopened."""
     keyspace = txn.machine.keyspace
     txn.keys.rollback()
     try:
@@ -116,7 +116,7 @@ def _is_due(txn: EntryTxn, command: LeaseExpire) -> bool:
 
 
 def apply_lease_continue(txn: EntryTxn, command: LeaseContinue) -> None:
-    """Run hooks that did not fit into the entry that ended their lease."""
+    """Run the ``on_lease_end`` hooks that did not fit into the entry that ended their lease."""
     machine = txn.machine
     pending = [machine.hooks.popleft() for _ in range(min(len(machine.hooks), LARGE))]
     machine.end_lease_hooks(txn, iter(pending))
@@ -147,7 +147,7 @@ def apply_clients_seen(txn: EntryTxn, command: ClientsSeen) -> None:
 
 
 def apply_sweep(txn: EntryTxn, command: Sweep) -> None:
-    """Do nothing: every entry sweeps some compacted history, and this one is only for that."""
+    """Do nothing: applying any entry drops some compacted history, which is this one's purpose."""
 
 
 def apply_member_publish(txn: EntryTxn, command: MemberPublish) -> None:

@@ -67,7 +67,7 @@ class LeaderClock:
         self._stalled_ms = 0
         """Total stalled time, which does not count: `_reported_ms` minus `_now_ms`."""
         self._must_read_input = False
-        self._reads = 0
+        self._reads = 0  # Consecutive ticks in which expiry was put off to read input.
         self._batch = 0
         """The number of the last batch that was proposed."""
         self._is_batch_in_flight = False

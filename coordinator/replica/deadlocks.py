@@ -116,11 +116,11 @@ def note_holds(txn: DomainTxn, wait: Wait, request: Any) -> bytes:
     if not keys:
         return b""
     if request.timeout_ms is None and is_awaited:  # Otherwise no cycle leads back to it.
-        circle = Search(txn).find_cycle(wait)
-        if circle:
-            wanted = circle[0].place.queue.title
+        cycle = Search(txn).find_cycle(wait)
+        if cycle:
+            wanted = cycle[0].place.queue.title
             raise WouldDeadlock(
-                f"waiting for {wanted} would never end: {_describe(circle)}", name=request.name
+                f"waiting for {wanted} would never end: {_describe(cycle)}", name=request.name
             )
     return encode(keys)
 
@@ -249,7 +249,7 @@ class _Queue:
 
 
 def _needs(waiter: PermitWaiter) -> int:
-    return waiter.permits or WHOLE
+    return waiter.permits or WHOLE  # 0 permits: it wants the grant exclusively.
 
 
 def _wants_all(waiter: PermitWaiter) -> bool:
@@ -312,10 +312,7 @@ class Search:
         self._left_to_read = READ_MAX
 
     def find_cycle(self, start: Wait) -> list[Step]:
-        """Return the cycle of waiters that begins with ``start``; empty if there is none.
-
-        Each waits for the next in the list, and the last one for the first.
-        """
+        """Return the cycle from ``start``, each waiter blocked by the next; empty if none."""
         self._collect(start)
         self._drop_unblocked()
         if start not in self._stuck:
@@ -352,13 +349,11 @@ class Search:
         while pending and len(self._stuck) < EXAMINED_MAX:
             wait = next(iter(pending))
             del pending[wait]
-            queues = len(self._queues)
+            known_count = len(self._queues)
             waiting = self._waiting(wait)
             if waiting is not None:
                 self._stuck[wait] = waiting
-            for queue in list(self._queues.values())[
-                queues:
-            ]:  # Only queues that this waiter added.
+            for queue in list(self._queues.values())[known_count:]:  # Those that this waiter added.
                 others = [other for _, other in (*queue.blocked, *queue.sets)]
                 pending |= {other: None for other in others if other not in self._stuck}
 
@@ -435,18 +430,18 @@ class Search:
 # ----------------------------------------------------------------- messages
 
 
-def _describe(circle: list[Step]) -> str:
+def _describe(cycle: list[Step]) -> str:
     """Describe a cycle: "you hold lock 'a' and want lock 'b'; ..."."""
-    first, last = circle[0].place, circle[-1].place
+    first, last = cycle[0].place, cycle[-1].place
     parts = [f"you hold {last.queue.title} and want {first.queue.title}{_behind(first)}"]
-    for before, (waiter, place, _) in zip(circle, circle[1:SHOWN_MAX], strict=False):
+    for before, (waiter, place, _) in zip(cycle, cycle[1:SHOWN_MAX], strict=False):
         has = "holds" if before.is_held else "comes first for"
         parts.append(
             f"{waiter.owner} on {waiter.host} {has} {before.place.queue.title} "
             f"and waits for {place.queue.title}{_behind(place)}"
         )
-    if len(circle) > SHOWN_MAX:
-        parts.append(f"and so on, {len(circle)} in all")
+    if len(cycle) > SHOWN_MAX:
+        parts.append(f"and so on, {len(cycle)} in all")
     return "; ".join(parts)
 
 

@@ -123,7 +123,7 @@ class DomainTxn(Protocol):
 
 
 class PlainView(Protocol):
-    """The system keyspace as it is before a run of plain commands.
+    """The system keyspace as it is before a run of plain commands; see `DomainCommand.plain`.
 
     Attributes:
         life: As in `DomainTxn`.

@@ -36,7 +36,7 @@ OnEvents = Callable[[int, Events], Iterator[None] | None]
 
 
 class Proposal(Struct, gc=False):
-    """A command on its way into the log."""
+    """A command on its way into the log; `Envelope` describes the fields that both have."""
 
     body: Any
     done: Done | None
@@ -99,7 +99,7 @@ class Append(Struct):
     must_sync: bool
     responses: list[Message]
     alone: bool = False
-    """Whether its entries are committed as soon as they are durable."""
+    """Whether this is the only member, so that the entries are committed once they are durable."""
 
 
 class Read(Struct, gc=False):

@@ -129,8 +129,7 @@ class Limit(Struct, array_like=True):
     """The permit count of a semaphore.
 
     Attributes:
-        named: The limit that clients must name; 0 once an operator has set the limit, and any is
-            accepted.
+        named: The limit that requests must state; 0 once an operator has set it: then any will do.
         limit: The limit in force.
         taken: How many permits are held.
     """

@@ -230,7 +230,7 @@ class GrantQueue:
         if is_holder or txn.get(owner_key):
             raise WouldDeadlock(f"owner {owner!r} already holds or awaits {name!r}", name=name)
         if held is None:
-            # The holder's session may have ended with its hook still to run: waiters come first.
+            # `on_lease_end` may still be pending for the last holder: waiters come first.
             held = self._grant_next_waiter(txn, namespace, name)
         elif not held.lease and self.may_share:
             # Likewise, if the session of the last shared holder has ended.
@@ -454,7 +454,7 @@ class GrantQueue:
         assert held is not None, "a granted ticket has a holder record"
         return held
 
-    # Hooks for shared locks and lock sets, implemented in `coordinator.replica.lock_queue`.
+    # Hooks for lock sets and for "readers", who share a lock; see `coordinator.replica.lock_queue`.
 
     def _acquire_set(self, txn: DomainTxn, request: Any) -> TicketState:
         """Acquire several locks at once, or join the queues of all."""

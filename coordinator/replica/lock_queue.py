@@ -6,7 +6,7 @@ any, the lock's own record exists without a session.
 
 Shared waiters at the head of the queue are granted in one revision. A later shared request queues
 behind an exclusive waiter, so nobody starves. A lock stays shared until its last holder has
-released it or, if that holder's session ended, until the hook for its record has run.
+released it or, if that holder's session ended, until `on_lease_end` has run for its record.
 
 A lock set joins the queues of all its locks in one revision. It is granted all of them in one
 revision, once it is first in every queue and all are free. Until then it holds none, and nobody
@@ -388,7 +388,6 @@ class LockQueue(GrantQueue):
         return self._result(txn.revision, True)
 
     def _end_set(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> None:
-        """End the grants of all locks of a set."""
         names, holder = _held_locks(name, held), decode_holder(held.value)
         is_shared = held.key != self.holder_key(namespace, name)
         for each in names:
@@ -445,7 +444,7 @@ class LockQueue(GrantQueue):
             served += len(names)
             if served >= SERVED_PER_ENTRY:
                 for each in dict.fromkeys(pending):
-                    txn.set_timer(self.holder_key(namespace, each), 1)
+                    txn.set_timer(self.holder_key(namespace, each), 1)  # `on_timer` continues.
                 break
         return txn.get(self.holder_key(namespace, name)) or self.first_waiter(txn, namespace, name)
 

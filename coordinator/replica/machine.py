@@ -15,8 +15,6 @@ from __future__ import annotations
 import struct
 from collections import deque
 from dataclasses import dataclass, field
-
-# The C constructor itself: hashlib.blake2b is this very object, re-exported.
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final
 
@@ -63,6 +61,12 @@ NOSPACE: Final = "NOSPACE"
 """The alarm that the quota is used up."""
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
 
+# The cluster formats that introduced a behaviour; see `coordinator.replica.formats`.
+_CLOCK_FORMAT: Final = 2  # The clock can go back, to correct a jump.
+_FULL_CHAIN_FORMAT: Final = 2  # The hash chain covers the state outside the keyspace, too.
+_ANONYMOUS_RETRY_FORMAT: Final = 2  # A retry without a user gets "outcome unknown", not a refusal.
+_NOSPACE_FORMAT: Final = 5  # The alarm NOSPACE blocks the commands that use space.
+
 _encode = msgspec.msgpack.Encoder().encode
 _position = struct.Struct(">QQQI").pack
 _digest_bytes = struct.Struct(">Q").pack
@@ -104,8 +108,7 @@ class Machine:
         self.rules = dict(CORE_RULES)
         """The permission rule of each command and query."""
         self.plain: dict[type[Any], tuple[int, Any]] = {Put: (USER, plain_puts)}
-        """Per command that can be applied in runs: its space, and the function that begins a
-        run."""
+        """Per command that `apply_run` accepts: its space, and the function that begins a run."""
         self.since = dict(formats.CORE)
         """The format that introduced each command or field, unless that was the first format."""
         for domain in domains:
@@ -159,8 +162,7 @@ class Machine:
         """The values of `chain` after recent entries, concatenated: separate small objects would
         keep the memory around them from being freed."""
         self.effects: list[bytes] = []
-        """The current entry's changes outside the keyspace, for the hash chain; see
-        `note_effect`."""
+        """The current entry's changes outside the keyspace, which `note_effect` collects."""
         self.differs_from = 0
         """The index from which this state is known to differ from the majority's; 0 if none."""
         self.changes = Changes(self.keyspace.written_bytes)
@@ -168,7 +170,6 @@ class Machine:
         """Number of leases that this process has seen expire; not replicated."""
 
     def _add_domain(self, domain: Domain) -> None:
-        """Register a domain's commands and rules."""
         self.rules |= domain.rules
         for kind, command in domain.commands.items():
             self.applies[kind] = command.apply
@@ -177,7 +178,7 @@ class Machine:
             if command.is_consuming:
                 self.consuming |= {kind}
             if command.plain is not None:
-                assert command.is_consuming, "a run looks at the quota"
+                assert command.is_consuming, "a run checks the quota"
                 self.plain[kind] = SYSTEM, command.plain
             if command.since > formats.OLDEST:
                 self.since[kind] = command.since
@@ -190,7 +191,8 @@ class Machine:
     @property
     def refuses_growth(self) -> bool:
         """Whether commands that use space are refused: the quota is used up, or NOSPACE is set."""
-        if self.alarms and self.format >= 5 and any(name == NOSPACE for _, name in self.alarms):
+        alarms = self.alarms
+        if alarms and self.format >= _NOSPACE_FORMAT and any(name == NOSPACE for _, name in alarms):
             return True
         return self.keyspace.bytes_used >= self.quota_bytes
 
@@ -291,13 +293,13 @@ class Machine:
         return self._finish(entry, envelope, self._outcome(txn, result), commit)
 
     def timestamp_for(self, wall_ms: int) -> int:
-        """Return the timestamp for a new command. Before format 2 it never goes backwards."""
-        return wall_ms if self.format >= 2 else max(wall_ms, self.clock_ms)
+        """Return the timestamp for a new command. In format 1 it never goes backwards."""
+        return wall_ms if self.format >= _CLOCK_FORMAT else max(wall_ms, self.clock_ms)
 
     def advance_clock(self, stamp_ms: int) -> None:
         """Move the cluster's clock to an entry's timestamp; backwards only to correct a jump."""
         clock_ms = self.clock_ms
-        if self.format < 2:
+        if self.format < _CLOCK_FORMAT:
             self.clock_ms = max(clock_ms, stamp_ms)
             return
         self.clock_ms = self.clock_jump.follow(clock_ms, stamp_ms)
@@ -330,7 +332,7 @@ class Machine:
         txn.rollback()
         if not isinstance(error, NotApplied):
             if isinstance(error, (MemoryError, RecursionError)):
-                raise error  # Other members may fare better.
+                raise error  # Not deterministic: other members may apply the entry.
             if self.on_fault is not None:
                 self.on_fault(entry, error)
             error = Internal("applying the command failed by a mistake of ours; nothing changed")
@@ -339,7 +341,8 @@ class Machine:
     def earlier_outcome(self, envelope: Envelope[Any]) -> Outcome | None:
         """Return the outcome of an earlier try, or a refusal; None for a first try."""
         if self.auth.enabled and not envelope.actor:
-            if self.format >= 2 and self.requests.has(envelope.client, envelope.sequence):
+            client, sequence = envelope.client, envelope.sequence
+            if self.format >= _ANONYMOUS_RETRY_FORMAT and self.requests.has(client, sequence):
                 return self.refusal(OutcomeUnknown("only its user is told what became of a change"))
             return self.authorize(envelope)
         try:
@@ -430,7 +433,7 @@ class Machine:
         parts += (encoded,) if encoded else map(_digest_bytes, digests)
         if outcome is not None and outcome.error is not None:
             parts.append(outcome.error[0].encode())
-        if self.format >= 2:
+        if self.format >= _FULL_CHAIN_FORMAT:
             parts.append(self.counts())
             if self.effects:
                 parts += self.effects
@@ -446,7 +449,7 @@ class Machine:
 
     def counts(self) -> bytes:
         """Return the clock and the numbers of leases, timers and clients, for the hash chain."""
-        if self.format < 2:
+        if self.format < _FULL_CHAIN_FORMAT:
             return b""
         leases, timers = self.keyspace.leases.by_id, self.timers.records
         return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
@@ -458,7 +461,7 @@ class Machine:
 
     def note_effect(self, *facts: object) -> None:
         """Include a change outside the keyspace in the hash chain."""
-        if self.format >= 2:
+        if self.format >= _FULL_CHAIN_FORMAT:
             self.effects.append(_encode(facts))
 
     def mark_damaged(self) -> None:
@@ -511,9 +514,8 @@ class Machine:
     def raise_format(self) -> None:
         """Raise the cluster's format to the newest that all members know now."""
         former, self.format = self.format, formats.raised(self)
-        if former < 5 <= self.format:
-            # NOSPACE had no effect before format 5: a forgotten alarm must not suddenly block all
-            # writes.
+        if former < _NOSPACE_FORMAT <= self.format:
+            # NOSPACE takes effect now: a forgotten alarm must not suddenly block all writes.
             for alarm in [alarm for alarm in self.alarms if alarm[1] == NOSPACE]:
                 del self.alarms[alarm]
 

@@ -44,6 +44,7 @@ CHANGES: Final[tuple[type[Any], ...]] = (MemberAdd, MemberRemove, MemberPromote)
 """Commands that travel as a configuration change."""
 
 _NO_CHANGE: Final = ConfChangeV2(changes=(ConfChangeSingle(ConfChangeType.ADD_NODE, 0),))
+"""The core ignores a change of member 0."""
 
 
 class Decision(NamedTuple):

@@ -37,7 +37,7 @@ class Standing(Protocol):
 
     @property
     def role(self) -> str:
-        """The role's name: leader, follower, learner or candidate."""
+        """The role's name: leader, follower, learner, candidate or pre_candidate."""
 
     @property
     def last_index(self) -> int:

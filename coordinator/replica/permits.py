@@ -3,8 +3,8 @@
 Tickets, waiters and timeouts work as in `coordinator.replica.grants`.
 
 The first waiter is granted as soon as there are enough permits for it, and nobody overtakes it, so
-small requests cannot starve a large one. Permits of an ended session count as taken until the hook
-for their record has run, which may be some entries later.
+small requests cannot starve a large one. Permits of an ended session count as taken until
+`on_lease_end` has run for their record, which may be some entries later.
 
 The limit record belongs to no session. It is deleted when the last permit is returned, unless an
 operator has set the limit: then it stays, and overrides the limit that clients name.
@@ -246,7 +246,7 @@ class PermitQueue(GrantQueue):
             self._dequeue(txn, namespace, name, first, waiter)
             self._grant(txn, namespace, name, waiter, first.lease, limit)
         else:
-            txn.set_timer(self.limit_key(namespace, name), 1)
+            txn.set_timer(self.limit_key(namespace, name), 1)  # `on_timer` grants the rest.
         self._store_limit(txn, namespace, name, limit)
 
     def _grant(
@@ -258,7 +258,7 @@ class PermitQueue(GrantQueue):
         session: int,
         limit: Limit,
     ) -> int:
-        """Give a waiter its permits; return the token."""
+        """Give a waiter its permits, and count them in ``limit``; return the fencing token."""
         fields = *astuple(holder_of(waiter, txn.meta.clock_ms)), waiter.permits
         limit.taken += waiter.permits
         return self._add_co_holder(txn, namespace, name, PermitHolder(*fields), session)

@@ -8,7 +8,7 @@ reads the reason in its ticket. If it has not left when its time is up, it is re
 nobody waits any more.
 
 =====================================  =====================================================
-``(ns, domain, holder, name)``          has the reason while the holder is asked to leave
+``(ns, domain, holder, name)``          says why, while the holder is asked to leave
 ``(ns, domain, leave, name, token)``    the key of the grant's timer; it has no record
 =====================================  =====================================================
 """

@@ -48,18 +48,18 @@ class RaftOrder:
         self.log = log
         self._replica: Replica
         self._in_flight: dict[int, Proposal] = {}
-        self._claimed_term = 0
+        self._claimed_term = 0  # Term of the last entry that was claimed.
         self._context_start = incarnation.to_bytes(8, "big") + raw.id.to_bytes(8, "big")
         self._read_requests = 0
         self._read_context = b""
         """Context of the pending request for a read index; empty if there is none."""
         self._read_sent_ms = 0
-        self._knows_commit_of = 0
-        self._voted = (0, 0)
-        self._unsynced: Append | None = None
+        self._knows_commit_of = 0  # The last term in which this leader was seen to have committed.
+        self._voted = (0, 0)  # The last (term, vote) handed to storage.
+        self._unsynced: Append | None = None  # The append that carries them, until it is durable.
         self._outgoing: list[Message] = []
         self._appended_alone: Append | None = None
-        """Entries of a sole member's shortcut; the next turn returns them first."""
+        """Entries from `RawNode.append_alone`; the next turn returns them first."""
         self._is_settled = False
         """Whether the last turn returned only those entries, and the core has no other work."""
 
@@ -80,10 +80,10 @@ class RaftOrder:
     # ------------------------------------------------------------ proposals
 
     def propose(self, proposals: list[Proposal]) -> list[Proposal]:
-        """Propose commands, one entry each, and one change of the members.
+        """Propose commands, one entry each; of the membership changes, only the first.
 
         Returns:
-            Further changes of the members: they wait until the one before has been applied.
+            The other membership changes: each waits until the one before has been applied.
         """
         changes = _CHANGES
         if not changes.isdisjoint(map(type, map(_body_of, proposals))):
@@ -193,7 +193,7 @@ class RaftOrder:
         return proposals
 
     def _refuse_superseded(self, entry: Entry) -> None:
-        """Nothing of an earlier term can be committed behind the first entry of a later one."""
+        """Nothing of an earlier term can be committed after the first entry of a later one."""
         self._claimed_term = entry.term
         in_flight = self._in_flight
         for index in [i for i, each in in_flight.items() if i > entry.index]:
@@ -210,7 +210,7 @@ class RaftOrder:
 
         Proposals with a request id never time out: they get their outcome however late.
         """
-        # In about the order in which they came.
+        # They are roughly in order of arrival, so stop at the first recent one.
         for index, proposal in list(self._in_flight.items()):
             if proposal.since_ms >= oldest_ms:
                 break
@@ -223,10 +223,9 @@ class RaftOrder:
     def ask_read_index(self) -> bool:
         """Ask the leader for a read index, unless a recent request is still pending.
 
-        A leader knows what was committed before it once it has committed an entry of its own term.
-        The core waits for that only where there are other voters. But a leader without others does
-        not know either: after a crash its log may hold more that was acknowledged than the commit
-        index on disk says.
+        A leader knows the commit index only once it has committed an entry of its own term. The
+        core waits for that only if there are other voters, but a sole voter must wait too: after a
+        crash, its log may hold acknowledged entries beyond the commit index on disk.
         """
         raw, now_ms = self.raw, self._replica.now_ms
         if self._knows_commit_of != raw.term and raw.is_leader:
@@ -337,7 +336,7 @@ class RaftOrder:
     # ------------------------------------------------------------ what has been applied
 
     def apply_change(self, entry: Entry) -> Applied:
-        """Apply a change of the members, if the replicated state accepts it."""
+        """Apply a membership change, if the replicated state accepts it."""
         machine, change = self._replica.machine, decode_conf_change(entry)
         assert change is not None
         decision = membership.decide(machine, change)

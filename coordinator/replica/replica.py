@@ -50,8 +50,7 @@ if TYPE_CHECKING:
 QUEUE_MAX: Final = 65_536
 """Limit on proposals queued for the next turn."""
 SINGLE_ENTRIES_MAX: Final = 16
-"""Limit on entries applied singly per call of `Replica.apply`, so that the caller can check the
-time."""
+"""Limit on entries that `Replica.apply` applies outside a run, so its caller can check the time."""
 PAUSE_MS: Final = 1000
 """A longer gap between ticks means that the process was stalled."""
 _answer_all_of = attrgetter("answer_all")
@@ -64,8 +63,7 @@ class Replica:
     Args:
         order: Orders the commands: Raft, or a shared log.
         machine: The state machine, at the index after which ``order`` delivers entries.
-        patience_ms: Timeout of reads that wait for a leader, and of proposals that wait for a
-            quorum.
+        patience_ms: Timeout of reads that wait for a leader, and proposals that wait for a quorum.
         on_events: Called with (revision, events) for each applied entry that changed a key, before
             its proposer is answered. For a large entry it may return an iterator that does the rest
             of its work in slices.
@@ -76,12 +74,10 @@ class Replica:
         is_frozen: Whether applying is suspended, because the state is about to be replaced.
         ask_again: Retries a refused proposal that is in doubt; only its request id can show whether
             an earlier try was applied.
-        on_callback_error: Receives exceptions raised by callbacks, so that they do not stop the
-            member.
+        on_callback_error: Receives the exceptions of callbacks, which would else stop the member.
         on_run: Called instead of ``on_events`` for a run of revisions, with the first revision and
             the events of each. If None, ``on_events`` is called per revision.
-        refused: Number of this member's proposals that were refused, or given up, before they were
-            applied.
+        refused: Number of this member's proposals refused or given up before they were applied.
     """
 
     def __init__(
@@ -110,7 +106,7 @@ class Replica:
         self._patience_ms = patience_ms
         self._queue: list[Proposal] = []
         # A read waits for the next read index request, then for its answer, then for the state
-        # machine to reach that index.
+        # machine to reach that index; in that last stage it is (index, done, since_ms).
         self._reads: list[Read] = []
         self._asked_reads: list[Read] = []
         self._awaiting_apply: deque[tuple[int, ReadDone, int]] = deque()
@@ -159,7 +155,6 @@ class Replica:
         return self.now_ms - patience_ms
 
     def _fail_timed_out(self) -> None:
-        """Fail the reads and proposals that have timed out."""
         oldest_ms = self.timeout_cutoff(self._patience_ms)
         for reads in (self._asked_reads, self._reads):
             while reads and reads[0].since_ms < oldest_ms:

@@ -2,7 +2,8 @@
 
 Every change may carry a request id: the client's id, registered through the log, and a sequence
 number that the client never uses twice. The table keeps the outcome of each, so a retry gets the
-outcome of the first try and applies nothing. It is replicated state.
+outcome of the first try and applies nothing. A request also carries its client's *floor*: the
+sequence number below which the client needs no outcome any more. The table is replicated state.
 
 Members report their connected clients before those would be evicted, and the clients that have
 closed. So a live client is never forgotten, and short-lived programs leave nothing behind.
@@ -28,8 +29,10 @@ if TYPE_CHECKING:
 RECORDS_PER_CLIENT = 256
 CLIENTS_MAX = 100_000
 """A client is evicted when this many others have registered since it was last seen."""
+_TRACKING_FORMAT = 2
+"""From this cluster format on, clients are evicted by when they were last seen, not by their count,
+and a result is kept up to `LARGE_RESULT_BYTES_MAX` instead of `RESULT_BYTES_MAX`."""
 RESULT_BYTES_MAX = 4096
-"""Larger results were not kept in format 1."""
 LARGE_RESULT_BYTES_MAX = 2 << 20
 CLIENT_BYTES_MAX = 8 << 20
 """Limit on the kept results of one client; the oldest are dropped first."""
@@ -62,8 +65,7 @@ class StoredOutcome(Struct):
     Attributes:
         body: The command, until `settle` replaces it with its digest and tag.
         truncated: Whether the result was too large to keep.
-        result: The result, if it is too small to count: None, or a `PutResult` without a previous
-            value.
+        result: A result too small for the size limits: None, or a `PutResult` without ``prev_kv``.
         raw: The encoding of any other result.
     """
 
@@ -121,7 +123,7 @@ _NIL = _encode(None)
 def digest_of(body: Any) -> int:
     """Return a checksum of a command, to tell a retry from another command.
 
-    Members of all releases must compute the same one, so later fields are left out.
+    Members of all releases must compute the same one, so the ``fields_since`` are left out.
     """
     later: int = getattr(body, "later_fields", 0)
     if later:
@@ -133,8 +135,7 @@ class RequestTable:
     """Outcomes by client and sequence number.
 
     Args:
-        result_types: The result type of each command, by the command's tag, for decoding stored
-            results.
+        result_types: The result type of each command, by its tag, to decode stored results.
 
     Attributes:
         registered: Number of clients registered since the cluster reached format 2.
@@ -176,14 +177,14 @@ class RequestTable:
         outcomes = self._clients.get(client)
         if outcomes is not None:
             if not actor or outcomes.actor in ("", actor):
-                if format >= 2:
+                if format >= _TRACKING_FORMAT:
                     self.see([client], index)
                 return False
             self.forget(client)
         outcomes = self._clients[client] = ClientOutcomes(0, index, actor)
         self._newest = client
         self._changed[client] = None
-        if format >= 2:
+        if format >= _TRACKING_FORMAT:
             self.registered += 1
             outcomes.seen = self.registered
             self._evict_unseen()
@@ -257,8 +258,7 @@ class RequestTable:
 
         Raises:
             OutcomeUnknown: The client is not, or no longer, known, or is another user's.
-            RequestReused: The number is below the client's floor, or was used for another
-                command.
+            RequestReused: The number is below the client's floor, or was used for another command.
             NotApplied: The client has too many changes in flight.
         """
         outcomes = self._clients.get(client)
@@ -312,14 +312,15 @@ class RequestTable:
             result = None
         elif not _is_plain(result):
             result, raw = None, _encode(result)
-            if len(raw) > (LARGE_RESULT_BYTES_MAX if format >= 2 else RESULT_BYTES_MAX):
+            size_max = LARGE_RESULT_BYTES_MAX if format >= _TRACKING_FORMAT else RESULT_BYTES_MAX
+            if len(raw) > size_max:
                 raw, truncated = b"", True
         outcomes.records[sequence] = StoredOutcome(
             body, 0, "", outcome.revision, outcome.error, truncated, result, raw
         )
         if raw:
             self._hold(client, outcomes, len(raw))
-            if format >= 2:
+            if format >= _TRACKING_FORMAT:
                 self._make_room(client, outcomes)
 
     def outcomes_of(self, client: int) -> ClientOutcomes | None:
@@ -340,7 +341,7 @@ class RequestTable:
         """
         self.used(client, outcomes, index)
         self._hold(client, outcomes, size)
-        if format >= 2:
+        if format >= _TRACKING_FORMAT:
             self._make_room(client, outcomes)
 
     def _hold(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
@@ -441,6 +442,7 @@ def _forget_below(records: dict[int, StoredOutcome], floor: int) -> int:
 
 
 def _is_plain(result: Any) -> bool:
+    """Return whether a result is so small that it is kept as it is, outside the size limits."""
     return result is None or (type(result) is PutResult and result.prev_kv is None)
 
 

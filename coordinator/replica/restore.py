@@ -88,8 +88,8 @@ def reset_for_restore(
     _run_lease_hooks(machine, txn)
     _start_timers(machine, txn, changed)
     machine._finish(entry, None, None, txn.commit())
-    # The audit log goes with the history. All old tokens become invalid, even those signed with a
-    # configured key.
+    # The audit log is dropped with the history. All old tokens become invalid, even those signed
+    # with a configured key.
     machine.audit_log.clear()
     machine.auth.invalidate_logins(keyspace.revision)
     return len(sessions)

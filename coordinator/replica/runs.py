@@ -36,8 +36,7 @@ if TYPE_CHECKING:
 RUN_BYTES: Final = 262_144
 """Approximate limit on the bytes that one run writes; watchers get a run in one item."""
 _TAG_END: Final = 512
-"""How many bytes of an entry are searched for the command's tag, which follows the sender's
-fields."""
+"""How many bytes of an entry are searched for the command's tag; the sender's fields come first."""
 _NORMAL: Final = EntryType.NORMAL
 _position = Layout(">QQQI").pack
 _encode = msgspec.msgpack.Encoder().encode
@@ -110,8 +109,7 @@ def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> A
     if plain is None or not _can_begin(machine, envelope, outcomes):
         return None
     if envelope.clock_ms != machine.clock_ms:
-        # The clock only advances here, so this is harmless if `Machine.apply` takes the entry after
-        # all.
+        # The clock only advances here, which is harmless if `Machine.apply` gets the entry later.
         machine.advance_clock(envelope.clock_ms)
     space, begin = plain
     write = begin(BeforeRun(machine, machine.keyspace.stores[space]))
@@ -147,8 +145,8 @@ def _accept(
     """Collect a run's writes and store its outcomes; ``first`` is the first entry's envelope."""
     keyspace, requests, decode = machine.keyspace, machine.requests, machine.codec.decode
     client, clock_ms, origin, actor = first.client, first.clock_ms, first.origin, first.actor
-    kind, has_plain_results = type(first.body), type(first.body) is Put
-    refused = machine.authorize if machine.auth.enabled else None
+    kind, has_tiny_results = type(first.body), type(first.body) is Put
+    refusal_of = machine.authorize if machine.auth.enabled else None
     revision, format = keyspace.revision, machine.format
     room = min(machine.quota_bytes - keyspace.bytes_used, RUN_BYTES)
     records = {} if outcomes is None else outcomes.records
@@ -176,7 +174,7 @@ def _accept(
             break
         if len(records) >= RECORDS_PER_CLIENT:
             break
-        if refused is not None and refused(envelope) is not None:
+        if refusal_of is not None and refusal_of(envelope) is not None:
             break
         written = write(body, revision + 1)
         if written is None:
@@ -190,7 +188,7 @@ def _accept(
                     uncounted_bytes = 0
                 floor = envelope.floor
                 requests.raise_floor(client, outcomes, floor)
-            if has_plain_results:
+            if has_tiny_results:
                 records[sequence] = StoredOutcome(body, 0, "", revision, None, False, result)
             else:
                 raw = _encode(result)
@@ -216,7 +214,7 @@ def _can_begin(machine: Machine, envelope: Envelope[Any], outcomes: ClientOutcom
         or envelope.trace
         or envelope.cause
         or (client and outcomes is None)
-        # Setting the clock back takes more work, and it may stand still instead.
+        # An earlier timestamp sets the clock back or is ignored: `Machine.apply` handles both.
         or envelope.clock_ms < machine.clock_ms
         or (compacted and (keyspace.is_sweepable or machine.audit_log.is_sweepable(compacted)))
     ):

@@ -19,8 +19,7 @@ if TYPE_CHECKING:
 STALE_MAX = 1024
 """Stale entries that a heap of deadlines may always have, however small it is."""
 STALE_SKIPS_MAX = 4000
-"""Limit on stale entries skipped per value of ``now_ms``; deadlines behind them wait for the
-next."""
+"""Limit on stale entries skipped per millisecond; the deadlines after them wait for the next."""
 
 
 class TimerRecord(Struct, array_like=True, gc=False):
