@@ -1,6 +1,6 @@
 """The domains: the features that users call, each in a folder of its own.
 
-Pure: importing this loads the models and commands. `apis` loads the routes.
+Pure (no I/O, no clock): importing this loads the models and commands. `apis` loads the routes.
 """
 
 from __future__ import annotations

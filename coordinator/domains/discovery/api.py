@@ -49,7 +49,7 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}\Z")
 
 def _check_token(request: DiscoveryGet | DiscoveryRegister | DiscoveryNew) -> None:
     if not _TOKEN.match(request.token):
-        raise invalid("token", "32 hexadecimal digits, in small letters")
+        raise invalid("token", "32 hexadecimal digits, in lower case")
 
 
 def _check_new(request: DiscoveryNew) -> None:
@@ -85,7 +85,7 @@ def _check_register(request: DiscoveryRegister) -> None:
         except ValueError as error:
             raise invalid(field, str(error)) from None
         if checked_url in request.peer_urls[:index]:
-            raise invalid(field, f"{url} stands there twice")
+            raise invalid(field, f"{url} is listed twice")
         request.peer_urls[index] = checked_url
 
 
@@ -100,7 +100,7 @@ def _get_ranges(request: DiscoveryGet) -> list[KeyRange]:
 
 @router.get(
     "/discovery/new",
-    summary="Make a token, and give its URL as plain text",
+    summary="Create a discovery token and return its URL as plain text",
     operation_id="discovery_new_url",
     responses=documented(
         {"text/plain": {"schema": {"type": "string"}}},
@@ -111,14 +111,16 @@ def _get_ranges(request: DiscoveryGet) -> list[KeyRange]:
 async def _new(
     request: Request,
     size: Annotated[
-        Int64, InQuery(strict=False, description=f"Members, from 1 to {model.SIZE_MAX}.")
+        Int64, InQuery(strict=False, description=f"Cluster size, from 1 to {model.SIZE_MAX}.")
     ] = 3,
     namespace: str = DEFAULT_NAMESPACE,
 ) -> Response:
     """Answer with the token's URL alone, as plain text."""
     # Any page can make a browser fetch this URL as an image; the header reveals that.
     if request.headers.get("sec-fetch-site") in ("cross-site", "same-site"):
-        raise PermissionDenied("origin: a page of another site may not make tokens", field="origin")
+        raise PermissionDenied(
+            "origin: cross-origin requests may not create tokens", field="origin"
+        )
     revision, result = await call(request, DiscoveryNew(namespace, size))
     url = f"{request.url.scheme}://{request.url.netloc}{PATH}{result.token}"
     if namespace != DEFAULT_NAMESPACE:
@@ -136,18 +138,18 @@ API = DomainApi(
             _choose_token,
             route=Route(
                 "POST /discovery",
-                "Make a token",
+                "Create a discovery token",
                 raises=(errors.AlreadyExists,),
                 status=201,
                 example={"size": 3},
-                descriptions={"token": "32 hexadecimal digits; left out, the server chooses."},
+                descriptions={"token": "32 hexadecimal digits; generated if omitted."},
             ),
         ),
         DiscoveryRegister: Change(
             _check_register,
             route=Route(
                 "PUT /discovery/{token}/{member}",
-                "Come as a member of the cluster to be",
+                "Register as a member of the new cluster",
                 raises=(errors.NotFound, errors.Gone, errors.AlreadyExists, errors.Conflict),
                 example={"name": "a", "peer_urls": ["http://10.0.0.5:2380"]},
             ),
@@ -158,7 +160,7 @@ API = DomainApi(
             _get_ranges,
             route=Route(
                 "GET /discovery/{token}",
-                "Read a token: who has come",
+                "Read a discovery token and its registered members",
                 raises=(errors.NotFound, errors.Gone),
             ),
         ),

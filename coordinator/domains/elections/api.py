@@ -56,9 +56,9 @@ API = DomainApi(
         ElectionProclaim: ELECTIONS.change(
             "proclaim", "Change the leader's value", example={"value": "10.0.0.5:81"}
         ),
-        ElectionResign: ELECTIONS.release("Give leadership up", verb="resign"),
+        ElectionResign: ELECTIONS.release("Resign as leader", verb="resign"),
         ElectionCancel: ELECTIONS.cancel("Withdraw a candidacy"),
-        ElectionHandOver: ELECTIONS.hand_over("Ask the leader to leave for a successor"),
+        ElectionHandOver: ELECTIONS.hand_over("Ask the leader to hand over to a successor"),
         ElectionTicket: ELECTIONS.ticket("Read the state of a candidacy"),
         ElectionObserve: Live(
             ChangeSource("observe", _items, _state, _watch, model.change).serve,
@@ -68,7 +68,7 @@ API = DomainApi(
                 "Stream every change of leadership",
                 raises=HISTORY_ERRORS,
                 descriptions={
-                    "start_revision": "The last revision seen; left out, the stream begins anew.",
+                    "start_revision": "Resume after this revision; default: the current state.",
                 },
                 position=StreamPosition,
             ),

@@ -70,7 +70,7 @@ def _follow(connection: Connection, id: int, request: GroupFollow) -> None:
             )
         return state
 
-    read(NowView(connection.node.keyspace))
+    read(NowView(connection.node.keyspace))  # Raises before the stream is opened.
     keys = model.group_key(namespace, name), model.ticket_key(namespace, name, ticket)
     follow_state(connection, id, request, keys, read, _throttle_seconds)
 
@@ -92,21 +92,21 @@ API = DomainApi(
     DOMAIN,
     {
         GroupJoin: GROUPS.acquire(
-            "Become a member of a group",
+            "Join a group",
             verb="join",
             check=_check_join,
             raises=(*ACQUIRE_ERRORS, errors.LimitDiffers),
             example={"size": 8},
             descriptions={
-                "size": "For how many members the group is; left out, for any number.",
-                "parts": "Into how many parts they divide their work; left out, they do not.",
+                "size": "Number of members that the group needs; any number if omitted.",
+                "parts": "Number of parts into which members divide their work; none if omitted.",
             },
         ),
         GroupLeave: GROUPS.release("Leave a group", verb="leave"),
         GroupRemove: Change(
             route=Route(
                 "POST /groups/{name:path}/remove",
-                "Take a member out of its group",
+                "Remove a member from its group",
                 example={"ticket": "3f2a.7", "reason": "it hangs"},
             )
         ),
@@ -114,7 +114,7 @@ API = DomainApi(
             _check_arrive,
             route=Route(
                 "POST /groups/{name:path}/arrive",
-                "Arrive at a barrier, which passes with the last member",
+                "Arrive at a barrier; it passes once all members have arrived",
                 raises=(errors.NotHeld, errors.GenerationChanged, errors.Conflict),
                 example={
                     "session": "0000000000000a1b",
@@ -125,20 +125,20 @@ API = DomainApi(
                 },
             ),
         ),
-        GroupTicket: GROUPS.ticket("Read whether a member still is one"),
+        GroupTicket: GROUPS.ticket("Check whether a ticket's owner is still a member"),
         GroupFollow: Live(
             _follow,
             fresh=True,
             route=Route(
                 "GET /groups/{name:path}/follow",
-                "Stream how a group stands for one member",
+                "Stream a member's view of its group: rank, generation, barriers",
                 raises=(errors.NotHeld,),
             ),
         ),
         GroupList: replace(
             GROUPS.list_held("List the groups that have members"), ranges=_list_ranges
         ),
-        GroupGet: GROUPS.get("Read a group: its members, and who waits at the barrier"),
+        GroupGet: GROUPS.get("Read a group: members and barrier arrivals"),
     },
     tallies=(partial(GrantTally, "groups", has_queues=False),),
     searchable_kinds=("group", "holder"),

@@ -85,7 +85,7 @@ class GroupQueue(GrantQueue):
             LimitDiffers: The group has another size, or another number of parts.
         """
         namespace, name, session = request.namespace, request.name, request.session
-        opener = session_record(txn, session)
+        client = session_record(txn, session)
         earlier = txn.get(self.ticket_key(namespace, name, request.ticket))
         if earlier is not None:
             return self._existing_ticket(txn, request, _session_of(earlier))
@@ -100,9 +100,9 @@ class GroupQueue(GrantQueue):
             request.ticket,
             txn.meta.clock_ms,
             request.reason,
-            opener.application,
-            opener.host,
-            opener.pid,
+            client.application,
+            client.host,
+            client.pid,
             b"",
         )
         place = MemberTicket(GRANTED, txn.revision, "", session, request.owner)
@@ -294,7 +294,7 @@ class _Roster:
         return systemkey.pack(namespace, model.DOMAIN, kind, name, *parts)
 
     def place(self, ticket: str) -> MemberTicket:
-        """Read the place of a member."""
+        """Read a member's ticket record, which has its rank and its last barrier."""
         record = self._txn.get(self._key("ticket", ticket))
         assert record is not None, "a member has a place"
         return decode_place(record.value)
@@ -335,7 +335,7 @@ class _Roster:
         place = self.place(ticket)
         held = self._txn.delete(model.member_key(*self._group_name, place))
         self._assign_rank(ticket, place, rank)
-        if held is not None:  # Else its session has ended, and its hook is still to run.
+        if held is not None:  # Else its session has ended, and `on_lease_end` is still to run.
             self._txn.put(model.member_key(*self._group_name, place), held.value, held.lease)
 
     def _assign_rank(self, ticket: str, place: MemberTicket, rank: int) -> None:
@@ -354,15 +354,15 @@ class _Roster:
 
     def save(self) -> None:
         """Write the records that have changed; delete those of a group without members."""
-        for key, record in (("group", self.group), ("count", self.count)):
+        for kind, record in (("group", self.group), ("count", self.count)):
             if not self.count.members:
-                self._txn.delete(self._key(key))
+                self._txn.delete(self._key(kind))
                 continue
-            before, value = self._txn.get(self._key(key)), encode(record)
+            before, value = self._txn.get(self._key(kind)), encode(record)
             if before is None or before.value != value:
-                self._txn.put(self._key(key), value)
+                self._txn.put(self._key(kind), value)
 
 
 MEMBERS = GroupQueue()
 PARTS = LockQueue("locks", GroupResult)
-"""Each part of shared work is a lock."""
+"""Each part of a group's work is a lock, named ``<group>/<number>``."""

@@ -79,7 +79,7 @@ class GroupCount(Struct, array_like=True):
 
 
 class MemberTicket(TicketRecord):
-    """The record of a member's ticket; ``order`` is the revision at which it joined.
+    """A member's place in its group, stored by ticket; ``order`` is the revision of its join.
 
     Attributes:
         arrived_generation: The generation of the last barrier at which the member arrived.

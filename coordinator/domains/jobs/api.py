@@ -43,8 +43,8 @@ def _check_finish(request: JobFinish) -> None:
     if len(request.outcome) > OUTCOME_BYTES_MAX:
         raise invalid(
             "outcome",
-            f"at most {OUTCOME_BYTES_MAX} bytes; put more under a key, and keep its name "
-            "as the outcome",
+            f"at most {OUTCOME_BYTES_MAX} bytes; store a larger result under a key, and use the "
+            "key's name as the outcome",
         )
     if request.error == "":
         raise invalid("error", "must say why the run has failed; leave it out if the job is done")
@@ -65,7 +65,6 @@ def _get(view: View, request: JobGet) -> JobInfo:
 
 
 def _keys(request: JobGet | JobFollow) -> tuple[bytes, ...]:
-    """Return the keys of the records of a job."""
     return (
         RUNNERS.holder_key(request.namespace, request.name),
         model.job_key(request.namespace, request.name),
@@ -98,7 +97,7 @@ API = DomainApi(
             admit=admit_record,
             route=Route(
                 "POST /jobs/{name:path}/start",
-                "Run a job, unless it is done or runs elsewhere",
+                "Start a run, unless the job is done or running elsewhere",
                 raises=(errors.SessionNotFound,),
                 example=_RUNNER | {"work": "alembic upgrade head"},
             ),
@@ -107,24 +106,24 @@ API = DomainApi(
             _check_finish,
             route=Route(
                 "POST /jobs/{name:path}/finish",
-                "End a run, and keep its outcome",
+                "Finish a run and store its outcome",
                 raises=(errors.NotHeld,),
                 example=_RUNNER | {"token": 42, "outcome": '{"tables": 7}'},
-                descriptions={"error": "Why the run has failed; left out, the job is done."},
+                descriptions={"error": "Why the run failed; omit it if the job is done."},
             ),
         ),
         JobAbandon: Change(
             check_session,
             route=Route(
                 "POST /jobs/{name:path}/abandon",
-                "Give a run up without an outcome",
+                "Abandon a run without an outcome",
                 example=_RUNNER,
             ),
         ),
         JobFollow: Live(
             _follow,
             fresh=True,
-            route=Route("GET /jobs/{name:path}/follow", "Stream how a job stands"),
+            route=Route("GET /jobs/{name:path}/follow", "Stream the state of a job"),
         ),
         JobList: ListQuery(
             model.job_list, ranges=_list_ranges, route=Route("GET /jobs", "List the jobs")
@@ -134,14 +133,14 @@ API = DomainApi(
             ranges=_get_ranges,
             route=Route(
                 "GET /jobs/{name:path}",
-                "Read a job: who runs it, and how its last run ended",
+                "Read a job: current runner and last run",
                 raises=(errors.NotFound,),
             ),
         ),
         JobForget: Change(
             route=Route(
                 "DELETE /jobs/{name:path}",
-                "Forget how the last run ended, so that the job can run again",
+                "Forget the last run, so that the job can run again",
                 raises=(errors.NotFound, errors.Conflict),
             )
         ),

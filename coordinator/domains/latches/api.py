@@ -37,7 +37,7 @@ def _check_arrive(request: LatchArrive) -> None:
     if request.parties and request.party not in request.parties:
         raise invalid(
             "party",
-            f"{request.party!r} is none of those for whom the latch is: "
+            f"{request.party!r} is not one of the latch's parties: "
             f"{', '.join(sorted(request.parties))}",
         )
 
@@ -54,7 +54,7 @@ def _follow(connection: Connection, id: int, request: LatchFollow) -> None:
     def read(view: View) -> LatchState:
         return model.state(view, namespace, name, request.count, request.parties)
 
-    read(NowView(connection.node.keyspace))
+    read(NowView(connection.node.keyspace))  # Raises before the stream is opened.
     follow_state(connection, id, request, (model.latch_key(namespace, name),), read)
 
 
@@ -79,12 +79,12 @@ API = DomainApi(
             _check_arrive,
             route=Route(
                 "POST /latches/{name:path}/arrive",
-                "Arrive at a latch, which opens with the last one",
+                "Arrive at a latch; it opens once all parties have arrived",
                 raises=(LimitDiffers,),
                 example={"party": "web-1", "count": 3},
                 descriptions={
-                    "count": "How many have to arrive; everybody names the same.",
-                    "parties": "Who has to arrive; left out, anybody may.",
+                    "count": "Number of arrivals that open the latch; all callers must agree.",
+                    "parties": "Names of the parties that must arrive; any name counts if omitted.",
                 },
             ),
         ),
@@ -101,20 +101,15 @@ API = DomainApi(
         LatchList: ListQuery(
             model.latch_list,
             ranges=_list_ranges,
-            route=Route("GET /latches", "List the latches at which somebody has arrived"),
+            route=Route("GET /latches", "List the latches that have arrivals"),
         ),
         LatchGet: Query(
             _get,
             ranges=_get_ranges,
-            route=Route(
-                "GET /latches/{name:path}", "Read a latch: who has arrived, who is missing"
-            ),
+            route=Route("GET /latches/{name:path}", "Read a latch: arrived and missing parties"),
         ),
         LatchReset: Change(
-            route=Route(
-                "DELETE /latches/{name:path}",
-                "Forget who has arrived at a latch, which closes it again",
-            )
+            route=Route("DELETE /latches/{name:path}", "Reset a latch: close it and clear arrivals")
         ),
     },
     searchable_kinds=("latch",),

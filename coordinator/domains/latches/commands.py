@@ -37,7 +37,7 @@ def apply_arrive(txn: DomainTxn, command: LatchArrive) -> LatchArriveResult:
     """
     namespace, name = command.namespace, command.name
     latch, arrived = model.find(txn, namespace, name), model.arrived(txn, namespace, name)
-    if not latch.count:
+    if not latch.count:  # New or reset: the first arrival defines it.
         latch = LatchRecord(command.count, sorted(command.parties), opened=latch.opened)
     model.check_same(latch, name, command.count, command.parties)
     if latch.is_open or model.has_arrived(txn, namespace, name, command.party):
@@ -48,7 +48,7 @@ def apply_arrive(txn: DomainTxn, command: LatchArrive) -> LatchArriveResult:
     txn.put(model.count_key(namespace, name), model.encode(arrived))
     if arrived == latch.count:
         latch.is_open, latch.opened = True, txn.revision
-    if arrived in (1, latch.count):
+    if arrived in (1, latch.count):  # Waiters watch this record: write it only twice.
         txn.put(model.latch_key(namespace, name), model.encode(latch))
     return LatchArriveResult(txn.revision, arrived, latch.count)
 

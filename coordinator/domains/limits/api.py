@@ -28,11 +28,11 @@ from coordinator_sdk.protocol.limits import (
 )
 
 ENDED_MAX = 100
-"""How many batches a request can end."""
+"""Most earlier batches that one `LimitTake` can settle."""
 RATE_DESCRIPTIONS = {
-    "rate": "So many units come back in per_ms; everybody names the same.",
-    "per_ms": "At most a day.",
-    "burst": "So many units gather while nobody uses them; the most that can be taken at a time.",
+    "rate": "Units refilled every per_ms; all callers must agree.",
+    "per_ms": "Period of the rate, in milliseconds; at most a day.",
+    "burst": "Most units that accumulate while unused, and so the largest possible batch.",
 }
 RATE_EXAMPLE = {"rate": 90_000, "per_ms": 60_000, "burst": 90_000}
 
@@ -64,10 +64,10 @@ API = DomainApi(
             check=_check_take,
             raises=(*ACQUIRE_ERRORS, LimitDiffers),
             example=RATE_EXAMPLE | {"units": 1200},
-            descriptions=RATE_DESCRIPTIONS | {"ended": "Former batches that end with this."},
+            descriptions=RATE_DESCRIPTIONS | {"ended": "Earlier batches to settle first."},
         ),
         LimitSettle: LIMITS.release(
-            "End a batch, and tell how much of it was used",
+            "Settle a batch: report how many of its units were used",
             verb="settle",
             check=_check_settle,
             example={"used": 800},

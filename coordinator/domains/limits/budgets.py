@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 
 BURST_PARTS = 4
 """A refill is due once 1 / `BURST_PARTS` of the burst is used; sooner if somebody waits."""
+_BY_CLIENTS, _BY_OPERATOR = 1, 0
+"""The values of `LimitRecord.named`: who has set the rate."""
 
 
 class LimitRecord(Limit):
@@ -120,8 +122,8 @@ class BudgetQueue(PermitQueue):
     def acquire(self, txn: DomainTxn, request: Any) -> Any:
         """End the batches that a request reports as ended, then grant or queue a new one."""
         for ended in request.ended:
-            place = request.namespace, request.name, request.session
-            claim = LimitSettle(*place, ended.owner, ended.token, ended.used)
+            scope = request.namespace, request.name, request.session
+            claim = LimitSettle(*scope, ended.owner, ended.token, ended.used)
             if is_held_by(held := txn.get(self.grant_key(claim)), claim):
                 self._end_batch(txn, request.namespace, request.name, held, ended.used)
         return super().acquire(txn, request)
@@ -172,11 +174,13 @@ class BudgetQueue(PermitQueue):
         """Set rate and burst, and grant the waiters for which there are enough units now."""
         namespace, name = request.namespace, request.name
         pace = request.rate, request.per_ms, request.burst
-        budget = self._limit(txn, namespace, name) or LimitRecord(1, request.burst, 0, *pace)
+        budget = self._limit(txn, namespace, name) or LimitRecord(
+            _BY_CLIENTS, request.burst, 0, *pace
+        )
         if not budget.named and budget.pace == pace:
             return self._result(txn.revision - 1, False)
-        # Time that has passed before does not count at the new rate.
-        resized = LimitRecord(0, min(budget.limit, request.burst), budget.taken, *pace)
+        # A new record has no clock reading, so earlier time is not refilled at the new rate.
+        resized = LimitRecord(_BY_OPERATOR, min(budget.limit, request.burst), budget.taken, *pace)
         self._grant_waiters(txn, namespace, name, resized)
         return self._result(txn.revision, True)
 
@@ -191,7 +195,7 @@ class BudgetQueue(PermitQueue):
             if budget.named:
                 txn.delete(key)  # Nothing is lost: a new limit starts full.
             else:
-                txn.put(key, encode(LimitRecord(0, budget.burst, 0, *budget.pace)))
+                txn.put(key, encode(LimitRecord(_BY_OPERATOR, budget.burst, 0, *budget.pace)))
 
     def on_return(self, txn: DomainTxn, record: KeyValue) -> None:
         """Restart the idle timer of a limit that a restore has brought back."""
@@ -207,7 +211,7 @@ class BudgetQueue(PermitQueue):
         name, pace = request.name, (request.rate, request.per_ms, request.burst)
         budget = self._limit(txn, request.namespace, name)
         if budget is None:
-            return LimitRecord(1, request.burst, 0, *pace)
+            return LimitRecord(_BY_CLIENTS, request.burst, 0, *pace)
         details = {
             "name": name,
             "limit": budget.rate,  # Every `LimitDiffers` has this detail.
@@ -242,7 +246,7 @@ class BudgetQueue(PermitQueue):
             txn.delete(due)
         elif txn.get(due) is None:
             txn.put(due, b"")
-        if not has_waiters and not limit.taken:  # Else it starts when the last batch ends.
+        if not has_waiters and not limit.taken:  # Else the timer is set when the last batch ends.
             txn.set_timer(key, limit.full_in_ms())
 
 

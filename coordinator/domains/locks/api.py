@@ -46,7 +46,7 @@ def _check_txn(request: LockTxn) -> None:
     check_set([request.name, *request.also])
     if not is_of_single_keys(request.txn):
         raise invalid(
-            "txn", "compares, reads and writes single keys as they are now; for more, take the lock"
+            "txn", "may only use single keys at the current revision; for more, take the lock"
         )
 
 
@@ -63,23 +63,23 @@ API = DomainApi(
             "Take a lock or join its queue",
             example={"timeout_ms": 5000},
             descriptions={
-                "shared": "Hold it together with others who say so, too.",
-                "also": "Other locks to take with it, all or none; they end together.",
+                "shared": "Take it in shared mode, together with other shared holders.",
+                "also": "Other locks to take with it, all or none; they are released together.",
             },
         ),
-        LockRelease: LOCKS.release("Give a lock back"),
-        LockShare: LOCKS.change("share", "Share a lock with others after holding it alone"),
+        LockRelease: LOCKS.release("Release a lock"),
+        LockShare: LOCKS.change("share", "Downgrade an exclusive lock to a shared one"),
         LockTxn: Change(
             _check_txn,
             admit=_admit_txn,
             route=Route(
                 "POST /locks/{name:path}/txn",
-                "Run a transaction under a lock that nobody has",
+                "Run a transaction if a lock has no holder and no waiter",
                 raises=(Conflict, GuardFailed, LeaseNotFound),
                 example={"txn": {"success": [{"type": "put", "key": "stock/7", "value": "3"}]}},
                 descriptions={
-                    "txn": "Compares, reads and writes single keys.",
-                    "also": "Other locks that nobody may have, either.",
+                    "txn": "The transaction; it may only compare, read and write single keys.",
+                    "also": "Other locks that must be free as well.",
                 },
             ),
         ),
@@ -87,16 +87,16 @@ API = DomainApi(
         LockForceRelease: Change(
             route=Route(
                 "POST /locks/{name:path}/force-release",
-                "Take a lock from its holder, or from all who share it",
+                "Force the release of a lock by its holder, or by all shared holders",
                 raises=(NotFound, NotHeld),
                 example={"reason": "holder is stuck", "token": 42},
                 descriptions={
-                    "token": "Only if it is held with this token; 0 for whoever holds it.",
-                    "ticket": "Only from whom has this ticket; the others go on sharing the lock.",
+                    "token": "Release only if it is held with this fencing token; 0 for any.",
+                    "ticket": "Release only the holder with this ticket; the others stay.",
                 },
             )
         ),
-        LockHandOver: LOCKS.hand_over("Ask the holder to leave for a successor"),
+        LockHandOver: LOCKS.hand_over("Ask the holder to hand over to a successor"),
         LockTicket: LOCKS.ticket(),
         LockList: LOCKS.list_held("List the held locks"),
         LockGet: LOCKS.get("Read a lock: holders and queue"),

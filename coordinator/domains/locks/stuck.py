@@ -84,6 +84,7 @@ class StuckLocks:
         self._stuck.pop(queue[0], None)
         waiting = view.scan(*queue, limit=1)
         holders = systemkey.children(namespace, LOCKS.domain, "holder", name)
+        # A shared lock begins with a marker record, which has no lease.
         held = [record for record in view.scan(*holders, limit=2) if record.lease]
         if not waiting or not held or len(self._stuck) >= FINDINGS_MAX:
             return
@@ -96,12 +97,12 @@ class StuckLocks:
             return
         usually = "" if usual_ms is None else f", usually {span(usual_ms)}"
         count = view.count(*queue)
-        wait = "1 waits" if count == 1 else f"{count} wait"
+        wait = "1 waiter" if count == 1 else f"{count} waiters"
         self._stuck[queue[0]] = ClusterFinding(
             "lock_stuck",
             WARNING,
             f"Lock {name} is stuck: {who(holder)} has held it for {span(held_ms)}{usually}; {wait}",
-            f"See whether {who(holder)} still works on it. If not, end it, or release the lock by "
+            f"Check whether {who(holder)} is still working. If not, stop it or release the lock by "
             f"force: coordctl lock release {quote(name)} --reason stuck",
             since_ms=holder.since_ms,
             domain=LOCKS.domain,

@@ -105,10 +105,10 @@ API = DomainApi(
                 descriptions={
                     "every": "A cron expression of five fields, or an interval such as 30s or "
                     "1h30m.",
-                    "overlap": "skip or wait: what happens while the run before goes on.",
+                    "overlap": "What to do if the previous run is still going: skip or wait.",
                     "late_ms": "A run that cannot begin within this time is missed.",
-                    "tries": "How often a run may begin; more than one if its worker is lost.",
-                    "keep": "How many past runs can be read.",
+                    "tries": "Most tries of a run; it is retried if its worker is lost or stops.",
+                    "keep": "Number of past runs to keep.",
                 },
             ),
         ),
@@ -122,14 +122,14 @@ API = DomainApi(
         SchedulePause: Change(
             route=Route(
                 "POST /schedules/{name:path}/pause",
-                "Let planned times pass",
+                "Pause a schedule: planned times pass without a run",
                 raises=(errors.NotFound,),
             )
         ),
         ScheduleResume: Change(
             route=Route(
                 "POST /schedules/{name:path}/resume",
-                "Go on after a pause",
+                "Resume a paused schedule",
                 raises=(errors.NotFound,),
             )
         ),
@@ -141,17 +141,17 @@ API = DomainApi(
             )
         ),
         ScheduleJoin: WORKERS.acquire(
-            "Stand ready for the next run", verb="join", raises=(errors.NotFound, *ACQUIRE_ERRORS)
+            "Queue as a worker for a run", verb="join", raises=(errors.NotFound, *ACQUIRE_ERRORS)
         ),
         ScheduleFinish: WORKERS.release(
-            "End a run",
+            "Finish a run",
             verb="finish",
             check=_check_finish,
             raises=(errors.NotFound, errors.NotHeld),
             example={"state": "done"},
-            descriptions={"state": "done, failed, or stopped for another worker to go on."},
+            descriptions={"state": "done, failed, or stopped to let another worker retry it."},
         ),
-        ScheduleCancel: WORKERS.cancel("Stand ready no more"),
+        ScheduleCancel: WORKERS.cancel("Withdraw a worker"),
         ScheduleTicket: WORKERS.ticket(),
         ScheduleList: ListQuery(
             _list, ranges=_list_ranges, route=Route("GET /schedules", "List schedules")

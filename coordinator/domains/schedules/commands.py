@@ -45,21 +45,21 @@ from coordinator_sdk.protocol.schedules import (
 from coordinator_sdk.protocol.tickets import GRANTED, TicketState
 
 OPEN_MAX: Final = 100
-"""Most open runs of a schedule; further planned times are skipped."""
+"""Most open (waiting or running) runs of a schedule; further planned times are skipped."""
 
 FORGOTTEN_MAX: Final = 100
 """Most past runs that are deleted when a new one is recorded."""
 
 
 class ScheduleDue(Struct, array_like=True, tag="schedules.due"):
-    """Proposed by the leader: a planned time has come, or only the next one is new.
+    """Proposed by the leader: a planned time has come, or the next one has been computed.
 
     Attributes:
-        planned_since: Of the record that the leader has read.
+        planned_since: That field of the record that the leader has read.
         planned_ms: The next planned time in that record.
         run_ms: The latest planned time that has come; 0 if none has.
         is_late: Whether it came too long ago for a run.
-        next_ms: The next planned time.
+        next_ms: The new next planned time.
     """
 
     namespace: str
@@ -95,11 +95,11 @@ class OpenSchedule:
         self._stored = stored.value
         self._due_ms = self.record.due_ms()
         if self.record.is_running and self.holder() is None:
-            # The worker's session has ended; its hook may come in a later entry.
+            # The worker's session has ended; `on_lease_end` may come in a later entry.
             self.end_run(STOPPED, "the worker was lost")
 
     def holder(self) -> KeyValue | None:
-        """Read the holder record of the schedule."""
+        """Read the holder record: that of the running worker, or the cluster's between runs."""
         return self.txn.get(WORKERS.holder_key(self.namespace, self.name))
 
     def save(self) -> None:
@@ -131,7 +131,7 @@ class OpenSchedule:
             self._open_next()
 
     def miss(self, planned_ms: int) -> None:
-        """Return up a waiting run that can no longer begin in time."""
+        """Give up a waiting run that can no longer begin in time."""
         record, run = self.record, self._run(planned_ms)
         was_tried = record.tried > 0 and planned_ms == record.open[0]
         run.state = LOST if was_tried else MISSED
@@ -244,7 +244,7 @@ def apply_set(txn: DomainTxn, command: ScheduleSet) -> ScheduleResult:
             planned_since=txn.revision,
         )
         txn.put(model.schedule_key(namespace, name), model.encode(record))
-        txn.put(model.due_key(0, namespace, name), b"")
+        txn.put(model.due_key(0, namespace, name), b"")  # Due at once, for the leader to plan it.
         WORKERS.close(txn, namespace, name)
         return ScheduleResult(txn.revision)
     schedule = OpenSchedule(txn, namespace, name)
@@ -361,7 +361,7 @@ def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
     if kind != "holder":
         WORKERS.on_lease_end(txn, record)
     elif txn.get(model.schedule_key(namespace, name)) is not None:
-        OpenSchedule(txn, namespace, name).save()
+        OpenSchedule(txn, namespace, name).save()  # Opening it stops a run without a holder.
 
 
 # ----------------------------------------------------------------- commands of the leader
@@ -400,7 +400,7 @@ def _is_current(record: ScheduleRecord, command: ScheduleDue) -> bool:
 
 
 def apply_miss(txn: DomainTxn, command: ScheduleMiss) -> None:
-    """Return up a run that has waited too long, unless it has begun since."""
+    """Give up a run that has waited too long, unless it has begun since."""
     if txn.get(model.schedule_key(command.namespace, command.name)) is None:
         return
     schedule = OpenSchedule(txn, command.namespace, command.name)

@@ -1,7 +1,7 @@
 """The leader's duty for schedules: it proposes the planned times that have come.
 
 It finds them by their ``due`` keys. A new leader, or one whose clock is set back, also checks the
-next planned time of every schedule: one that was planned by a clock that was ahead would be silent
+next planned time of every schedule: one that was planned by a clock that was ahead would not run
 until that wrong time is reached.
 """
 
@@ -74,8 +74,8 @@ class DueRuns:
             at_ms = before.get((record.key, record.mod_revision))
             if at_ms is None or now_ms - at_ms > RETRY_MS:
                 at_ms = now_ms
-                if (named := _schedule_of(view, record)) is not None:
-                    self._propose(*named, wall_ms)
+                if (found := _schedule_of(view, record)) is not None:
+                    self._propose(*found, wall_ms)
             self._proposed[record.key, record.mod_revision] = at_ms
 
     def _propose(self, namespace: str, name: str, schedule: ScheduleRecord, wall_ms: int) -> None:
@@ -109,8 +109,8 @@ class DueRuns:
         view = NowView(self._node.keyspace)
         _, start = model.due_until(wall_ms)
         for record in self._check_scan.next_page(view, start, model.all_due()[1]):
-            if (named := _schedule_of(view, record)) is not None:
-                self._plan_earlier(*named, wall_ms)
+            if (found := _schedule_of(view, record)) is not None:
+                self._plan_earlier(*found, wall_ms)
         if self._check_scan.is_complete:
             self._check_at_ms = now_ms + RETRY_MS if self._has_planned_earlier else None
             self._has_planned_earlier = False

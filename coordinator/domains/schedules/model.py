@@ -51,7 +51,7 @@ class ScheduleRecord(Struct, array_like=True):
         open: Planned times whose runs have not ended, in order; only the first may have begun.
         tried: How often the first of them has begun.
         is_running: Whether the first of them is running.
-        spans: The planned times that were handled, as first and last of spans without a gap. If a
+        spans: The planned times that were handled, as (first, last) of each unbroken series. If a
             leader's clock was ahead, they are not handled again once the clock is right.
         begins_span: Whether the next planned time begins a span of its own.
     """

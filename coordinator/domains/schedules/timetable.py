@@ -27,7 +27,7 @@ class Timetable:
 
     * A local time that the zone skips is replaced by the next one that exists.
     * A local time that occurs twice is planned once, at its first occurrence.
-    * A minute or hour that begins with ``*`` means real time: every 10 minutes is every 10 minutes.
+    * A minute or hour that begins with ``*`` follows elapsed time, even when the clocks change.
     * Intervals count from midnight UTC of 1 January 1970, whenever the schedule was defined.
 
     Raises:
@@ -54,7 +54,7 @@ class Timetable:
         except CronSimError as error:
             raise invalid("every", f"{self._every!r}: {str(error).lower()}") from None
         except StopIteration:
-            raise invalid("every", f"{self._every!r} never comes") from None
+            raise invalid("every", f"{self._every!r} matches no date") from None
 
     def after(self, at_ms: int) -> int:
         """Return the first planned time after some time."""
@@ -70,7 +70,7 @@ class Timetable:
         """Return the last planned time that has come by now; ``planned_ms`` is one of them."""
         if self._interval_ms:
             return now_ms // self._interval_ms * self._interval_ms
-        none_since_ms = now_ms
+        none_since_ms = now_ms  # Binary search, on whole seconds.
         while planned_ms < none_since_ms:
             middle_ms = max(planned_ms, (planned_ms + none_since_ms) // 2000 * 1000)
             next_ms = self.after(middle_ms)
@@ -119,4 +119,4 @@ def _zone_of(name: str) -> tzinfo:
     try:
         return ZoneInfo(name)
     except (ValueError, OSError, KeyError):  # malformed name, a folder, not found
-        raise invalid("zone", f"{name!r} is unknown here; zones look like Europe/Berlin") from None
+        raise invalid("zone", f"{name!r} is unknown; use a name such as Europe/Berlin") from None

@@ -42,9 +42,9 @@ API = DomainApi(
             check=_check_acquire,
             raises=(*ACQUIRE_ERRORS, LimitDiffers),
             example={"limit": 4, "permits": 2},
-            descriptions={"limit": "How many permits the semaphore has; everybody names the same."},
+            descriptions={"limit": "Total permits of the semaphore; all callers must agree."},
         ),
-        SemaphoreRelease: SEMAPHORES.release("Give permits back"),
+        SemaphoreRelease: SEMAPHORES.release("Release permits"),
         SemaphoreCancel: SEMAPHORES.cancel(
             "Withdraw a ticket, or take permits from their holder", reason="holder is stuck"
         ),
@@ -52,7 +52,7 @@ API = DomainApi(
             _check_resize,
             route=Route(
                 "POST /semaphores/{name:path}/resize",
-                "Change how many permits there are",
+                "Change the number of permits",
                 example={"limit": 8},
             ),
         ),

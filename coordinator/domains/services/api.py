@@ -91,12 +91,12 @@ def _check_probe(request: ServiceRegister, probe: Probe) -> None:
             "address", f"{request.address!r} can't be probed: an IP address or the name of a host"
         )
     if not request.port:
-        raise invalid("port", "what is probed needs one")
+        raise invalid("port", "required for an instance with a probe")
     check_choice("probe.kind", probe.kind, PROBES)
     pattern, rule = {
         HTTP: (r"/[!-~]*", "a path that begins with /, without spaces, escaped as in a URL"),
-        GRPC: (r"[\w.]*", "the name of a gRPC service, or nothing for the whole server"),
-    }.get(probe.kind, ("", "nothing with tcp"))
+        GRPC: (r"[\w.]*", "the name of a gRPC service, or empty for the whole server"),
+    }.get(probe.kind, ("", "must be empty for a tcp probe"))
     is_long = len(probe.target) > PROBE_TARGET_BYTES_MAX
     if is_long or not re.fullmatch(pattern, probe.target, re.A):
         rule = f"at most {PROBE_TARGET_BYTES_MAX} characters" if is_long else rule
@@ -115,7 +115,7 @@ def _admit_register(connection: Connection, id: int, request: ServiceRegister) -
     """
     if request.probe is not None:
         networks = networks_of(connection.node.config.probe_networks)
-        is_name = bool(networks) and not is_ip(request.address)  # Checked at every probe.
+        is_name = bool(networks) and not is_ip(request.address)  # Resolved at each probe.
         if not is_name and (refusal := networks.refusal(request.address)):
             raise invalid("probe", refusal)
     admit_record(connection, id, request)
@@ -133,7 +133,7 @@ def _check_address(address: str) -> None:
     """Refuse an address that names no host; URLs, paths and host:port are accepted as they are."""
     if address.isdigit() or address.startswith(":") and not is_ip(address) or " " in address:
         raise invalid(
-            "address", f"{address!r} names no host; it looks like 10.0.0.5, with the port beside it"
+            "address", f"{address!r} is not a host such as 10.0.0.5; the port has its own field"
         )
 
 
@@ -210,7 +210,7 @@ API = DomainApi(
                     "port": 8080,
                     "tags": ["blue"],
                 },
-                descriptions={"instance": "Its id; left out, the server makes one."},
+                descriptions={"instance": "Id of the instance; generated if omitted."},
             ),
         ),
         ServiceDeregister: Change(
@@ -236,10 +236,10 @@ API = DomainApi(
                 "GET /services/{service:path}/instances",
                 "Discover the instances of a service",
                 descriptions={
-                    "tags": "All must be there; one with `!` in front must not.",
-                    "metadata": "`key=value`, once for each.",
+                    "tags": "Tags that an instance must all have; `!tag` excludes a tag.",
+                    "metadata": "Required metadata as `key=value`; may be repeated.",
                     "version": "One version, or comparisons such as `>=2,<3`.",
-                    "statuses": "Left out `passing` and `warning`; `*` for all.",
+                    "statuses": "Statuses to include; default `passing`, `warning`; `*` for all.",
                 },
             ),
             named_by="instance",
@@ -248,7 +248,7 @@ API = DomainApi(
             model.summaries,
             ranges=_list_ranges,
             is_cached=True,
-            route=Route("GET /services", "List the services with their instances by status"),
+            route=Route("GET /services", "List the services, with instance counts by status"),
             named_by="service",
         ),
         ServiceWatch: Live(
@@ -261,8 +261,8 @@ API = DomainApi(
                 "Stream the instances of one or all services",
                 raises=HISTORY_ERRORS,
                 descriptions={
-                    "service": "Left out, all services of the namespace.",
-                    "start_revision": "The last revision seen; left out, the stream begins anew.",
+                    "service": "Service to watch; all services of the namespace if omitted.",
+                    "start_revision": "Resume after this revision; default: the current state.",
                 },
                 position=StreamPosition,
             ),

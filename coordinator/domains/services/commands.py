@@ -28,6 +28,9 @@ from coordinator_sdk.protocol.services import (
 
 _REGISTERED = {*ServiceRegister.__struct_fields__} & {*Instance.__struct_fields__} - {"session"}
 """The fields that an instance copies from its registration."""
+_OWNERSHIP_FORMAT = 2
+"""From this format on, a request's session must own the instance, and maintenance set by an
+operator (a request without a session) outlasts the registration."""
 
 
 class ServiceProbed(Struct, array_like=True, tag="services.probed"):
@@ -54,12 +57,12 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
 
     Raises:
         SessionNotFound: The session has ended.
-        NotHeld: Another process has taken the instance over since ``renews``.
+        NotHeld: Another process has taken the instance over from the session ``renews``.
     """
     session_record(txn, command.session)
     key = model.instance_key(command.namespace, command.service, command.instance)
     old = txn.get(key)
-    if txn.format >= 2 and command.renews and old is not None:
+    if txn.format >= _OWNERSHIP_FORMAT and command.renews and old is not None:
         _check_owner(old, command, command.renews, command.session)
     fields = {name: getattr(command, name) for name in _REGISTERED}
     instance = Instance(session=0, registered_ms=txn.meta.clock_ms, **fields)
@@ -89,7 +92,6 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
 
 
 def _has_same_probe(before: Instance, now: Instance) -> bool:
-    """Return whether two registrations have the same address, port and probe."""
     return (before.address, before.port, before.probe) == (now.address, now.port, now.probe)
 
 
@@ -100,7 +102,7 @@ def apply_deregister(txn: DomainTxn, command: ServiceDeregister) -> ServiceResul
         NotHeld: It belongs to another session than the one in the request.
     """
     key = model.instance_key(command.namespace, command.service, command.instance)
-    if txn.format >= 2 and command.session:
+    if txn.format >= _OWNERSHIP_FORMAT and command.session:
         record = txn.get(key)
         if record is not None:
             _check_owner(record, command, command.session)
@@ -120,7 +122,7 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
     key = model.instance_key(command.namespace, command.service, command.instance)
     record = txn.get(key)
     has_maintenance_changed = False
-    if txn.format >= 2 and not command.session:
+    if txn.format >= _OWNERSHIP_FORMAT and not command.session:
         has_maintenance_changed = _update_maintenance(txn, command, record is not None)
         if has_maintenance_changed and record is None:
             return ServiceResult(txn.revision)
@@ -131,11 +133,11 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
             instance=command.instance,
         )
     instance = model.decode_instance(record.value)
-    is_set = (instance.status, instance.status_reason) == (command.status, command.reason)
-    if txn.format >= 2 and command.session:
+    is_unchanged = (instance.status, instance.status_reason) == (command.status, command.reason)
+    if txn.format >= _OWNERSHIP_FORMAT and command.session:
         _check_owner(record, command, command.session)
-        is_set = is_set or _maintenance_reason(txn, command) is not None
-    if is_set:
+        is_unchanged = is_unchanged or _maintenance_reason(txn, command) is not None
+    if is_unchanged:
         return ServiceResult(
             txn.revision if has_maintenance_changed else txn.revision - 1,
             changed=has_maintenance_changed,
@@ -179,7 +181,7 @@ def _check_owner(record: KeyValue, command: InstanceCommand, *sessions: int) -> 
 
 def _maintenance_reason(txn: DomainTxn, command: InstanceCommand) -> str | None:
     """Return the reason of an operator's maintenance of an instance; None if there is none."""
-    if txn.format < 2:
+    if txn.format < _OWNERSHIP_FORMAT:
         return None
     key = model.maintenance_key(command.namespace, command.service, command.instance)
     stored = txn.get(key)

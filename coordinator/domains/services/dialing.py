@@ -178,9 +178,9 @@ async def _probe_grpc(
     }
     connection.send_headers(1, list(headers.items()))
     name = service.encode()
-    message = b"\x0a" + bytes([len(name)]) + name if name else b""
+    message = b"\x0a" + bytes([len(name)]) + name if name else b""  # Protobuf field 1: service.
     connection.send_data(1, b"\0" + len(message).to_bytes(4, "big") + message, end_stream=True)
-    answer: dict[str, str] = {}
+    answer: dict[str, str] = {}  # Headers and trailers.
     body, read, is_over = b"", 0, False
     while not is_over and read < READ_BYTES:
         writer.write(connection.data_to_send())
@@ -197,7 +197,7 @@ async def _probe_grpc(
             ):
                 is_over = True
     status = answer.get("grpc-status", "")
-    if status == "0" and body[5:].startswith(SERVING):
+    if status == "0" and body[5:].startswith(SERVING):  # After gRPC's 5-byte message prefix.
         return ""
     if status in ("", "0"):
         return "it is not serving" if status else "the connection ended without an answer"
@@ -206,6 +206,5 @@ async def _probe_grpc(
 
 
 def _printable(output: bytes) -> str:
-    """Turn an instance's output into one short, printable line."""
     text = " ".join(output.decode("utf-8", "replace").split())
     return "".join(c if c.isprintable() else "?" for c in text)[:REASON_CHARACTERS]

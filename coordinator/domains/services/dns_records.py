@@ -87,9 +87,9 @@ class Zone:
         return model.instances(self._namespace, name)
 
     def records(self, stored: KeyValue) -> list[KeyValue]:
-        """Return the DNS records of an instance; none without traffic or a valid service label.
+        """Return the DNS records of an instance; they have the revisions of its record.
 
-        They have the revisions of the instance's record.
+        It has none if it takes no traffic, or if its service's name is not a valid label.
         """
         path, values = _encoded_records(stored.value)
         revisions = (stored.create_revision, stored.mod_revision, stored.version)
@@ -129,8 +129,8 @@ def _encoded_records(value: bytes) -> tuple[bytes, tuple[tuple[bytes, bytes], ..
     Cached, as name servers ask for the same instances again and again.
     """
     instance = model.decode_instance(value)
-    is_named = _LABEL.fullmatch(instance.service) is not None
-    if not is_named or instance.status not in model.DEFAULT_STATUSES or not instance.weight:
+    is_valid_label = _LABEL.fullmatch(instance.service) is not None
+    if not is_valid_label or instance.status not in model.DEFAULT_STATUSES or not instance.weight:
         return b"", ()
     text = {"text": _text_of(instance)}
     records = ((_OLD_TEXT, text), (_HOST, _host_record(instance)), (_TEXT, text))
@@ -164,7 +164,7 @@ def _host_record(instance: Instance) -> dict[str, Any]:
     host = host.removeprefix("[").removesuffix("]")
     record: dict[str, Any] = {"host": host, "port": port, "weight": instance.weight}
     if is_ip(host) and "%" not in host:
-        # SRV records have a name as their target: that of the key, or of the instance above it.
+        # An SRV target must be a name: ``targetstrip`` drops ``host`` and leaves the instance's.
         return record | {"targetstrip": 1}
     return record if _is_host_name(host) else {}
 

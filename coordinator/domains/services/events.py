@@ -19,7 +19,7 @@ def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> EventDesc
     service, instance = str(name[0]), str(name[1])
     if event.type == EventType.DELETE:
         if operation == EXPIRY:
-            what = f"{service} lost instance {instance}: nothing was heard of it any more"
+            what = f"{service} lost instance {instance}: its session expired"
             return EventDescription("instance_gone", WARNING, service, what)
         return EventDescription(
             "instance_left", INFO, service, f"Instance {instance} of {service} has left"

@@ -28,7 +28,7 @@ class Networks:
     def refusal(self, address: str) -> str:
         """Return why an address must not be dialled; empty if it may be."""
         if not self._networks:
-            return "the cluster asks no instances unless its operator sets --probe-networks"
+            return "the cluster probes no instances unless its operator sets --probe-networks"
         with suppress(ValueError):
             parsed = ip_address(unmapped(address))
             if any(parsed in network for network in self._networks):

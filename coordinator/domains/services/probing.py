@@ -68,8 +68,8 @@ class Prober:
         self._node = node
         self._ask = ask
         self._failures: dict[bytes, _ProbeFailures] = {}
-        """Has every instance that is probed, by its probe key."""
-        self._lanes = _Lane(), _Lane()
+        """An entry for every probed instance, failing or not, by its probe key."""
+        self._lanes = _Lane(), _Lane()  # The second is for instances that timed out.
         self._is_leading = False
         self._scan = RangeScan(KEYS_PER_TICK)
         self._has_found_all = False
@@ -104,8 +104,8 @@ class Prober:
         if not self._has_warned and NowView(self._node.keyspace).scan(*model.all_probes(), limit=1):
             self._has_warned = True
             _log.warning(
-                "there are instances to be probed, and this member leads without --probe-networks: "
-                "their status stays as it is"
+                "instances have probes, but this member leads without --probe-networks: "
+                "they are not probed, and keep their status"
             )
 
     def _find_new(self, now_ms: int) -> None:
@@ -129,7 +129,6 @@ class Prober:
         return record, instance
 
     def _start_due(self, lane: _Lane) -> None:
-        """Start the probes that are due, as many as the lane has room for."""
         now_ms = self._node.replica.now_ms
         while lane.due and lane.due[0][0] <= now_ms and len(lane.tasks) < PROBES_PER_LANE:
             key = heappop(lane.due)[1]
@@ -151,7 +150,7 @@ class Prober:
         assert probe is not None
         assert self._ask is not None
         next_ms, hangs = _next_ms(key, instance, replica.now_ms), False
-        timeout_s = probe.every_ms / 2000
+        timeout_s = probe.every_ms / 2000  # Half the interval.
         try:
             async with asyncio.timeout(timeout_s):
                 reason = await self._ask(instance)

@@ -42,14 +42,15 @@ if TYPE_CHECKING:
 
 router = new_router("Services")
 Services = Annotated[
-    Sequence[str], InQuery(description="Its instances; repeated for more, left out for all.")
+    Sequence[str], InQuery(description="Service to list; may be repeated. All if omitted.")
 ]
 Tags = Annotated[
-    Sequence[str], InQuery(description="All must be there; one with `!` in front must not.")
+    Sequence[str],
+    InQuery(description="Tags that an instance must all have; `!tag` excludes a tag."),
 ]
-Statuses = Annotated[Sequence[str], InQuery(description="Left out, any status.")]
+Statuses = Annotated[Sequence[str], InQuery(description="Statuses to include; all if omitted.")]
 _META = "__meta_coordinator_"
-_NO_LABEL = re.compile(r"[^A-Za-z0-9_]")
+_NOT_IN_LABEL = re.compile(r"[^A-Za-z0-9_]")
 _HOST_AND_PORT = re.compile(r"[^/:\s]+:\d+|\[[0-9A-Fa-f:.]+\]:\d+")
 _EXAMPLE = [
     {
@@ -81,7 +82,7 @@ def labels_of(instance: Instance) -> dict[str, str]:
         "tags": f",{','.join(instance.tags)}," if instance.tags else "",
     }
     for name, text in instance.metadata.items():
-        labels[f"metadata_{_NO_LABEL.sub('_', name)}"] = text
+        labels[f"metadata_{_NOT_IN_LABEL.sub('_', name)}"] = text
     return {_META + name: text for name, text in labels.items()}
 
 
@@ -114,9 +115,9 @@ async def _targets(
     status: Statuses = (),
     namespace: str = DEFAULT_NAMESPACE,
 ) -> Response:
-    """Answer as `http_sd_configs` wants it: 200 with the whole list, or an error.
+    """Answer as `http_sd_configs` expects: 200 with the whole list, or an error.
 
-    Without a leader it is the list that this member has.
+    Without a leader, the list comes from this member's own state.
     """
     for index, wanted in enumerate(status):
         check_choice(f"status[{index}]", wanted, STATUSES)

@@ -74,11 +74,11 @@ class ServiceTally(NamedTally):
             ("status",),
         )
         metrics.gauge(
-            "coordinator_services", "Services with an instance.", lambda: len(self._instances)
+            "coordinator_services", "Services that have instances.", lambda: len(self._instances)
         )
         metrics.gauge(
             "coordinator_services_unserved",
-            "Services of whose instances none takes traffic.",
+            "Services that have instances, none of which takes traffic.",
             lambda: self.unserved,
         )
 
@@ -96,7 +96,7 @@ class ServiceTally(NamedTally):
     def _count(self, record: KeyValue, number: int) -> None:
         status = _decode(record.value).status
         self.statuses[status] = self.statuses.get(status, 0) + number
-        service = record.key[: record.key.rindex(b"\0", 0, -1) + 1]
+        service = record.key[: record.key.rindex(b"\0", 0, -1) + 1]  # Without the instance id.
         was_unserved = self._is_unserved(service)
         for counts, counted in (
             (self._instances, True),

@@ -153,8 +153,8 @@ class _TopicPosition(StreamPosition):
         return item
 
 
-_SINCE = "Only what was published from then on, in Unix milliseconds."
-_HEADERS = "Only messages with these, written as name=value, once for each."
+_SINCE = "Only messages published at or after this time, in Unix milliseconds."
+_HEADERS = "Only messages with all of these headers, as name=value; may be repeated."
 
 API = DomainApi(
     DOMAIN,
@@ -183,7 +183,7 @@ API = DomainApi(
             route=Route(
                 "GET /topics",
                 "List topics",
-                descriptions={"pattern": "`*` is one token, `>` at the end one or more."},
+                descriptions={"pattern": "`*` matches one token, a final `>` one or more."},
             ),
             named_by="topic",
         ),
@@ -207,8 +207,8 @@ API = DomainApi(
                 "Read messages from a sequence on",
                 raises=(NotFound,),
                 descriptions={
-                    "first": "0 for the oldest.",
-                    "limit": f"At most {READ_MAX}.",
+                    "first": "First sequence to read; 0 for the oldest.",
+                    "limit": f"Number of messages to return; at most {READ_MAX}.",
                     "since_ms": _SINCE,
                     "headers": _HEADERS,
                 },
@@ -234,9 +234,9 @@ API = DomainApi(
                 "Stream the messages of every topic that matches a pattern",
                 raises=(errors.SessionNotFound, errors.FutureRevision),
                 descriptions={
-                    "start": "latest, earliest, last, sequence, revision or time.",
-                    "position": "The first sequence wanted, the last revision not wanted, or a "
-                    "time in Unix milliseconds.",
+                    "start": "Where to start: latest, earliest, last, sequence, revision or time.",
+                    "position": "Depending on start: the first sequence, the revision to start "
+                    "after, or a time in Unix milliseconds.",
                     "headers": _HEADERS,
                 },
                 position=_TopicPosition,
@@ -248,7 +248,7 @@ API = DomainApi(
             route=Route(
                 "GET /subscriptions",
                 "List the subscriptions that this member serves",
-                descriptions={"topic": "Only those that get this topic's messages."},
+                descriptions={"topic": "Only subscriptions whose pattern matches this topic."},
             ),
         ),
         **PLANNED,

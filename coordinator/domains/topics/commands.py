@@ -51,7 +51,7 @@ AGE_TICK_MIN_MS = 1000
 SLICE_MAX = 250
 """Most messages that an entry other than a publish deletes; enough to outrun any publisher."""
 SLICE_MAX_BEFORE_4 = 100
-"""The same before format 4."""
+"""The same before format 4; every member must delete the same number."""
 DELETED_KEPT_MS = 86_400_000
 """How long a deleted topic's last sequence is remembered."""
 
@@ -116,22 +116,22 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         return later
     last = model.last_message(txn, namespace, topic, record.first_sequence)
     if last is None:
-        sequence, before, revision = record.first_sequence, 0, record.last_revision
+        sequence, bytes_before, revision = record.first_sequence, 0, record.last_revision
     else:
         sequence, revision = model.sequence_of(last.key) + 1, last.mod_revision
-        before = model.decode_head(last.value).cumulative
-    has_leapt = sequence < txn.life
+        bytes_before = model.decode_head(last.value).cumulative
+    has_leapt = sequence < txn.life  # The revision at which a restored cluster began.
     if has_leapt:
         # Skip sequences that consumers may have seen before a restore rolled them back.
         leaps = [leap for leap in record.leaps if leap[1] >= record.first_sequence]
         record.leaps = [*leaps, (sequence - 1, txn.life)]
         sequence = txn.life
-    cumulative = before + model.message_bytes(command.payload, command.headers)
+    cumulative = bytes_before + model.message_bytes(command.payload, command.headers)
     pushed_out = [] if last is None else _pushed_out(txn, command, record, sequence, cumulative)
     if has_leapt:
         _write_topic(txn, namespace, topic, record)
     message = MessageRecord(
-        txn.meta.clock_ms, cumulative, before, revision, command.payload, command.headers
+        txn.meta.clock_ms, cumulative, bytes_before, revision, command.payload, command.headers
     )
     txn.put(model.message_key(namespace, topic, sequence), model.encode(message))
     if last is None:
@@ -214,7 +214,6 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
 
 
 def _write_topic(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Write a topic's record if it differs."""
     key, value = model.topic_key(namespace, topic), model.encode_topic(record)
     old = txn.get(key)
     if old is None or old.value != value:
@@ -238,7 +237,7 @@ def _new_topic(
 
 
 def _forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Delete the record of a deleted topic, and raise the floor above its sequences."""
+    """Delete the record of a deleted topic, and make new topics start above its sequences."""
     txn.delete(model.topic_key(namespace, topic))
     key, used = model.floor_key(namespace), record.first_sequence - 1
     floor = txn.get(key)
@@ -279,7 +278,7 @@ def _age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -
     _, last = model.bounds(txn, namespace, topic, record)
     tick_ms = _tick_ms(record.retention)
     record.marks.append(last)
-    if len(record.marks) > -(-record.retention.max_age_ms // tick_ms):
+    if len(record.marks) > -(-record.retention.max_age_ms // tick_ms):  # Rounded up.
         aged = record.marks.pop(0)
         if aged >= record.first_sequence:
             if holding_groups(txn, namespace, topic, record.first_sequence):

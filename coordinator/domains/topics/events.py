@@ -71,14 +71,14 @@ class HangingSubscribers:
             outstanding = Outstanding(fanout.namespace)
             for _ in outstanding.scan(fanout.records(), request.pattern):
                 pass
-            waiting = f"; {subscription.lag(outstanding):,} wait"
+            waiting = f"; {subscription.lag(outstanding):,} waiting"
         return ClusterFinding(
             "subscriber_stuck",
             WARNING,
             f"Subscriber {who} of {request.pattern} hangs: it has taken no message for "
             f"{span(now_ms - since_ms)}{waiting}",
-            f"Look at the program at {subscription.peer}: what it does with a message does not "
-            "end. Restart it; it goes on where it was.",
+            f"Look at the program at {subscription.peer}: it is stuck handling a message. "
+            "Restart it; it resumes where it stopped.",
             since_ms=since_ms,
             member=self._node.member_id,
             domain=model.DOMAIN,

@@ -2,16 +2,17 @@
 
 One `Fanout` carries the messages of a namespace. It decodes each published message once for all
 subscriptions, encodes each batch once per group and codec, and sends each connection one item with
-the ids of all its subscriptions that get it. A batch is what one turn of the loop published.
+the ids of all its subscriptions that get it. A batch is what one turn of the loop published; a
+group is live subscriptions with the same pattern and header filter, not a consumer group.
 
 A subscription is *live*, and gets these batches, or it *replays* at its own pace:
 
 1. It begins with `TopicReady`, and replays until nothing is left to read (`Replay`).
 2. In the same step it joins its group. Pending batches may still have messages that it has
    replayed: those are not above its revision, and are skipped.
-3. Without credit, or with a connection that is full, it leaves the group before the batch
-   that it cannot take, and replays from its positions once it can continue. Nothing is
-   buffered for it.
+3. Without credit (the number of messages that its client still allows), or with a connection that
+   is full, it leaves the group before the batch that it cannot take, and replays from its
+   positions once it can continue. Nothing is buffered for it.
 
 No clock, no I/O: the state, the scheduling and the connections are passed in.
 """
@@ -131,7 +132,7 @@ class LiveSubscription:
         self.replay = Replay(request, fanout.records().revision)
         self.is_closed = False
         self.budget: int | None = request.credit or None
-        """Messages that may be sent; None for any number."""
+        """Its remaining credit, in messages; None for any number."""
         self.first_sequence = request.position if request.start == SEQUENCE else 0
         """The first sequence wanted of topics for which the client sent no position."""
         self.group: _PatternGroup | None = None
@@ -380,17 +381,17 @@ class Fanout:
         sent_to = 0
         longest_wait = max([group.turns_waited for group in groups], default=0)
         for group in sorted(groups, key=_send_order):
-            is_next = longest_wait and group.turns_waited == longest_wait
+            has_waited_longest = longest_wait and group.turns_waited == longest_wait
             # A group with a full batch does not wait, or its backlog would keep growing.
             if (
                 sent_to >= GROUP_MEMBERS_MAX
                 and len(group.pending) < BATCH_MESSAGES_MAX
-                and not is_next
+                and not has_waited_longest
             ):
                 group.turns_waited += 1
                 later.append(group)
                 continue
-            if is_next:
+            if has_waited_longest:
                 longest_wait = 0  # Only one group per turn jumps the queue.
             group.turns_waited = 0
             sent_to += len(group.members)
@@ -407,7 +408,7 @@ class Fanout:
             self.call_soon(self.flush)
 
     def _send_progress(self, group: _PatternGroup) -> None:
-        """Send the members their progress, as many messages were filtered out."""
+        """Send the members their progress, because many messages were filtered out."""
         group.filtered_out, group.revision = 0, self._revision
         for member in group.members:
             if not member.outlet.is_full:

@@ -44,7 +44,7 @@ class IdRecord(Struct, array_like=True, gc=False):
     """A message that was published with an id.
 
     Attributes:
-        sequence: Its number in the topic.
+        sequence: The sequence of the message.
         number: The number of its id among the topic's ids.
         digest: The hash of its payload.
     """
@@ -163,7 +163,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     namespace, _, _, topic = map(str, systemkey.unpack(key))
     ages = _decode_ages(stored.value)
     last = _last_number(txn, namespace, topic)
-    if not ages.forgotten:
+    if not ages.forgotten:  # A tick, and not the pause between two slices.
         ages.marks.append(last)
         if len(ages.marks) > TICKS:
             ages.forgotten = ages.marks.pop(0)

@@ -3,7 +3,8 @@
 =============================================  ===========================================
 ``(ns, topics, topic, name)``                  the topic: retention and where it begins
 ``(ns, topics, message, name, sequence)``      a message, written once
-``(ns, topics, floor)``                        the highest sequence of forgotten topics
+``(ns, topics, floor)``                        the floor: the highest sequence of any
+                                               deleted topic whose record is gone
 ``(ns, topics, age|trim|forget, name)``        keys of timers; no records
 =============================================  ===========================================
 

@@ -1,6 +1,6 @@
-"""The fast path for a run of publishes that are plain appends, as most are. Pure.
+"""The fast path for a run (a consecutive series) of publishes that are plain appends. Pure.
 
-A message that needs or causes anything more goes through `coordinator.domains.topics.commands`.
+Most are. A message that needs or causes more goes through `coordinator.domains.topics.commands`.
 """
 
 from __future__ import annotations

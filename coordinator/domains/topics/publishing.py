@@ -67,7 +67,6 @@ def _has_valid_names(namespace: str, topic: str) -> bool:
 
 
 def _check_time(request: TopicPublish | MessageDraft, within: str) -> None:
-    """Check the fields of a message that is to be published later."""
     if request.delay_ms and request.at_ms:
         field, rule = "delay_ms", "not together with at_ms"
     elif request.expected_sequence is not None:

@@ -46,7 +46,7 @@ Item = TopicMessages | TopicGap
 
 
 class PublishedRecords(ListableRecords, Protocol):
-    """The system keyspace at the published revision."""
+    """The system keyspace at the published revision: the newest one that clients may see."""
 
     revision: int
 
@@ -83,7 +83,7 @@ class Replay:
             self._after = self._after or revision
         self._headers = request.headers
         self._position_min = self._after if request.start == SEQUENCE else 0
-        """The lowest position that a topic without a position can start from."""
+        """The lowest start for a topic that is not in `positions` yet."""
         self._may_have_filtered = request.seen_revision > 0
         """Whether messages after the positions, up to ``_after``, may have been filtered out."""
         if self._may_have_filtered:

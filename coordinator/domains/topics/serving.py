@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 SLICE_SECONDS = 0.005
-"""How long a list is built before other work gets a turn."""
+"""Time spent on a list of subscriptions before other work gets a turn."""
 
 
 class Feed:

@@ -50,14 +50,13 @@ class TopicTally(NamedTally):
         )
         metrics.gauge(
             "coordinator_subscriptions",
-            "Subscriptions of this member's clients: live ones, and those that still have to catch "
-            "up.",
+            "Subscriptions of this member's clients, by state: live, or behind and catching up.",
             lambda: _subscriptions(node),
             ("state",),
         )
         metrics.gauge(
             "coordinator_subscription_lag_seconds",
-            "For how long the subscription has been behind that has been so for longest.",
+            "Longest time for which a current subscription has been behind.",
             lambda: _lag_seconds(node),
         )
         exchange_of(node).register(metrics)

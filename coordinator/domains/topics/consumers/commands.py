@@ -68,8 +68,8 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
     if not pattern:
         text = f"there is no consumer group {name!r}: a new one needs the pattern of its topics"
         raise NotFound(text, name=name)
-    requested = {name: getattr(command, name) for name in DEFAULT_SETTINGS}
-    settings = {name: value for name, value in requested.items() if value is not None}
+    requested = {field: getattr(command, field) for field in DEFAULT_SETTINGS}
+    settings = {field: value for field, value in requested.items() if value is not None}
     if old is not None:
         group = replace(old, pattern=pattern, **settings)
     else:
@@ -134,7 +134,6 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
 
 
 def _differences(old: ConsumerGroupRecord, new: ConsumerGroupRecord) -> list[str]:
-    """Describe the settings of a group that have changed."""
     return [
         f"{name} is {getattr(new, name)!r} and was {getattr(old, name)!r}"
         for name in ("pattern", *DEFAULT_SETTINGS)
@@ -313,7 +312,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     kind, token = systemkey.unpack(key)[2], systemkey.unpack(key)[-1]
     if not _group_exists(txn, key):
         _clear(txn, namespace, name, created)
-    elif kind == "within":
+    elif kind == "within":  # ``ack_within_ms`` has passed.
         batch = txn.delete(records.key("batch", namespace, name, created, token))
         if batch is not None:
             _take_back(txn, namespace, name, batch, "there was no sign of its member in time")
@@ -345,7 +344,7 @@ def _group_of(key: bytes) -> tuple[str, str, int]:
 
 
 def _group_exists(txn: DomainTxn, key: bytes) -> bool:
-    """Return whether the group that a record or timer belongs to still exists."""
+    """Return whether the group of a record or timer was neither removed nor rewound since."""
     namespace, name, created = _group_of(key)
     group = records.group_record(txn, namespace, name)
     return group is not None and group.created_revision == created

@@ -56,7 +56,7 @@ RECHECK_SECONDS: Final = 1.0
 
 @dataclass(slots=True, eq=False)
 class Follower:
-    """The stream of a member that waits for messages."""
+    """The stream of a member that waits for messages; it allows ``budget`` more notifications."""
 
     connection: Connection
     id: int
@@ -127,7 +127,7 @@ class FollowedGroup:
         self.wait(follower)
 
     def wait(self, follower: Follower) -> None:
-        """Queue a follower for the next notification, if it has credit."""
+        """Queue a follower for the next notification, if its budget allows one."""
         if follower.budget > 0 and follower not in self._waiting:
             self._waiting.append(follower)
             self.check_soon()
@@ -252,7 +252,7 @@ class FollowedGroup:
         self._scanned_up_to[topic] = following
         skipped = (following - first) // FILTER_SCAN_MAX * FILTER_SCAN_MAX
         if not messages and skipped:
-            return first + skipped, 1  # A take moves the cursor, once per thousand skipped.
+            return first + skipped, 1  # Wake a member, so that its take moves the cursor on.
         return following, len(messages)
 
 
@@ -428,7 +428,7 @@ def _name_of(event: Event) -> str:
 
 
 def _no_group(name: str) -> NotFound:
-    return NotFound(f"there is no consumer group {name!r}: make it first", name=name)
+    return NotFound(f"there is no consumer group {name!r}: create it first", name=name)
 
 
 _FEEDS: WeakKeyDictionary[Node, dict[str, ConsumerFeed]] = WeakKeyDictionary()

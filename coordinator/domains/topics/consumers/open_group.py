@@ -1,4 +1,7 @@
-"""A consumer group and a batch while an entry changes them: taking, settling, redelivery. Pure."""
+"""A consumer group and a batch while an entry changes them: taking, settling, redelivery. Pure.
+
+A message is settled once it is acknowledged, or has become a dead letter.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +23,8 @@ if TYPE_CHECKING:
 TOPICS_PER_TAKE: Final = 100
 """Most topics that one request scans for new messages."""
 PARKED_MAX: Final = 1000
-"""Most messages that may be parked behind one value of the ordering header; at that limit the group
-continues with the topic only when one of them is settled."""
+"""Most messages that may be parked, i.e. wait behind an unsettled one with the same value of the
+ordering header; at that limit the group continues with the topic only when one is settled."""
 DEAD_MAX: Final = 10_000
 """Most dead letters that a group keeps; the oldest are dropped first."""
 DELAY_STEP_MS: Final = 1_800_000
@@ -169,7 +172,7 @@ class OpenGroup:
             self._park(item)
 
     def next_topics(self) -> list[str]:
-        """Return the next page of topics to scan for messages, and advance the group's cursor."""
+        """Return the next page of topics to scan for messages, and advance ``looked_up_to``."""
         pattern = self.record.pattern
         if not topics.is_wildcard(pattern):
             self.record.looked_up_to = ""

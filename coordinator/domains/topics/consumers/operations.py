@@ -57,7 +57,7 @@ DELAY_MS_MAX: Final = 31 * 86_400_000
 REASON_BYTES_MAX: Final = 1024
 
 _BATCH = {"session": "0000000000000a1b", "token": 42}
-_SINCE = "With time: what was published from then on, in Unix milliseconds."
+_SINCE = "If start is time: the earliest publication time, in Unix milliseconds."
 
 
 def _check_set(request: ConsumerGroupSet) -> None:
@@ -102,10 +102,10 @@ def _check_complete(request: MessageComplete) -> None:
     for write in writes:
         check.check(write)
     if len({write.key for write in writes}) < len(writes):
-        raise InvalidRequest("puts and deletes: each key once", field="puts")
+        raise InvalidRequest("puts and deletes: each key at most once", field="puts")
     for delete in request.deletes:
         if delete.range_end:
-            raise invalid("deletes.range_end", "a message deletes single keys")
+            raise invalid("deletes.range_end", "only single keys can be deleted here")
     for publish in request.publishes:
         check_publish(publish, "publishes.")
 
@@ -120,7 +120,7 @@ def _check_letter(field: str, letter: str) -> None:
     try:
         records.parse_letter_id(letter)
     except ValueError:
-        raise invalid(field, f"{letter!r} is no id of a dead letter, such as 4711.0") from None
+        raise invalid(field, f"{letter!r} is not a dead letter id such as 4711.0") from None
 
 
 def _check_dead_list(request: DeadLetterList) -> None:
@@ -187,18 +187,18 @@ OPERATIONS: dict[type[Any], Operation] = {
         _check_set,
         route=Route(
             "PUT /consumers/{name:path}",
-            "Make a consumer group, or change how it works; what is left out stays",
+            "Create a consumer group or change its settings; omitted ones stay unchanged",
             raises=(NotFound,),
             example={"pattern": "orders.>", "ack_within_ms": 30_000, "tries": 5},
             descriptions={
-                "pattern": "The topics that it has messages of; a new group needs it.",
-                "start": "earliest, latest or time, for a new group.",
+                "pattern": "Pattern of the topics to consume; required for a new group.",
+                "start": "Where a new group starts: earliest, latest or time.",
                 "since_ms": _SINCE,
-                "headers": "Only messages that have all of these.",
-                "hold": "Whether retention leaves what the group has still to handle.",
-                "ack_within_ms": "After that long without a sign, a message comes again.",
-                "tries": "So often a message is begun before it is a dead letter.",
-                "ordered_by": "Messages with equal values of this header come one by one.",
+                "headers": "Only messages with all of these headers.",
+                "hold": "Protect messages from retention until the group has handled them.",
+                "ack_within_ms": "Redeliver a batch if its member reports nothing for this long.",
+                "tries": "Number of tries before a message becomes a dead letter.",
+                "ordered_by": "Header name; messages with equal values come one at a time.",
             },
         ),
     ),
@@ -206,7 +206,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         _check_start,
         route=Route(
             "POST /consumers/{name:path}/rewind",
-            "Have a consumer group begin anew, at an earlier or later place",
+            "Restart a consumer group from an earlier or later position",
             raises=(NotFound, errors.Conflict),
             example={"start": "earliest"},
             descriptions={"start": "earliest, latest or time.", "since_ms": _SINCE},
@@ -221,20 +221,20 @@ OPERATIONS: dict[type[Any], Operation] = {
             "Take the next messages",
             raises=(NotFound, errors.SessionNotFound),
             example={"session": "0000000000000a1b", "limit": 10},
-            descriptions={"topics": "Where to look for new messages first."},
+            descriptions={"topics": "Topics to take new messages from; all if omitted."},
         ),
     ),
     MessageSettle: Change(
         _check_settle,
         route=Route(
             "POST /consumers/{name:path}/settle",
-            "Tell what has become of messages",
+            "Report messages of a batch as begun, done or given back",
             raises=(NotFound, errors.NotHeld),
             example=_BATCH | {"done": [0, 1]},
             descriptions={
                 "begun": "Messages that are being handled now, by their numbers in the batch.",
-                "done": "Messages that are acknowledged.",
-                "back": "Messages that come again, or are dead letters.",
+                "done": "Messages to acknowledge.",
+                "back": "Messages to give back, for redelivery or as dead letters.",
             },
         ),
     ),
@@ -252,7 +252,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         fresh=True,
         route=Route(
             "GET /consumers/{name:path}/follow",
-            "Stream when there are messages to take",
+            "Stream notifications that there are messages to take",
             raises=(NotFound,),
         ),
     ),
@@ -261,7 +261,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         named_by="topic",
         route=Route(
             "GET /consumers/{name:path}/positions",
-            "List how far a group has come with each topic",
+            "List a consumer group's position in each topic",
             raises=(NotFound,),
         ),
     ),
@@ -271,7 +271,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         named_by="id",
         route=Route(
             "GET /consumers/{name:path}/dead",
-            "List the messages that nobody could handle",
+            "List dead letters: messages that could not be handled",
             raises=(NotFound,),
         ),
     ),
@@ -279,18 +279,18 @@ OPERATIONS: dict[type[Any], Operation] = {
         _check_letters,
         route=Route(
             "POST /consumers/{name:path}/dead/replay",
-            "Have dead letters handled again",
+            "Redeliver dead letters",
             raises=(NotFound,),
-            descriptions={"ids": "Left out, the oldest hundred."},
+            descriptions={"ids": f"Ids of dead letters; the oldest {LETTERS_MAX} if omitted."},
         ),
     ),
     DeadLetterDrop: Change(
         _check_letters,
         route=Route(
             "POST /consumers/{name:path}/dead/drop",
-            "Forget dead letters",
+            "Delete dead letters",
             raises=(NotFound,),
-            descriptions={"ids": "Left out, the oldest hundred."},
+            descriptions={"ids": f"Ids of dead letters; the oldest {LETTERS_MAX} if omitted."},
         ),
     ),
     ConsumerGroupList: ListQuery(

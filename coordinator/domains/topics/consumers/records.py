@@ -59,14 +59,14 @@ class ConsumerGroupRecord(Struct, array_like=True):
     Attributes:
         created_revision: The revision before it was created or rewound; a group that starts with
             ``latest`` gets what was published later.
-        waiting: Messages that are parked, or wait for redelivery.
-        dead: Dead letters.
+        waiting: Number of messages that are parked, or wait for redelivery.
+        dead: Number of dead letters.
         since_ms: A group that starts with ``time`` gets what was published from then on.
         headers: Its header filter: it gets only messages that have all of these.
         hold: Whether retention keeps the messages that it has yet to handle.
         looked_up_to: The topic after which the next scan for messages continues; empty to start
             with the first one.
-        has_left: Whether messages are left in the topics scanned since that start.
+        has_left: Whether messages are left in the topics scanned since the first one.
     """
 
     pattern: str

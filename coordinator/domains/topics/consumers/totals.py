@@ -96,14 +96,14 @@ class ConsumerTally(NamedTally):
         metrics.gauge("coordinator_consumer_groups", "Consumer groups.", lambda: len(self._groups))
         metrics.gauge(
             "coordinator_consumer_messages",
-            "Messages of consumer groups: those that a group has not taken, that members have, "
-            "that come again, and dead letters.",
+            "Messages of consumer groups, by state: unread, under_way (taken by a member), "
+            "waiting (for redelivery, or for an earlier message) and dead.",
             self.by_state,
             ("state",),
         )
         metrics.gauge(
             "coordinator_consumer_oldest_seconds",
-            "How old the oldest message is that a consumer group has not taken.",
+            "Age of the oldest message that a consumer group has not taken.",
             lambda: self._oldest_seconds(node),
         )
 

@@ -66,8 +66,8 @@ def plan(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
     same_time = txn.scan(*records.due_at(at_ms, txn.revision), limit=1, reverse=True)
     number = Due.of(same_time[0].key).number + 1 if same_time else 0
     key = records.planned_key(namespace, topic, id)
-    if (left := txn.get(key)) is not None:  # From before the topic was deleted.
-        remove(txn, left)
+    if (leftover := txn.get(key)) is not None:  # From before the topic was deleted.
+        remove(txn, leftover)
     planned = PlannedRecord(
         at_ms, txn.revision, number, bool(command.id), command.payload, command.headers
     )
@@ -78,7 +78,6 @@ def plan(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
 
 
 def _free_id(txn: DomainTxn, namespace: str, topic: str) -> str:
-    """Choose an id that no planned message of the topic has."""
     prefix = f"{txn.revision}."
     of_entry = systemkey.text_prefix(namespace, model.DOMAIN, records.KIND, topic, prefix=prefix)
     number = txn.count(*of_entry)
@@ -186,7 +185,6 @@ def is_ahead(due: KeyValue, now_ms: int) -> bool:
 
 
 def _reschedule(txn: DomainTxn, stored: KeyValue, place: Due, delay: Delay | None = None) -> None:
-    """Reschedule a message."""
     message = records.decode(stored.value)
     message.at_ms = place.at_ms
     txn.put(stored.key, records.encode(message))

@@ -26,9 +26,9 @@ PUBLISH_ERRORS: Final = (
 )
 """Why a message may be refused."""
 PUBLISH_FIELDS: Final = {
-    "id": "The topic has one message of this id, however often it is published.",
-    "expected_sequence": "Refuse it unless this is the last sequence of the topic; 0 for none.",
-    "delay_ms": "Publish it after this time.",
+    "id": "Deduplication id: publishing it again adds no second message to the topic.",
+    "expected_sequence": "Publish only if this is the topic's last sequence; 0 for a new topic.",
+    "delay_ms": "Publish it after this delay, in milliseconds.",
     "at_ms": "Publish it at this time, in Unix milliseconds.",
 }
 """The descriptions of a message's fields in the API documentation."""
@@ -55,7 +55,7 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
                     {"topic": "reminders", "payload": "pay order 1", "delay_ms": 86_400_000},
                 ]
             },
-            descriptions={"messages": f"From 1 to {PUBLISHED_MAX}."},
+            descriptions={"messages": f"From 1 to {PUBLISHED_MAX} messages."},
         ),
     ),
     PlannedMessageList: ListQuery(
@@ -65,14 +65,14 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         route=Route(
             "GET /messages/planned",
             "List the messages that are still to be published",
-            descriptions={"pattern": "`*` is one token, `>` at the end one or more."},
+            descriptions={"pattern": "`*` matches one token, a final `>` one or more."},
         ),
     ),
     PlannedMessageCancel: Change(
         check_topic,
         route=Route(
             "DELETE /messages/planned/{topic}/{id:path}",
-            "Take back a message that is still to be published",
+            "Cancel a message that is still to be published",
             raises=(errors.NotFound,),
         ),
     ),

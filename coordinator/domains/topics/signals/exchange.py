@@ -1,5 +1,6 @@
 """Routes signals and requests within one member, and to and from the other members.
 
+A *server* here is a client that answers the requests of a topic.
 What clients send in one turn of the loop is forwarded together, over the existing peer links.
 Signals go to all members; a request goes to one after the other, until one takes it.
 """
@@ -193,7 +194,6 @@ class Exchange:
                     self._decline_unsent(member, part)
 
     def _decline_unsent(self, member: int, items: list[Any]) -> None:
-        """Treat the requests that could not be sent to a member as declined."""
         for item in items:
             if isinstance(item, PassedRequest):
                 self.requests.declined(member, item.number, is_busy=False)
@@ -253,8 +253,8 @@ class Exchange:
         )
         metrics.counter(
             "coordinator_signals_lost_total",
-            "Signals that listeners of this member were too slow for, or that did not leave for "
-            "another member.",
+            "Signals dropped because a listener at this member was too slow, or because they "
+            "could not be forwarded to another member.",
             lambda: by_label(
                 "where",
                 {
@@ -267,22 +267,22 @@ class Exchange:
         )
         metrics.gauge(
             "coordinator_signals_listeners",
-            "Those who listen to signals at this member.",
+            "Signal listeners connected to this member.",
             lambda: sum(len(each.members) for each in self._listeners.values()),
         )
         metrics.gauge(
             "coordinator_topic_requests_servers",
-            "Those who serve requests at this member.",
+            "Servers of topic requests connected to this member.",
             lambda: sum(len(each.members) for each in self._servers.values()),
         )
         metrics.gauge(
             "coordinator_topic_requests_open",
-            "Requests of this member's clients that wait for an answer.",
+            "Topic requests of this member's clients that wait for an answer.",
             lambda: len(self.requests),
         )
         metrics.counter(
             "coordinator_topic_requests_total",
-            "Requests of this member's clients that are over, by outcome.",
+            "Finished topic requests of this member's clients, by outcome.",
             lambda: by_label("outcome", self.requests.outcomes),
             ("outcome",),
         )

@@ -1,8 +1,8 @@
 """Delivers signals to listeners, and counts those that slow listeners lose.
 
-Nothing is buffered: a listener without credit, or whose connection is full, loses the signals that
-arrive meanwhile. As soon as it can receive again it is sent their number, in the place where they
-are missing. The signals of one turn of the loop are encoded once for all listeners of a pattern.
+Nothing is buffered: a listener without credit (its client allows no more), or whose connection is
+full, loses the signals that arrive meanwhile. Once it can receive again it is sent their number, in
+their place. The signals of one turn of the loop are encoded once for all listeners of a pattern.
 
 No clock, no I/O: the scheduling and the connections are passed in.
 """
@@ -87,7 +87,6 @@ class SignalListener:
         self._report_lost()
 
     def _report_lost(self) -> None:
-        """Report the number of lost signals, if the listener can receive."""
         if self.lost and not self.outlet.is_full and self._budget != 0:
             lost, self.lost = self.lost, 0
             self.outlet.send([self.id], SignalsLost(lost))

@@ -55,7 +55,7 @@ class _WaitingCaller:
         self.name = caller.actor or address_of(caller.origin)
         self._connection = connection
         self._id = id
-        # The duration is up to the server, so the request is neither timed nor in flight.
+        # The client that answers decides how long it takes, so it is neither timed nor in flight.
         if connection.clocks:
             connection.clocks.pop(id, None)
         connection.in_flight -= 1
@@ -119,7 +119,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         at_once=True,
         route=Route(
             "POST /topics/{topic}/signals",
-            "Send a signal, which nobody keeps",
+            "Send a signal to the current listeners, without storing it",
             status=202,
             example={"payload": '{"x": 10, "y": 20}'},
         ),
@@ -139,7 +139,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         at_once=True,
         route=Route(
             "POST /topics/{topic}/requests",
-            "Have somebody answer a request",
+            "Send a request to one server of a topic and wait for its answer",
             raises=(NotServed, AnswerTimeout, OutcomeUnknown, AnswerFailed),
             example={"payload": "EUR/USD", "timeout_ms": 2000},
         ),
@@ -163,9 +163,9 @@ OPERATIONS: dict[type[Any], Operation] = {
             status=202,
             example={"question": "0000000000000001-0000000000000a1b", "payload": "1.17"},
             descriptions={
-                "question": "As it came with the request.",
-                "error": "Why there is no answer.",
-                "is_unused": "Gives the request back, for somebody else to answer.",
+                "question": "The question id that came with the request.",
+                "error": "Error message, if the request failed.",
+                "is_unused": "Return the request unhandled, for another server to answer.",
             },
         ),
     ),

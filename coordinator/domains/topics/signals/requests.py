@@ -186,6 +186,7 @@ class Requests:
         """
         request = question.request
         namespace, topic = request.namespace, request.topic
+        # The lowest wins: (has declined lately, open requests, is remote, member id).
         best: tuple[bool, int, bool, int] | None = None
         server: QuestionServer | None = None
         if self._own not in question.tried:
@@ -221,7 +222,6 @@ class Requests:
         self._declined[member, request.namespace, request.topic] = self._now() + seconds
 
     def _unassign(self, question: _OpenRequest) -> None:
-        """Record that no other member has a request any more."""
         if question.at:
             self._count_at[question.at] -= 1
             question.at = 0
@@ -241,7 +241,7 @@ class Requests:
             question.tried.clear()
             self._dispatch(answer.number)
         elif answer.error:
-            text = f"whoever serves {request.topic!r} failed: {answer.error}"
+            text = f"the server of {request.topic!r} failed: {answer.error}"
             self._end(answer.number, "failed", AnswerFailed(text, error=answer.error))
         else:
             self._end(answer.number, "answered", TopicAnswer(answer.payload, answer.headers))
@@ -250,7 +250,7 @@ class Requests:
         """Fail a request whose server has gone without answering."""
         question = self._open.get(number)
         if question is not None:
-            text = f"whoever served {question.request.topic!r} has gone without an answer"
+            text = f"the server of {question.request.topic!r} went away without answering"
             self._end(number, "abandoned", OutcomeUnknown(f"{text}; it may have been handled"))
 
     def lost(self, member: int) -> None:
@@ -286,7 +286,7 @@ class Requests:
 def _no_server_error(question: _OpenRequest) -> CoordinatorError:
     topic = question.request.topic
     if question.is_busy:
-        return Exhausted(f"all who serve {topic!r} have as much as they take", limit="credit")
+        return Exhausted(f"all servers of {topic!r} are busy", limit="credit")
     return NotServed(f"nobody serves {topic!r}", topic=topic)
 
 
