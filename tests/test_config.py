@@ -250,7 +250,7 @@ def test_insecure_settings_warn_at_every_start() -> None:
     (said,) = auth_rules.warnings(resolve({**far, "insecure-open": "true"}, {}))
     assert "may read and change everything" in said
     (said,) = auth_rules.warnings(resolve({**far, "require-auth": "true"}, {}))
-    assert "in clear" in said
+    assert "sent unencrypted" in said
     peers = {"listen-peer-urls": "http://10.0.0.1:1", "insecure-open": "true"}
     (said,) = auth_rules.warnings(resolve(peers, {}))
     assert "pass for a member" in said
@@ -339,4 +339,4 @@ def test_dns_zones_are_parsed_and_may_not_nest() -> None:
     for text in ("a b", "=staging", "a..b", "-a", "*.example"):
         assert "--dns-zones" in problems(dns_zones=text)[0]
     (found,) = problems(dns_zones="svc.example,orders.svc.example")
-    assert "not together with svc.example" in found
+    assert "overlaps with svc.example" in found

@@ -104,7 +104,7 @@ T = TypeVar("T")
 FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
 
 class Signal:
-    """An event of the background loop, such as the loss of a lock."""
+    """An `asyncio.Event` that threads can wait for, such as the loss of a lock."""
     def is_set(self) -> bool:
         """Return whether the event is set."""
     def wait(self, timeout: float | None = None) -> bool:
@@ -194,7 +194,7 @@ class Consumer:
     def group(self) -> str:
         """Name of the consumer group."""
     def handle(self, function: Callable[[ReceivedMessage], object], *, workers: int = 1) -> None:
-        """Call a function with each message, until the caller is cancelled.
+        """Call a function with each message, until this call is cancelled.
 
         The function runs inside the ``with`` of its message. If it raises, the error is
         logged, the message returns to the group, and the next one is handled. If a message has no
@@ -309,7 +309,7 @@ class Consumers:
 
             client.consumers.rewind("billing", since=timedelta(hours=1))
 
-        Its members keep running, but the messages that they hold become void: others may get them
+        Its members keep running, but lose the messages that they hold: others may get those
         meanwhile, and the writes attached to them are refused.
 
         Args:
@@ -552,7 +552,7 @@ class Questions:
     def closed(self) -> bool:
         """Whether the stream has ended."""
     def handle(self, function: Callable[[Question], Bytes | None], *, workers: int = 1) -> None:
-        """Answer each request with the result of a function, until the caller is cancelled.
+        """Answer each request with the result of a function, until this call is cancelled.
 
         If the function raises, the error is logged, the requester gets `AnswerFailed` with its
         text, and the next request is handled.
@@ -1231,7 +1231,7 @@ class OwnParts(dict[int, Lock]):
     """Set when this set is out of date: a part was lost, must be given up, or was added."""
 
 class Share:
-    """Yields all parts of this process after every change; created by `Groups.share`.
+    """Yields this process's parts after every change; created by `Groups.share`.
 
     Use it in ``for``. The parts are released when it is closed: at the end of ``with``,
     by `close`, or when the iterator is garbage collected.
@@ -4060,8 +4060,8 @@ class Client:
     def age(self) -> float:
         """How stale ``serializable`` reads from the current member may be, in seconds.
 
-        This is how long the member has been without a leader. It is 0 while the member has one, and
-        lags only by the replication delay.
+        This is how long the member has been without a leader. It is 0 while the member has one;
+        reads then lag only by the replication delay.
         """
     def cache(
         self,

@@ -142,7 +142,7 @@ async def test_an_http_stream_pauses_without_a_leader(tmp_path: Path):
             watch = member.node.group.leader_watch
             await until(lambda: len(watch.error.details["silent"]) == 2)
             refused = await member.ask("GET", "/v1/kv/a")
-            assert "this member hears of 1 of 3 voters" in refused.error["message"]
+            assert "this member hears from 1 of 3 voters" in refused.error["message"]
             other = next(one for one in NAMES if one != name)
             assert (await cluster.members[other].ask("PUT", "/v1/kv/a", b"1")).status == 200
             cluster.switchboard.mend_all()

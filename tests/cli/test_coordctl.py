@@ -85,7 +85,7 @@ def test_a_value_of_two_words_needs_quotes(ctl: Ctl) -> None:
     """put ignores extra arguments, as etcdctl does, but warns about them."""
     done = ctl.run("put", "greeting", "hello", "world")
     assert (done.returncode, done.stdout) == (0, "OK\n")
-    assert done.stderr.startswith("warning: 'world' is left out; a value with spaces is")
+    assert done.stderr.startswith("warning: 'world' is ignored; put a value with spaces in")
 
 
 def test_lease_commands(ctl: Ctl) -> None:
@@ -312,7 +312,9 @@ def test_several_locks_are_taken_at_once(ctl: Ctl) -> None:
     first.shows("holding lock 'ben'")
     second = ctl.start("lock", "anna", "--also", "ben", "--", "echo", "mine now")
     until("a waiter", lambda: "together with ben" in ctl.ok("lock", "show", "anna"))
-    assert ctl.ok("lock", "show", "anna").startswith("anna is free, and kept until ben is, too\n")
+    assert ctl.ok("lock", "show", "anna").startswith(
+        "anna is free, but reserved until ben is free too\n"
+    )
     free, kept, held = ctl.ok("lock", "why", "anna").splitlines()
     assert free == "lock anna is free"
     assert kept.endswith(", who waits for ben as well")
@@ -321,7 +323,7 @@ def test_several_locks_are_taken_at_once(ctl: Ctl) -> None:
     assert second.ends() == 0
     assert second.stdout == "mine now\n"
     done = ctl.run("lock", "anna", "--also", "ben", "--permits", "2")
-    assert "only locks are taken at once" in done.stderr
+    assert "only locks can be taken together" in done.stderr
     assert "'anna' is named twice" in ctl.run("lock", "anna", "--also", "anna").stderr
 
 
@@ -342,7 +344,7 @@ def test_a_shared_lock_has_several_holders(ctl: Ctl) -> None:
     assert alone.ends() == 0
     assert alone.stdout == "mine now\n"
     done = ctl.run("lock", "catalog", "--shared", "--permits", "2")
-    assert (done.returncode, "name one of them" in done.stderr) == (128, True)
+    assert (done.returncode, "a limit; choose one" in done.stderr) == (128, True)
 
 
 @pytest.mark.slow
@@ -390,7 +392,7 @@ def test_on_lost_ignore_lets_the_command_finish(ctl: Ctl) -> None:
     holding.process.stdin.close()
     assert holding.ends() == 1
     assert "done" in holding.stdout
-    assert "went on without it" in holding.stderr
+    assert "continued without it" in holding.stderr
 
 
 def test_signals_reach_the_command(ctl: Ctl) -> None:
@@ -556,7 +558,7 @@ def test_messages_are_filtered(ctl: Ctl) -> None:
     assert ctl.ok(*subscribe, "--start=last", "--count=2") == "21\n5\n"
     assert ctl.ok(*subscribe, "--since=1h", "--header", "place=roof", "--count=1") == "5\n"
     refused = ctl.run(*subscribe, "--since=yesterday")
-    assert "'yesterday' is neither a length of time" in refused.stderr
+    assert "'yesterday' is neither a duration" in refused.stderr
 
 
 def test_namespaces_are_isolated(ctl: Ctl) -> None:

@@ -123,7 +123,7 @@ def test_actions_are_granted_by_namespace_and_name(guarded: CoordinatorProcess) 
     assert run("role", "add", "vain")[0] == 0
     in_vain = run("role", "grant-permission", "vain", "session:open", "default", "*")
     assert in_vain[:2] == (0, "Role vain updated\n")
-    assert in_vain[2].startswith("Warning: session:open is on nothing that has a namespace")
+    assert in_vain[2].startswith("Warning: session:open has no namespace, so this")
     shown = "Role jobs\nKV Read:\nKV Write:\nActions:\n\tlock:acquire default jobs/*\n"
     assert run("role", "get", "jobs")[1] == shown + "\tsession:open * *\n"
     printed = json.loads(run("role", "get", "jobs", "-w", "json")[1])
@@ -162,7 +162,7 @@ def test_passwords_from_files_ignore_bom_and_line_end(
     gone = {"COORDCTL_PASSWORD_FILE": str(tmp_path / "gone")}
     code, _, err = run_at(guarded.url, "--user", "ana", "auth", "whoami", more=gone)
     assert (code, "COORDCTL_PASSWORD_FILE: " in err) == (128, True)
-    with pytest.raises(Unauthenticated, match="which ends with a line end"):
+    with pytest.raises(Unauthenticated, match="which ends with a newline"):
         Client(guarded.url, auth=Password("ana", "S3cret\n")).connect()
 
 
@@ -174,7 +174,7 @@ def test_api_keys_are_created_used_and_revoked(guarded: CoordinatorProcess) -> N
     key = out.strip()
     assert code == 0
     assert re.fullmatch(r"ck_[0-9a-f]{16}_[\w-]{43}", key)
-    assert err == f"API key {key[3:19]} of user robot; nobody can read it again\n"
+    assert err == f"API key {key[3:19]} of user robot; it cannot be shown again\n"
     listed = run("api-key", "list", "robot")[1].splitlines()
     assert listed[1].startswith(f"{key[3:19]}  robot  -")
     assert listed[1].endswith("pipeline")
@@ -351,7 +351,7 @@ def test_tls_as_with_etcdctl(tmp_path: Path) -> None:
         assert (saved[0], (tmp_path / "backup.db").exists()) == (0, True), saved
         code, _, err = run_at(bare, stranger, *mine, "auth", "whoami")
         assert code == 2
-        assert err.startswith(f"Error: {url} shows a certificate of somebody this client")
+        assert err.startswith(f"Error: {url} shows a certificate whose issuer this client")
         assert err.endswith("pass the file of its CA as --cacert\n")
         code, _, err = run_at(bare, f"--cacert={tmp_path / 'none'}", "auth", "whoami")
         assert (code, err) == (
@@ -363,7 +363,7 @@ def test_tls_as_with_etcdctl(tmp_path: Path) -> None:
         assert "--cert and --key" in err
         assert run_at(bare, "--key=x", "get", "k")[::2] == (
             128,
-            "Error: --key: goes with --cert\n",
+            "Error: --key: needs --cert\n",
         )
         tls = ("--insecure-transport=false", "--dial-timeout=4s")
         code, _, err = run_at(f"127.0.0.1:{plain}", *tls, "get", "k")

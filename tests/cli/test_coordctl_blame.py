@@ -90,7 +90,7 @@ def test_the_history_of_a_lock_is_human_readable(ctl: Ctl, server: CoordinatorPr
     newest = ctl.ok("blame", "lock", "spoken", "--limit", "1").splitlines()
     assert "older ones: --before" in newest[1]
     assert "lines" in json.loads(ctl.ok("blame", "lock", "spoken", "-w", "json"))
-    assert ctl.ok("blame", "lock", "never") == "nobody has held it since the history begins\n"
+    assert ctl.ok("blame", "lock", "never") == "nobody has held it within the retained history\n"
 
 
 def test_an_unknown_kind_is_rejected(ctl: Ctl) -> None:

@@ -77,20 +77,20 @@ def test_yaml_keys_stay_strings(tmp_path: Path) -> None:
     ("name", "data", "why"),
     [
         ("a.json", b'{"a": 1,\n "b": }', "line 2 column 7"),
-        ("a.json", b'{"a": 1, "a": 2}', "'a' is there twice"),
+        ("a.json", b'{"a": 1, "a": 2}', "'a' appears twice"),
         ("a.json", b'{"a": NaN}', "no NaN"),
         ("a.json", b'{"a": 1e999}', "a.json: Out of range"),
         ("a.toml", b"a = nan", "a.toml: Out of range"),
         ("a.yaml", b"a: .inf", "a.yaml: Out of range"),
-        ("a.yaml", b"a: {b: 1, b: 2}", "'b' is there twice"),
-        ("a.yaml", b"1: a\n'1': b", "'1' is there twice"),
+        ("a.yaml", b"a: {b: 1, b: 2}", "'b' appears twice"),
+        ("a.yaml", b"1: a\n'1': b", "'1' appears twice"),
         ("a.yaml", b"? [a]\n: 1", "line 1"),
-        ("a.json", b"[1]", "names and values"),
+        ("a.json", b"[1]", "must be a mapping"),
         ("a.json", b"[" * 100_000, "a.json: "),
         ("a.json", '{"a": "ö"}'.encode("latin-1"), "line 1 is not UTF-8"),
         ("a.toml", b"a = ?", "line 1"),
         ("a.yaml", b"a: [", "line 1"),
-        ("a.yml", b"", "names and values"),
+        ("a.yml", b"", "must be a mapping"),
     ],
 )
 def test_an_invalid_document_file_is_rejected(
@@ -124,6 +124,6 @@ def test_a_document_is_validated_against_a_model(
 @pytest.mark.parametrize("word", ["[1]", "7", '"text"', "true"])
 def test_inline_json_must_be_an_object(word: str) -> None:
     """Inline JSON is distinguished from a file name, and must be an object."""
-    with pytest.raises(CommandError, match="a document has names and values") as refused:
+    with pytest.raises(CommandError, match="a document must be a mapping") as refused:
         read_document(word)
     assert refused.value.status == BAD_INPUT

@@ -82,7 +82,7 @@ def test_a_group_filters_by_header_and_holds_retention(server: CoordinatorProces
     assert "only those with region=eu" in shown
     assert "retention leaves what it has still to handle" in shown
     assert ctl.ok("consumer", "set", "audit", "--no-hold") == "hold is False and was True\n"
-    assert ctl.ok("consumer", "set", "audit", "--no-hold") == "consumer group audit is so already\n"
+    assert ctl.ok("consumer", "set", "audit", "--no-hold") == "consumer group audit is unchanged\n"
     ctl.ok("consumer", "rm", "audit")
     assert ctl.ok("consumer", "set", "audit", "audited") == "consumer group audit is there\n"
     ctl.ok("consumer", "rm", "audit")

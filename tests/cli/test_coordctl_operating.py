@@ -102,7 +102,7 @@ def test_check_perf_judges_a_load_and_cleans_up(ctl: Ctl) -> None:
     assert found["writesPerSecond"] > 0
     assert found["errors"] == {}
     assert ctl.ok("get", "/etcdctl-check-perf/", "--prefix", "--keys-only") == ""
-    assert "none of s, m, l, xl" in ctl.run("check", "perf", "--load=huge").stderr
+    assert "not one of s, m, l, xl" in ctl.run("check", "perf", "--load=huge").stderr
 
 
 @pytest.mark.slow
@@ -123,7 +123,7 @@ def test_events_and_metrics_show_recent_history(ctl: Ctl) -> None:
         pass
     while "of gone has left" not in (printed := ctl.ok("events")):
         pass
-    assert "this member has looked since " in printed
+    assert "this member has recorded events since " in printed
     assert {"events", "since_ms"} <= json.loads(ctl.ok("events", "-w", "json")).keys()
     while not (found := json.loads(ctl.ok("metrics", "coordinator_leases", "-w", "json"))["times"]):
         pass

@@ -33,7 +33,7 @@ def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> 
     assert len(ctl.ok("topic", "planned").splitlines()) == 1
     for wrong, words in (
         (("--at", "tomorrow"), "--at: 'tomorrow' is no date with time, such as 2"),
-        (("--lines",), "--lines takes a topic alone"),
+        (("--lines",), "--lines takes only a topic"),
     ):
         refused = ctl.run(*publish, "x", *wrong)
         assert refused.returncode == 128

@@ -38,7 +38,7 @@ def test_schedule_commands(server: CoordinatorProcess) -> None:
         assert ctl.ok("schedule", "pause", "nightly") == "schedule nightly is paused already\n"
         assert json.loads(ctl.ok("schedule", "show", "nightly", "-w", "json"))["paused"]
         assert ctl.ok("schedule", "resume", "nightly") == "schedule nightly resumed\n"
-    assert "no worker stands ready" in ctl.ok("schedule", "show", "nightly")
+    assert "no worker is ready" in ctl.ok("schedule", "show", "nightly")
     assert ctl.ok("schedule", "rm", "nightly") == "schedule nightly removed\n"
     assert ctl.ok("schedule", "ls").splitlines()[1:] == []
     ctl.end()

@@ -41,7 +41,7 @@ def test_signals_and_requests_from_a_shell(server: CoordinatorProcess) -> None:
     assert answer == {"payload": "VVBQRVI6IEE=", "headers": {}}
     failed = ctl.run("topic", "request", "upper", "bad\n")
     assert failed.returncode == 1
-    assert "whoever serves 'upper' failed: exit status 1" in failed.stderr
+    assert "the server of 'upper' failed: exit status 1" in failed.stderr
     serving.send(2)
     serving.ends()
     ctl.end()

@@ -295,11 +295,11 @@ def test_snapshot_errors_are_one_line(
         (("status", str(tmp_path / "nowhere")), "No such file"),
         (("status", str(etcd)), "is a snapshot of etcd"),
         (("status", path, "-w", "xml"), "xml"),
-        (("restore", path, "--wal-dir", new), "the log lies in the data directory"),
+        (("restore", path, "--wal-dir", new), "the log is kept in the data directory"),
         (("restore", path, "--name", str(tmp_path / "no" / "name")), "name.coordinator"),
         (("restore", str(etcd), "--data-dir", new), "is a snapshot of etcd"),
         (("restore", path, "--data-dir", str(tmp_path / "full")), "is not empty"),
-        (("restore", path, "--data-dir", new, "--skip-hash-check"), "is not offered"),
+        (("restore", path, "--data-dir", new, "--skip-hash-check"), "is not supported"),
         (
             ("restore", path, "--data-dir", new, "--initial-cluster", "a=http://h:1"),
             "couldn't find local name",

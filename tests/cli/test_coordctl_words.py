@@ -96,7 +96,7 @@ def test_durations_are_written_as_in_go(text: str, value: float) -> None:
 @pytest.mark.parametrize("text", ["", "s", "5x", "5s5", "-1s", " 5s"])
 def test_invalid_durations_are_rejected(text: str) -> None:
     """A duration with another unit, sign or remainder is refused."""
-    with pytest.raises(argparse.ArgumentTypeError, match="no duration"):
+    with pytest.raises(argparse.ArgumentTypeError, match="not a duration"):
         seconds(text)
 
 
@@ -269,8 +269,8 @@ def test_extra_words_are_ignored_with_a_warning(
     """Extra words are ignored, as in etcdctl, with a warning that says how to quote them."""
     assert txn.op_of(line) == txn.op_of(line.removesuffix(f" {left_out}"))
     printed = capsys.readouterr().err
-    assert f"warning: {left_out!r} is left out; " in printed
-    assert printed.endswith("with spaces is written in quotes\n")
+    assert f"warning: {left_out!r} is ignored; " in printed
+    assert printed.endswith("with spaces in quotes\n")
 
 
 def test_a_quote_has_to_be_closed() -> None:

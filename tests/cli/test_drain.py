@@ -74,10 +74,10 @@ def test_drain_moves_leaderships_locks_and_traffic(ctl: Ctl, on: Hosts) -> None:
         locks.release()
     assert draining.ends() == 0
     assert draining.stdout.splitlines()[1:] == [
-        "index: host-7 is to follow",
-        "report: host-7 is to follow",
-        "scheduler: host-7 is to follow",
-        "host-3 may go",
+        "index: host-7 will take over",
+        "report: host-7 will take over",
+        "scheduler: host-7 will take over",
+        "host-3 can be stopped",
     ]
     assert all(successor.held for successor in successors)
     ctl.ok("drain", "host-3", "--off")
@@ -91,7 +91,9 @@ def test_drain_fails_and_names_what_it_cannot_move(ctl: Ctl, on: Hosts) -> None:
     with client.locks.semaphore("gpu", limit=2), client.groups.join("crew", size=1):
         done = ctl.run("drain", "host-4", "--within", "1ms")
     assert done.returncode == 1
-    assert "host-4 may not go yet: it leads lonely, for which nobody on another" in done.stderr
+    assert (
+        "host-4 cannot be stopped yet: it leads lonely, for which nobody on another" in done.stderr
+    )
     assert "it has permits of semaphore gpu; it is in group crew" in done.stderr
     assert term.held
     term.resign()

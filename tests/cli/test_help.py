@@ -25,12 +25,12 @@ def test_settings_have_kinds_and_units(capsys: pytest.CaptureFixture[str]) -> No
     """Durations and sizes are named as such, and their defaults have units."""
     page = " ".join(page_of(capsys, "serve").split())
     for row in (
-        "--heartbeat-interval DURATION Pause between heartbeats. [100ms]",
-        "--keep-alive-timeout DURATION Between HTTP requests. [75s]",
-        "--quota-backend-bytes SIZE Size of all records; 0 for the default. [2GiB]",
-        "--max-request-bytes SIZE Size of a request. [1536KiB]",
-        "--max-txn-ops N Operations in a transaction. [128]",
-        "--listen-peer-urls URL,... Where members connect. [http://127.0.0.1:2380]",
+        "--heartbeat-interval DURATION Time between heartbeats. [100ms]",
+        "--keep-alive-timeout DURATION Idle time between HTTP requests. [75s]",
+        "--quota-backend-bytes SIZE Quota for all records; 0 for the default. [2GiB]",
+        "--max-request-bytes SIZE Maximum size of a request. [1536KiB]",
+        "--max-txn-ops N Maximum operations in a transaction. [128]",
+        "--listen-peer-urls URL,... URLs to listen on for peers. [http://127.0.0.1:2380]",
         "--cert-file FILE Certificate for https, PEM. ",
         "--auto-tls [true|false] ",
     ):

@@ -140,7 +140,7 @@ def test_a_server_that_never_listens_is_reported(ctl: Ctl) -> None:
     command = (sys.executable, "-c", "raise SystemExit(3)")
     done = ctl.run("run", "web", "--port", str(free_port()), "--", *command)
     assert done.returncode == 3
-    assert "has ended before port" in done.stderr
+    assert "exited before port" in done.stderr
 
 
 def test_a_server_runs_without_the_cluster_unless_required(ctl: Ctl) -> None:
@@ -164,8 +164,8 @@ def test_the_drain_time_matches_the_sdks() -> None:
     [
         (("web", "--port", "80"), "a command after --"),
         (("web", "--", "true"), "needs --port"),
-        (("web", "--port", "70000", "--", "true"), "port: from 1 to 65535"),
-        (("web", "--port", "80", "--drain", "soon", "--", "true"), "'soon' is no duration"),
+        (("web", "--port", "70000", "--", "true"), "port: must be from 1 to 65535"),
+        (("web", "--port", "80", "--drain", "soon", "--", "true"), "'soon' is not a duration"),
     ],
 )
 def test_wrong_arguments_start_nothing(

@@ -97,7 +97,7 @@ async def brought_over(port: int, tmp_path: Path) -> None:
     status, printed = await command(*words, folder=tmp_path)
     assert status == 0, printed
     assert f"1503 keys and 1 leases of revision {revision}, 2 users and 2 roles" in printed
-    assert "etcd tells no passwords" in printed
+    assert "etcd hides passwords" in printed
     status, again = await command(*words, folder=tmp_path)
     assert (status, "exists already" in again) == (1, True)
     restore = ("coordinator.cli.coordctl", "snapshot", "restore", "copy.db", "--data-dir", "new")
@@ -131,7 +131,7 @@ async def test_an_unreadable_source_is_reported(tmp_path: Path) -> None:
     status, printed = await command(
         *("coordinator", "import-etcd", "f", "--from", "127.0.0.1:1"), folder=tmp_path
     )
-    assert (status, "a URL with http or https" in printed) == (1, True)
+    assert (status, "must be an http or https URL" in printed) == (1, True)
     async with running(tmp_path / "source", password_cost=10) as source:
         async with connected(source.port) as grpc:
             await fill(grpc)

@@ -83,7 +83,7 @@ def test_a_stuck_lock_is_explained(browser: Browser) -> None:
             expect(tab.page.locator("[data-finding]")).to_have_count(0)
             server.clock.advance(300)
             first_screen(tab, "lock_stuck", "Lock nightly is stuck", "worker-7", "usually 4 s")
-            first_screen(tab, "lock_stuck", "1 waits", "coordctl lock release nightly --reason")
+            first_screen(tab, "lock_stuck", "1 waiter", "coordctl lock release nightly --reason")
         waiting.join(20)
         expect(tab.page.locator("[data-finding]")).to_have_count(0)
 

@@ -195,7 +195,7 @@ def test_a_config_file_replaces_all_flags(tmp_path: Path) -> None:
         ("nme: x", "nme is no setting"),
         ("peer-transport-security: {file: x}", "peer-file is no setting"),
         ("- a", "settings are written as NAME: VALUE"),
-        ("name: {a: b}", "name: a text, number, list, true or false"),
+        ("name: {a: b}", "name: must be a string, number, list or boolean"),
         ("name: [", "while parsing"),
         ("name: !!python/object/apply:os.system [ls]", "could not determine a constructor"),
         (None, "No such file or directory"),

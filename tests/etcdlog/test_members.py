@@ -86,7 +86,7 @@ async def test_the_error_lists_every_unusable_member() -> None:
 async def test_a_wrong_url_scheme_is_pointed_out(member: Running) -> None:
     """With https for a member without TLS, or the reverse, the error questions the scheme."""
     async with log_on(f"https://127.0.0.1:{member.port}") as log:
-        with pytest.raises(LogRefused, match="is it reached by http?"):
+        with pytest.raises(LogRefused, match="should its URL be http[?]"):
             await log.open()
 
 
@@ -170,7 +170,7 @@ async def test_faulty_releases_are_refused() -> None:
     """A release that loses writes is refused with the reason, unless that is overridden."""
     async with scripted("3.5.1") as etcd:
         async with log_on(etcd.url) as log:
-            with pytest.raises(LogRefused, match=r"etcd 3\.5\.1: .*; 3\.5\.3 mends it"):
+            with pytest.raises(LogRefused, match=r"etcd 3\.5\.1: .*; fixed in 3\.5\.3"):
                 await log.open()
         insisting = EtcdLog(EtcdSettings((etcd.url,), "/log/", takes_faulty=True))
         assert await insisting.end() == 0

@@ -25,7 +25,7 @@ def test_warnings_name_the_release_with_the_fix():
     verdict = check_release("3.5.22", has_users=True)
     assert verdict.refusals == []
     cures = [warning.rpartition("; ")[2] for warning in verdict.warnings]
-    assert cures == [f"3.5.{patch} mends it" for patch in (23, 28, 33)]
+    assert cures == [f"fixed in 3.5.{patch}" for patch in (23, 28, 33)]
 
 
 def test_permission_faults_matter_only_with_users():
@@ -33,4 +33,4 @@ def test_permission_faults_matter_only_with_users():
     it."""
     assert check_release("3.4.45", has_users=False).warnings == []
     (warning,) = check_release("3.4.45", has_users=True).warnings
-    assert "a newer line mends it" in warning
+    assert "fixed in a newer minor release" in warning

@@ -86,7 +86,7 @@ async def test_mutual_tls_needs_the_authority_and_a_certificate(
                 await log.open()
             await log.close()
         log = EtcdLog(EtcdSettings((server.url.replace("https", "http"),), "/log/"))
-        with pytest.raises(LogUnreachable, match="is it reached by https?"):
+        with pytest.raises(LogUnreachable, match="should its URL be https[?]"):
             await log.open()
         await log.close()
 

@@ -246,7 +246,7 @@ async def test_a_restored_etcd_refuses_replicas_that_saw_lost_batches(
     shutil.rmtree(server.data)
     shutil.copytree(tmp_path / "backup", server.data)
     await server.start()
-    with pytest.raises(LogRewound, match="ends at position 3, and had 6"):
+    with pytest.raises(LogRewound, match="ends at position 3, but had reached 6"):
         await insist(log.end)
     for number in range(3, 8):
         assert (await insist(early.append, f"new.{number}", number, b"")).is_new

@@ -148,11 +148,11 @@ def test_celery_has_one_beat(tmp_path: Path, celery: dict[str, str], client: Cli
     beat = ("-m", "celery", "-A", "shop", "beat", "-S", "coordinator", "--loglevel=info")
     with ExitStack() as stack:
         first = stack.enter_context(Background(tmp_path, celery, *beat))
-        first.until("beat: Leads 'celery/beat/shop'")
+        first.until("beat: Leading 'celery/beat/shop'")
         second = stack.enter_context(Background(tmp_path, celery, *beat, "--pidfile", "second.pid"))
-        second.until("beat: Stands by for")
+        second.until("beat: Standing by for")
         first.kill()
-        second.until("beat: Leads 'celery/beat/shop'")
+        second.until("beat: Leading 'celery/beat/shop'")
         second.stop()
         assert client.elections.get("celery/beat/shop").leader is None
 

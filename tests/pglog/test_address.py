@@ -63,7 +63,7 @@ def test_sslrootcert_system_uses_the_system_authorities() -> None:
         ("postgresql://a,b/shop?port=1,2,3", "port: one for all hosts, or one for each"),
         ("postgresql://db/shop?channel_binding=require", "channel_binding: only disable or prefer"),
         ("postgresql://db/shop?target_session_attrs=standby", "target_session_attrs: only any"),
-        ("postgresql://db/shop?sslmod=require", "sslmod: there is no such parameter"),
+        ("postgresql://db/shop?sslmod=require", "sslmod: unsupported parameter"),
     ],
 )
 def test_address_errors_do_not_reveal_the_password(url: str, rule: str) -> None:

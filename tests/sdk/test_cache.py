@@ -87,7 +87,7 @@ async def test_a_copy_reflects_the_writes_of_other_clients(member: Running) -> N
             await near.reached(written.revision)
             assert [record.key for record in near.range(prefix="config/")] == [b"config/b"]
             assert near.instances("payments", statuses=["*"]) == []
-            with pytest.raises(FutureRevision, match="still to come"):
+            with pytest.raises(FutureRevision, match="does not exist yet"):
                 await near.reached(written.revision + 1000)
 
 
@@ -254,7 +254,7 @@ async def test_a_copy_is_rebuilt_after_a_restore(
         await until(lambda: near.restarts == 1)
         assert near.revision > before
         assert [record.value for record in near.range(prefix="config/")] == [b"1"]
-        assert "begins anew" in caplog.text
+        assert "starts over" in caplog.text
         await near.close()
         await client.close()
 

@@ -145,9 +145,9 @@ async def test_paths_and_addresses_are_stored_as_text(member: Running) -> None:
             assert config.value == value
             written = await client.config.put("places", {"folder": "/srv", "host": "hunter2"})
             await config.reached(written.revision)
-            assert str(config.error).endswith("host: has a value that is refused")
+            assert str(config.error).endswith("host: has an invalid value")
         with pytest.raises(
-            InvalidRequest, match="model: Unclear can't be read out of JSON: Type un"
+            InvalidRequest, match="model: Unclear can't be decoded from JSON: Type un"
         ):
             client.config.follow("places", Unclear)
 
@@ -270,7 +270,7 @@ async def test_the_last_valid_value_is_kept(
                 assert isinstance(later.error, UnreadableConfig)
             mended = await client.config.rollback("good")
             await config.reached(mended.revision)
-            assert "the newest fits again" in caplog.text
+            assert "the latest version is valid again" in caplog.text
             better = await client.config.put("good", Checkout(max_items=6))
             await config.reached(better.revision)
             await until(lambda: config.error is None)
@@ -285,8 +285,8 @@ async def test_the_last_valid_value_is_kept(
             assert config.value == Checkout()
         await until(lambda: "config_defaults" in [event.kind for event in events])
     assert "hunter2" not in caplog.text
-    assert f"that of revision {good.revision} stays" in caplog.text
-    assert "config 'good' is that of revision" in caplog.text
+    assert f"keeping revision {good.revision}\n" in caplog.text
+    assert "config 'good' is at revision" in caplog.text
     assert [record.fields for record in caplog.records if hasattr(record, "fields")]
 
 

@@ -285,9 +285,9 @@ class MemoryInstaller(SnapshotInstaller):
                 pairs = {row[0]: row[1] for row in part.rows}
                 rows = self._rows.tables[part.table]
         except TypeError as error:
-            raise ArchiveDamaged(f"the snapshot has impossible rows: {error}") from None
+            raise ArchiveDamaged(f"the snapshot has invalid rows: {error}") from None
         if len(pairs) < len(part.rows) or any(key in rows for key in pairs):
-            raise ArchiveDamaged("the snapshot has impossible rows: one comes twice")
+            raise ArchiveDamaged("the snapshot has invalid rows: one comes twice")
         rows.update(pairs)
 
     def _require_disk(self) -> None:

@@ -60,4 +60,4 @@ def test_cfssl_certificates_work(tmp_path: Path, key: dict[str, Any]) -> None:
     server, _ = agree(front.server, member.client)
     assert front.rejection_reason(server) == ""
     server, _ = agree(member.server, member.client)
-    assert "is no member's" in member.rejection_reason(server)
+    assert "is not a member's" in member.rejection_reason(server)

@@ -77,23 +77,23 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
     (
         lambda a: a.port("client", reversed_chain(a)),
         "--cert-file",
-        "is in the wrong order: the certificate of this member stands at place 2 of 2",
+        "is in the wrong order: the certificate of this member is number 2 of 2",
     ),
     (lambda a: a.port("client", (a.file, "gone.key")), "--key-file gone.key", "can't be read"),
     (
         lambda a: a.port("peer", (a.issue("one")[1], a.issue("one")[1])),
         "--peer-cert-file",
-        "is no certificate in PEM",
+        "is not a certificate in PEM",
     ),
     (
         lambda a: a.port("client", (a.issue("one")[0], a.file)),
         "--key-file",
-        "is no private key in PEM",
+        "is not a private key in PEM",
     ),
     (
         lambda a: a.port("client", (a.issue("one")[0], encrypted(a, a.issue("one", file="x")[1]))),
         "--key-file",
-        "is encrypted; it must be without a passphrase",
+        "is encrypted; remove its passphrase",
     ),
     (lambda a: a.port("peer", old(a)), "--peer-cert-file", "expired on"),
     (
@@ -111,7 +111,7 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
     (
         lambda a: a.port("client", a.issue("one"), ca_file=a.issue("one")[1]),
         "--trusted-ca-file",
-        "is no certificate in PEM",
+        "is not a certificate in PEM",
     ),
     (
         lambda a: a.port("peer", a.issue("one", [SERVER])),
@@ -126,7 +126,7 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
     (
         lambda a: a.port("client", a.issue("one"), crl_file=a.file),
         "--client-crl-file",
-        "is no list of revoked certificates",
+        "is not a list of revoked certificates",
     ),
     (
         lambda a: a.port(
@@ -135,7 +135,7 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
             crl_file=a.revoke(by=Authority(a.folder / "other").pair),
         ),
         "--peer-crl-file",
-        "it is not CN=authority who has signed it",
+        "is not signed by CN=authority",
     ),
 ]
 
@@ -180,7 +180,7 @@ def test_the_peer_port_rejects_a_client_certificate(tmp_path: Path) -> None:
     server, _ = agree(ours.server, stranger.client)
     found = ours.rejection_reason(server)
     assert found == (
-        "the certificate of CN=alice is no member's: it is not for server authentication"
+        "the certificate of CN=alice is not a member's: it is not for server authentication"
     )
 
 

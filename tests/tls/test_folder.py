@@ -89,7 +89,7 @@ def test_a_client_is_never_a_member(tmp_path: Path) -> None:
             agree(server_context(peer), context)
         content = (tmp_path / f"{name}.pem").read_bytes()
         shown = ssl.PEM_cert_to_DER_cert(content.decode())
-        assert "no member's" in rejection_reason(peer, read_material(peer), shown)
+        assert "not a member's" in rejection_reason(peer, read_material(peer), shown)
 
 
 def test_nothing_is_overwritten(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -160,7 +160,9 @@ def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
         (old / name).write_bytes((tmp_path / name).read_bytes())
     folder.new_authorities(100)
     meet(tmp_path)
-    with pytest.raises(CannotMake, match=r"client.pem is of an old authority: renew it first"):
+    with pytest.raises(
+        CannotMake, match=r"client.pem was issued by an old authority: renew it first"
+    ):
         folder.drop_old_authorities()
     folder.renew(30)
     meet(tmp_path)
@@ -181,11 +183,11 @@ def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
     [
         (["--host", "http://db1"], "--host http://db1: is neither"),
         (["--host", ""], "is neither"),
-        (["--client", "../alice"], "--client ../alice: can't be"),
-        (["--client", "peer"], "can't be the name"),
+        (["--client", "../alice"], "--client ../alice: is reserved, or not usable"),
+        (["--client", "peer"], "peer: is reserved"),
         (["--client", "my-key"], "must not end in -key"),
         (["--days", "5000"], "--days: from 1"),
-        (["make"], "is none of create"),
+        (["make"], "is not one of create"),
         (["renew", "x"], "takes no arguments"),
         (["client"], "needs the name"),
         (["renew"], "no certificates to renew"),

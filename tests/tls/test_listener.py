@@ -178,7 +178,7 @@ def test_failed_handshakes_never_reach_the_application(run: Run, tmp_path: Path)
             await echo(reader, writer, b"still here")
             writer.close()
             assert len(one.made) == 1
-            assert all("TLS was not agreed on" in line for line in one.told)
+            assert all("TLS handshake failed" in line for line in one.told)
             assert len(one.told) == 2
 
     run(scene())

@@ -73,7 +73,7 @@ def test_a_generated_certificate_is_reused(
     file = tmp_path / "data/tls/client/cert.pem"
     client_credentials(config)
     first = file.read_bytes()
-    assert "does not prove who says it" in caplog.text
+    assert "proves no identity" in caplog.text
     client_credentials(config)
     assert file.read_bytes() == first
     client_credentials(settings(tmp_path, **{"advertise-client-urls": "https://other.test:1"}))

@@ -92,7 +92,7 @@ async def test_another_format_is_refused(machine: Machine) -> None:
     one, two = await machine.member(1), await machine.member(2)
     two.format = PEER_FORMAT + 1
     connect(one, two)
-    told = "peer format {} is not the one spoken here, which is 1".format
+    told = "peer format {} is not supported; this member speaks 1".format
     await two.until_event("refused", 1, told(PEER_FORMAT + 1))
     assert [event[:2] for event in one.events] in ([], [("refused", 2)])
     await one.until_event("refused", 2, told(PEER_FORMAT + 1))
@@ -134,7 +134,7 @@ async def test_unknown_hello_fields_are_ignored(machine: Machine) -> None:
         (PREAMBLE + encode(Kind.HELLO, b"\xc1"), "an unreadable hello"),
         (PREAMBLE + encode(Kind.HELLO, b"\x91\x01"), "an unreadable hello"),
         (PREAMBLE + encode(Kind.MESSAGE, b"let me in"), "a frame before the hello"),
-        (PREAMBLE + encode(Kind.HELLO, b"abc")[:-1] + b"d", "a frame was damaged on its way"),
+        (PREAMBLE + encode(Kind.HELLO, b"abc")[:-1] + b"d", "a frame was damaged in transit"),
     ],
 )
 async def test_a_foreign_protocol_is_disconnected(
@@ -260,7 +260,7 @@ async def test_an_inquiry_distinguishes_unreachable_from_refused(machine: Machin
     with pytest.raises(PeerRefused, match="peer format 7"):
         await one.network.inquire(two.url)
     await two.network.close()
-    with pytest.raises(PeerUnreachable, match="nobody listens"):
+    with pytest.raises(PeerUnreachable, match=": connection refused"):
         await one.network.inquire(two.url)
     for url in ("ftp://x", "https://127.0.0.1:1", "http://name.invalid:1"):
         with pytest.raises(PeerUnreachable):

@@ -317,7 +317,7 @@ async def test_an_undeliverable_snapshot_fails_with_the_cause(machine: Machine) 
     cause."""
     one, two = await machine.pair()
     source = Source([b"x"])
-    with pytest.raises(PeerUnreachable, match="no peer"):
+    with pytest.raises(PeerUnreachable, match="is not a peer"):
         await one.network.send_snapshot(9, b"", aiter(source))
     two.refusal = "removed"
     with pytest.raises(PeerRefused, match="removed"):
@@ -349,7 +349,7 @@ async def test_a_removed_peer_gets_no_snapshot(machine: Machine) -> None:
     two.network.set_peers({})
     two.sinks[1].gate.set()
     await two.until(lambda: two.sinks[1].end == "aborted")
-    with pytest.raises(PeerRefused, match="no peer any more"):
+    with pytest.raises(PeerRefused, match="no longer a peer"):
         await sending
 
 

@@ -362,7 +362,7 @@ async def test_client_supplied_hashes_are_rejected(member: Running) -> None:
         auth.ApiKeyCreate("root", secret_hash=b"h" * 32),
         auth.AuthInit(password_hash="h"),
     ):
-        with pytest.raises(CoordinatorError, match="is filled by the member"):
+        with pytest.raises(CoordinatorError, match="is set by the server"):
             await ask(member, ROOT, body)
 
 
@@ -601,7 +601,7 @@ async def test_useless_permissions_are_reported(member: Running) -> None:
         for at, field in enumerate(("namespace", "name")):
             reason = explain_useless(DomainPermission(action, **{field: "some"}))
             is_useful = any(place[at] for place in places)
-            assert ("" if is_useful else f"nothing that has a {field}") in reason
+            assert ("" if is_useful else f"has no {field}") in reason
             assert bool(reason) != is_useful
     await allow(member, "vain", DomainPermission("session:open", "default"))
     with pytest.raises(PermissionDenied):

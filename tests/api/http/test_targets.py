@@ -92,7 +92,7 @@ async def test_unambiguous_slashes_need_no_quoting(member: Running) -> None:
         ("GET", "services/web/instances?tag=stable", "did you mean 'tags'?"),
         ("GET", "topics/a/subscribe?strat=earliest", "did you mean 'start'?"),
         ("GET", "watch?key=a&revision=1", "did you mean 'start_revision'?"),
-        ("POST", "locks/a/acquire?owner=me", "it belongs into the body"),
+        ("POST", "locks/a/acquire?owner=me", "it belongs in the body"),
         ("GET", "cluster/status?x", "there is none"),
         ("GET", "maintenance/snapshot?revision=3", "there is none"),
         ("GET", "ws?token=x", ""),

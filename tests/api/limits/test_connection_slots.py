@@ -103,9 +103,9 @@ def test_root_gets_in_beyond_the_cap() -> None:
     late = admit(slots)
     late.check_move(Caller())  # To log in.
     for caller in (USER, Caller()):
-        with pytest.raises(Exhausted, match="kept for root; --max-connections"):
+        with pytest.raises(Exhausted, match="reserved for root; --max-connections"):
             late.check_reserved(caller)
-    with pytest.raises(Exhausted, match="kept for root"):
+    with pytest.raises(Exhausted, match="reserved for root"):
         late.take(USER)
     late.take(ROOT)
     late.check_reserved(ROOT)
@@ -206,7 +206,7 @@ async def test_root_is_served_over_http_at_the_cap(tmp_path: Path) -> None:
     async with crowded(tmp_path, "user") as (house, tokens):
         refused = await house.ask("GET", "/v1/kv/app/a", token=tokens["user"])
         assert (refused.status, refused.error["details"]) == (429, {"limit": "connections"})
-        assert "kept for root" in refused.error["message"]
+        assert "reserved for root" in refused.error["message"]
         assert (await house.ask("GET", "/livez", token="")).status == 200
         assert (await house.ask("GET", "/v1/kv/app/a", token="")).status == 401
         assert (await house.login("root")).status == 200

@@ -68,7 +68,7 @@ async def test_a_lock_held_for_unusually_long_is_stuck(server: EmbeddedCoordinat
             found = await finding(client, "lock_stuck", server)
             assert (found.namespace, found.domain, found.name) == ("default", "locks", "nightly")
             assert "worker-7" in found.found
-            assert "usually 4 s; 1 waits" in found.found
+            assert "usually 4 s; 1 waiter" in found.found
             assert "coordctl lock release nightly --reason" in found.advice
             await holder.release()
         server.clock.advance(10)

@@ -68,7 +68,7 @@ async def test_a_lost_member_aborts_the_barrier(client: Client) -> None:
         gone = next(place for place in shown.places if place.rank == third.rank)
         await client.groups.remove("loss", gone.ticket, "it hangs")
         for task in waiting:
-            with pytest.raises(GenerationChanged, match="`regroup` goes on"):
+            with pytest.raises(GenerationChanged, match="`regroup` to continue"):
                 await task
         with pytest.raises(GenerationChanged):
             first.check()
@@ -172,7 +172,7 @@ async def test_a_barrier_wait_can_be_resumed_after_a_timeout(client: Client) -> 
     """After a timeout the same call resumes waiting; another name or a second task is rejected."""
     async with AsyncExitStack() as stack:
         first, second = await joined(stack, client, "again", 2)
-        with pytest.raises(AcquireTimeout, match="not all 2 members have come within 0.05 s"):
+        with pytest.raises(AcquireTimeout, match="not all 2 members arrived within 0.05 s"):
             await first.barrier("a", timeout=0.05)
         with pytest.raises(Conflict, match="wait at barrier 'a', not at 'b'"):
             await second.barrier("b")

@@ -110,7 +110,7 @@ def test_coordctl_and_the_sync_client_support_latches(server: CoordinatorProcess
             assert "1 of 2 have arrived, closed" in ctl.ok("latch", "show", "ready")
             assert "missing: web" in ctl.ok("latch", "show", "ready")
             late = ctl.run("latch", "wait", "ready", "db,web", "--timeout", "10ms")
-            assert "`coordctl latch show ready` tells who has" in late.stderr
+            assert "`coordctl latch show ready` lists the arrivals" in late.stderr
             told = ctl.ok("latch", "arrive", "ready", "db,web", "web")
             assert told == "ready: 2 of 2 have arrived\n"
             latch.wait()

@@ -107,7 +107,7 @@ async def test_common_mistakes_get_actionable_errors(client: Client) -> None:
     async with budget.take() as used:
         with pytest.raises(InvalidRequest, match="actual"):
             used.actual(-1)
-        with pytest.raises(InvalidRequest, match="once for each body"):
+        with pytest.raises(InvalidRequest, match="again for each block"):
             await used.__aenter__()
         with pytest.raises(LimitDiffers, match="10 per 60 s with a burst of 5, not 20 per 60 s"):
             async with client.limits.rate("told", 20, per=60, burst=5):

@@ -115,7 +115,9 @@ async def test_a_shared_acquire_fails_on_an_older_member(
 async def test_upgrading_a_shared_lock_is_rejected_with_advice(client: Client) -> None:
     """A body that holds a lock shared and asks for it exclusively gets an error with advice."""
     async with client.locks.lock("up", shared=True):
-        with pytest.raises(WouldDeadlock, match="take it alone from the start, and `share` it"):
+        with pytest.raises(
+            WouldDeadlock, match="acquire it exclusively first, and downgrade it later with `share`"
+        ):
             await client.locks.lock("up").acquire()
 
 
@@ -221,9 +223,9 @@ async def test_others_wait_for_a_reentrant_lock(client: Client) -> None:
         assert not await asyncio.create_task(other.try_acquire())
         with pytest.raises(WouldDeadlock, match="make one object for each task"):
             await asyncio.create_task(lock.acquire())
-        with pytest.raises(WouldDeadlock, match="make both with `reentrant=True`"):
+        with pytest.raises(WouldDeadlock, match="create both with `reentrant=True`"):
             await client.locks.lock("mine").acquire()
-        with pytest.raises(AcquireTimeout, match="body around this one holds it; make both with"):
+        with pytest.raises(AcquireTimeout, match="an enclosing block holds it; create both with"):
             await client.locks.lock("mine").acquire(timeout=0.01)
         async with other:
             with pytest.raises(WouldDeadlock, match="share it there"):
@@ -231,7 +233,7 @@ async def test_others_wait_for_a_reentrant_lock(client: Client) -> None:
         await lock.share()
         async with client.locks.lock("mine", reentrant=True, shared=True) as again:
             assert again.token == lock.token
-        with pytest.raises(WouldDeadlock, match="take it alone from the start"):
+        with pytest.raises(WouldDeadlock, match="acquire it exclusively first"):
             await other.acquire()
 
 
@@ -341,8 +343,8 @@ async def test_an_abandoned_wait_for_a_set_leaves_no_trace(client: Client) -> No
 async def test_an_impossible_set_is_rejected_locally(client: Client) -> None:
     """It is rejected before anything is sent, with an error that says what to do."""
     for names, why in (
-        ((), "write them one by one"),
-        ((["a", "b"],), "write them one by one"),
+        ((), "pass them as separate strings"),
+        ((["a", "b"],), "pass them as separate strings"),
         (("a", "b", "a"), "names: 'a' is named twice"),
         ([str(number) for number in range(33)], "names: at most 32 locks at once"),
     ):
@@ -350,12 +352,14 @@ async def test_an_impossible_set_is_rejected_locally(client: Client) -> None:
             client.locks.all(*names)
     async with client.locks.all("a", "b"):
         for lock in (client.locks.lock("b", reentrant=True), client.locks.all("c", "b")):
-            with pytest.raises(WouldDeadlock, match="lock 'b' is held by the body.*take it once"):
+            with pytest.raises(
+                WouldDeadlock, match="lock 'b' is held by an enclosing block.*take it once"
+            ):
                 await lock.acquire()
     async with client.locks.lock("b"):
-        with pytest.raises(WouldDeadlock, match="lock 'b' is held by the body around this one"):
+        with pytest.raises(WouldDeadlock, match="lock 'b' is held by an enclosing block"):
             await client.locks.all("a", "b").acquire()
-        with pytest.raises(AcquireTimeout, match="the body around this one holds 'b'; take it"):
+        with pytest.raises(AcquireTimeout, match="an enclosing block holds 'b'; take it"):
             await client.locks.all("a", "b", timeout=0.01).acquire()
     locks = client.locks.all("a", "b")
     assert "'a', 'b'" in repr(locks)

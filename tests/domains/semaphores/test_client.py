@@ -117,7 +117,7 @@ async def test_a_body_does_not_wait_for_itself(client: Client) -> None:
         async with client.locks.semaphore("self", limit=2):
             with pytest.raises(WouldDeadlock):
                 await client.locks.semaphore("self", limit=2).acquire()
-        with pytest.raises(WouldDeadlock, match="held by the body around"):
+        with pytest.raises(WouldDeadlock, match="held by an enclosing block"):
             await client.locks.semaphore("self", limit=2, permits=2).acquire()
 
 

@@ -21,7 +21,7 @@ SEED = 1
 GROWTH_MIB_MAX = 64
 STALL_MS_MAX = 1000
 SAMPLE_SECONDS = 0.05
-BROKEN = ("Traceback", "a request broke", "ERROR")
+BROKEN = ("Traceback", "a request failed unexpectedly", "ERROR")
 
 
 class Memory:

@@ -181,8 +181,8 @@ async def test_discovery_retries_while_no_server_answers(caplog: pytest.LogCaptu
     assert cluster.names_to_urls == {"m1": (url(1),)}
     told = [record.getMessage() for record in caplog.records]
     assert len(told) == 5
-    assert all("http://127.0.0.1:1 can't be asked" in line for line in told)
-    assert f"{server}: the cluster has no leader; trying on" in told[1]
+    assert all("http://127.0.0.1:1 can't be queried" in line for line in told)
+    assert f"{server}: the cluster has no leader; retrying" in told[1]
 
 
 async def test_an_expired_token_ends_the_wait():

@@ -131,7 +131,7 @@ async def test_missing_records_are_reported_with_the_queried_names():
     async with name_server({}) as server:
         with pytest.raises(ConfigError, match=f"no SRV records of {SECURE}, {PLAIN}, _etcd-"):
             await discover_srv(settings(), Resolver([server.address]))
-        with pytest.raises(ConfigError, match="no domain name"):
+        with pytest.raises(ConfigError, match="not a domain name"):
             await discover_srv(Config(discovery_srv="a..b"), Resolver([server.address]))
 
 
@@ -177,8 +177,8 @@ async def test_discovery_retries_until_dns_answers(caplog: pytest.LogCaptureFixt
         assert "me" in (await looking).names_to_urls
     (told,) = [record.getMessage() for record in caplog.records]
     assert told == (
-        f"the SRV records of {SECURE} could not be had: "
-        f"127.0.0.1 port {server.address[1]} answers SERVFAIL; trying on"
+        f"the SRV records of {SECURE} could not be looked up: "
+        f"127.0.0.1 port {server.address[1]} answers SERVFAIL; retrying"
     )
 
 

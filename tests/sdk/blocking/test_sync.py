@@ -189,7 +189,7 @@ def test_a_thread_does_not_wait_for_itself(client: sync.Client) -> None:
             granted.set()
 
     with client.locks.lock("l"):
-        with pytest.raises(WouldDeadlock, match="by the body around"), client.locks.lock("l"):
+        with pytest.raises(WouldDeadlock, match="by an enclosing block"), client.locks.lock("l"):
             pass
         other = threading.Thread(target=wait)
         other.start()

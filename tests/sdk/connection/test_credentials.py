@@ -216,7 +216,7 @@ async def test_a_failing_token_function_is_retried(guarded: FakeServer) -> None:
     said = await refusal("Token(...) failed with OSError", guarded.url, auth=Token(fetch))
     assert SECRET not in said
     nothing: Any = lambda: None  # noqa: E731
-    with pytest.raises(Unauthenticated, match="gave no token"):
+    with pytest.raises(Unauthenticated, match="returned no token"):
         await Client(guarded.url, auth=Token(nothing), retry=FAST).connect()
 
 

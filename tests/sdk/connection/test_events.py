@@ -63,7 +63,7 @@ def test_an_outage_logs_only_a_few_lines(log: Callable[[], list[tuple[str, str]]
         (
             "WARNING",
             (
-                "no coordinator can be reached; trying on "
+                "no coordinator can be reached; still trying "
                 "(http://a:1: refuses connections; http://b:1: refuses connections)"
             ),
         ),

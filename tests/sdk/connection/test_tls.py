@@ -48,8 +48,8 @@ async def test_a_server_is_trusted_by_its_ca(authority: Authority) -> None:
         url = f"https://127.0.0.1:{server.port}"
         assert "for another name" in await fails(url, trusted)
         stranger = TLS(ca=Authority(authority.folder / "other", "other").ca)
-        assert "somebody this client does not trust" in await fails(url, stranger)
-        assert "somebody this client does not trust" in await fails(url, None)
+        assert "whose issuer this client does not trust" in await fails(url, stranger)
+        assert "whose issuer this client does not trust" in await fails(url, None)
         await works(server, "127.0.0.1", TLS(verify=False))
 
 
@@ -86,16 +86,16 @@ async def test_a_server_may_require_a_client_certificate(authority: Authority) -
         await works(server, "localhost", TLS(ca=authority.ca, cert=cert, key=key))
         url = f"https://localhost:{server.port}"
         tls = TLS(ca=authority.ca)
-        await refusal("certificate of the client, tls=TLS(cert=", url, tls=tls)
+        await refusal("a client certificate, tls=TLS(cert=", url, tls=tls)
 
 
 @pytest.mark.parametrize(
     ("reason", "text"),
     [
-        ("TLSV13_ALERT_CERTIFICATE_REQUIRED", "wants to see a certificate of the client"),
+        ("TLSV13_ALERT_CERTIFICATE_REQUIRED", "requires a client certificate"),
         ("TLSV1_ALERT_UNKNOWN_CA", "does not accept the certificate of this client"),
         ("WRONG_VERSION_NUMBER", "does not speak TLS: use http://localhost:1"),
-        ("SOMETHING_ELSE", "can't be spoken to over TLS: SOMETHING_ELSE"),
+        ("SOMETHING_ELSE", "can't be reached over TLS: SOMETHING_ELSE"),
     ],
 )
 def test_openssl_alerts_are_explained(reason: str, text: str) -> None:

@@ -154,7 +154,7 @@ def test_a_former_lock_holder_is_fenced_off(server: CoordinatorProcess, sqlite: 
             client.locks.lock("prices", shared=True),
         ):
             with several, sqlite.begin() as connection:
-                with pytest.raises(InvalidRequest, match="what one owner holds at a time"):
+                with pytest.raises(InvalidRequest, match="expected an exclusive grant"):
                     fences.guard(connection, several)
 
 

@@ -490,7 +490,7 @@ async def test_try_acquire_without_an_answer_is_an_error(
 async def test_a_body_does_not_wait_for_itself(client: Client) -> None:
     """Waiting for a lock that an enclosing body holds is refused, as it would never end."""
     async with client.locks.lock("l"):
-        with pytest.raises(WouldDeadlock, match="by the body around"):
+        with pytest.raises(WouldDeadlock, match="by an enclosing block"):
             await client.locks.lock("l").acquire()
         with pytest.raises(AcquireTimeout):
             await client.locks.lock("l").acquire(timeout=0)

@@ -235,8 +235,8 @@ async def two(first: int, second: int) -> None:
     ("work", "advice"),
     [
         (plain, r"define it with `async def`, or pass `lambda: asyncio.to_thread\(plain\)`"),
-        (lambda: plain(), r"has to give a coroutine, such as `asyncio.to_thread\(function\)`"),
-        (two, "give it the others with `functools.partial`"),
+        (lambda: plain(), r"must return a coroutine, such as `asyncio.to_thread\(function\)`"),
+        (two, "bind the others with `functools.partial`"),
         ("migrate", "expected a function, got 'migrate'"),
     ],
 )
@@ -251,7 +251,7 @@ async def test_an_unsuitable_function_is_rejected(
 async def test_a_coroutine_in_place_of_a_function_is_rejected(replicas: list[Client]) -> None:
     """Passing a coroutine instead of its function is reported, and leaves no unawaited
     coroutine."""
-    with pytest.raises(InvalidRequest, match="pass the function itself, without brackets"):
+    with pytest.raises(InvalidRequest, match="pass the function itself, without parentheses"):
         await replicas[0].jobs.once("job", two(1, 2))  # type: ignore[arg-type]
 
 

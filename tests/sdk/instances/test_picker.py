@@ -154,7 +154,7 @@ def test_no_instance_explains_why_each_is_unavailable() -> None:
     assert str(caught.value) == (
         "no instance of service 'web' takes calls: a at 10.0.0.5:80 is maintenance (new disk); "
         "b at 10.0.0.5:80 has weight 0; c has registered no address; "
-        "d at 10.0.0.5:80 is not wanted"
+        "d at 10.0.0.5:80 is to be avoided"
     )
     many = World(*(instance(f"{number:02}", status="draining") for number in range(30)))
     with pytest.raises(NoInstance, match="20 more"):

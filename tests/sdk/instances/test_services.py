@@ -180,7 +180,7 @@ async def test_a_gap_is_an_error_by_default() -> None:
     assert isinstance(stream.error, TopicTruncated)
     assert stream.error.details == {"topic": "t", "first_sequence": 10, "after_sequence": 1}
     assert [message.sequence for message in stream.items] == [1]
-    assert str(stream.error).startswith("messages 2 to 9 of topic 't' are gone")
+    assert str(stream.error).startswith("messages 2 to 9 of topic 't' were removed")
 
 
 def test_a_position_past_the_end_of_a_topic_is_reported() -> None:

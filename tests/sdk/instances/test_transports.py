@@ -140,7 +140,7 @@ async def test_an_address_that_is_not_a_host_is_skipped() -> None:
     """An address meant for another protocol is not used for HTTP."""
     fleet = Fleet(a=200)
     fleet.world.instances = {"x": instance("x", address="unix:/a")}
-    with pytest.raises(httpx.ConnectError, match="no host"):
+    with pytest.raises(httpx.ConnectError, match="is not a host"):
         await fleet.http.get("http://web/")
 
 

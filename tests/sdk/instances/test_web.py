@@ -338,7 +338,7 @@ def test_an_application_runs_twice_in_one_process() -> None:
     for _ in range(2):
         with TestClient(app) as tests:
             assert tests.get("/").json() > 0
-        with pytest.raises(ClientClosed, match="'orders' does not run"):
+        with pytest.raises(ClientClosed, match="'orders' is not running"):
             _ = orders.client
 
 
@@ -543,14 +543,14 @@ async def _work() -> None: ...
     ("arguments", "message"),
     [
         ({"service": ""}, "service: expected a name"),
-        ({"port": 0}, "port: from 1 to 65535, got 0"),
-        ({"port": "8001"}, "port: from 1 to 65535, got '8001'"),
+        ({"port": 0}, "port: must be from 1 to 65535, got 0"),
+        ({"port": "8001"}, "port: must be from 1 to 65535, got '8001'"),
         ({"tags": "blue"}, "tags: expected a list"),
         ({"drain": -1}, "drain: -1 is out of range"),
         ({"check": 1}, "check: expected a function"),
         ({"once": _work}, "once: expected a list of functions"),
-        ({"leader_only": [lambda: _work()]}, "leader_only: .* has no name of its own"),
-        ({"once": [_work, _work]}, "once: .* has no name of its own"),
+        ({"leader_only": [lambda: _work()]}, "leader_only: .* has no unique name"),
+        ({"once": [_work, _work]}, "once: .* has no unique name"),
         ({"once": [print]}, "print is not asynchronous"),
         ({"client": Client()}, "client: expected a function that makes a client"),
     ],

@@ -321,7 +321,9 @@ async def test_handle_continues_after_errors(
             await is_done(client)
             task.cancel()
     assert Counter(seen) == {b"0": 1, b"1": 2, b"2": 1}
-    assert "message 2 of topic 'orders.new' comes again: RuntimeError: not now" in caplog.text
+    assert (
+        "message 2 of topic 'orders.new' will be redelivered: RuntimeError: not now" in caplog.text
+    )
 
 
 async def test_giving_up_on_a_message_is_logged(
@@ -341,7 +343,7 @@ async def test_giving_up_on_a_message_is_logged(
                 await asyncio.sleep(0)
             task.cancel()
     first, second = (record.getMessage() for record in caplog.records)
-    assert "message 1 of topic 'orders.new' comes again: RuntimeError: never" in first
+    assert "message 1 of topic 'orders.new' will be redelivered: RuntimeError: never" in first
     assert "message 1 of topic 'orders.new' is a dead letter: RuntimeError: never" in second
 
 
@@ -382,7 +384,7 @@ async def test_handle_waits_for_no_acknowledgement(
     assert seen == [b"%d" % number for number in range(200)]
     assert sum(answers) == 200
     assert len(answers) < 20
-    assert "comes again: OutcomeUnknown: no answer came" in caplog.text
+    assert "will be redelivered: OutcomeUnknown: no answer came" in caplog.text
 
 
 async def test_messages_of_a_lost_session_come_again(workers: list[Client]) -> None:
@@ -721,7 +723,10 @@ async def test_a_joining_member_keeps_or_changes_the_group_settings(
         group = await first.consumers.get("billing")
         assert (group.tries, group.hold, caplog.text) == (2, True, "")
         async with second.topics.consume(**usual, tries=3):
-            assert "consumer group 'billing': tries is 3 and was 2: set here" in caplog.text
+            assert (
+                "consumer group 'billing': tries is 3 and was 2: changed by this consumer"
+                in caplog.text
+            )
 
 
 async def test_a_group_is_created_and_changed_without_members(workers: list[Client]) -> None:

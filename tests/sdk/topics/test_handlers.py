@@ -68,7 +68,7 @@ async def test_a_handler_does_not_recreate_a_removed_group(
         await serving
         with pytest.raises(NotFound):
             await client.consumers.get("removed")
-    assert "consumer group 'removed': nothing is handled here any more" in caplog.text
+    assert "consumer group 'removed': its handler has stopped: " in caplog.text
 
 
 async def test_a_handler_survives_a_temporary_outage(
@@ -134,7 +134,7 @@ def test_synchronous_handlers_run_in_threads(
         with client.kv.watch(prefix="threads/", start_revision=1) as written:
             keys = {next(written).kv.key for _ in range(3)}
     assert keys == {b"threads/0", b"threads/1", b"threads/2"}
-    assert "comes again: RuntimeError: not now" in caplog.text
+    assert "will be redelivered: RuntimeError: not now" in caplog.text
 
 
 async def test_a_handler_that_crashes_is_logged(member: CoordinatorProcess) -> None:
