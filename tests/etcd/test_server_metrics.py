@@ -93,3 +93,14 @@ async def test_traffic_of_grpc_is_counted(member: Running) -> None:
     commits = "etcd_disk_backend_commit_duration_seconds_count"
     await until(lambda: any(member.node.group.commit_times.counts))
     assert (await read(member))[commits] > 0
+
+
+@pytest.mark.asyncio(loop_scope="module")
+async def test_committed_proposals_are_the_commit_index(
+    member: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Entries that are in the log but not committed do not count as committed proposals."""
+    status = member.node.status()
+    status.index, status.commit_index, status.applied_index = 9, 7, 5
+    monkeypatch.setattr(member.node, "status", lambda: status)
+    assert (await read(member))["etcd_server_proposals_committed_total"] == 7

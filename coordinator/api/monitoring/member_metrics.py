@@ -44,8 +44,8 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     counter(
         "etcd_server_proposals_committed_total",
-        "Last index of the log.",
-        lambda: node.status().index,
+        "Index of the last committed entry.",
+        lambda: node.status().commit_index,
     )
     _register_log(metrics, node)
     gauge("etcd_debugging_mvcc_keys_total", "Live keys.", lambda: node.status().live_keys)

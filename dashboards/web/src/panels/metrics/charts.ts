@@ -31,7 +31,7 @@ export const DRAWINGS: Drawing[] = [
   {
     title: "Log entries per second",
     lines: [
-      { name: "appended", metric: "etcd_server_proposals_committed_total", isRate: true },
+      { name: "committed", metric: "etcd_server_proposals_committed_total", isRate: true },
       { name: "applied", metric: "etcd_server_proposals_applied_total", isRate: true },
     ],
   },
