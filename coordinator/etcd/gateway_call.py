@@ -6,6 +6,7 @@ import asyncio
 from asyncio import FIRST_COMPLETED
 from collections import deque
 from functools import partial
+from http import HTTPStatus
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 
@@ -49,17 +50,6 @@ _HTTP_STATUS: Final = {
     Code.RESOURCE_EXHAUSTED: 429,
     Code.UNIMPLEMENTED: 501,
     Code.UNAVAILABLE: 503,
-}
-_PHRASES: Final = {
-    400: "Bad Request",
-    401: "Unauthorized",
-    403: "Forbidden",
-    404: "Not Found",
-    412: "Precondition Failed",
-    429: "Too Many Requests",
-    500: "Internal Server Error",
-    501: "Not Implemented",
-    503: "Service Unavailable",
 }
 
 
@@ -304,7 +294,7 @@ def _stream_error_json(error: StatusError) -> bytes:
             "grpc_code": int(error.code),
             "http_code": status,
             "message": error.message,
-            "http_status": _PHRASES.get(status, ""),
+            "http_status": HTTPStatus(status).phrase,
             "code": int(error.code),
         }
     )

@@ -11,7 +11,10 @@ from typing import Any
 
 import pytest
 
+from coordinator.etcd.errors import StatusError
 from coordinator.etcd.gateway import ROUTES
+from coordinator.etcd.gateway_call import _stream_error_json
+from coordinator.grpc.codes import Code
 from tests.api.member import Raw, Running, until
 from tests.etcd.client import Grpc, Refused
 
@@ -183,6 +186,21 @@ async def test_an_unparsable_first_message_fails_the_stream(member: Running, bod
     """An unparsable first message is a server error, as with etcd."""
     answer = await member.ask("POST", "/v3/lease/keepalive", body)
     assert (answer.status, answer.json["code"]) == (500, 2)
+
+
+@pytest.mark.parametrize(
+    ("code", "status", "phrase"),
+    [
+        (Code.CANCELLED, 408, "Request Timeout"),
+        (Code.ABORTED, 409, "Conflict"),
+        (Code.UNKNOWN, 500, "Internal Server Error"),
+        (Code.DEADLINE_EXCEEDED, 504, "Gateway Timeout"),
+    ],
+)
+async def test_a_stream_error_names_its_http_status(code: Code, status: int, phrase: str) -> None:
+    """An error on a stream has the phrase of its HTTP status beside the number."""
+    error = json.loads(_stream_error_json(StatusError(code, "ended")))
+    assert (error["http_code"], error["http_status"]) == (status, phrase)
 
 
 async def test_large_responses_arrive_complete(member: Running) -> None:
