@@ -78,12 +78,14 @@ class TlsPort:
 def client_port(config: Config) -> TlsPort | None:
     """Return the files and rules of the client port; None if it speaks no TLS.
 
-    As in etcd, ``--trusted-ca-file`` alone has the effect of ``--client-cert-auth``.
+    The addresses of ``--listen-metrics-urls`` share them. As in etcd, ``--trusted-ca-file`` alone
+    has the effect of ``--client-cert-auth``.
     """
     files = _key_pair_files(
         config, "client", config.cert_file, config.key_file, is_auto=config.auto_tls
     )
-    if files is None or not any(url.startswith("https:") for url in config.listen_client_urls):
+    urls = (*config.listen_client_urls, *config.listen_metrics_urls)
+    if files is None or not any(url.startswith("https:") for url in urls):
         return None
     return TlsPort(
         "client",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from coordinator.wire.command import AlarmSet
 from tests.api.member import Running, running, until
 from tests.api.together import together
 from tests.etcd.client import connected
+from tests.tls.authority import Authority
 
 
 async def _status(member: Running, target: str) -> int:
@@ -70,6 +72,24 @@ async def test_the_probe_address_serves_only_health_and_metrics(tmp_path: Path) 
             assert (answer.status, answer.error["code"]) == (404, "not_found"), path
         async with connected(member.port) as grpc:
             await grpc.closed.wait()
+
+
+async def test_an_https_probe_address_speaks_tls_beside_http_clients(tmp_path: Path) -> None:
+    """An https address for probes speaks TLS even if every address for clients is http."""
+    authority = Authority(tmp_path)
+    cert, key = authority.issue("one")
+    urls = ("https://127.0.0.1:0",)
+    async with running(
+        tmp_path / "member", listen_metrics_urls=urls, cert_file=cert, key_file=key
+    ) as member:
+        assert await _status(member, "/livez") == 200
+        context = ssl.create_default_context(cafile=authority.file)
+        reader, writer = await asyncio.open_connection("127.0.0.1", member.ports[1], ssl=context)
+        writer.write(b"GET /livez HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n")
+        line = await reader.readline()
+        writer.close()
+        await writer.wait_closed()
+        assert line == b"HTTP/1.1 200 OK\r\n"
 
 
 async def test_a_leaderless_member_is_live_but_not_ready(tmp_path: Path) -> None:
