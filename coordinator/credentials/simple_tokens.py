@@ -103,7 +103,11 @@ class SimpleTokens:
             self._last_used_ms.clear()
         self._last_used_ms[token] = now_ms
         return Proof(
-            payload.user, payload.revision, expires_ms=now_ms + self._life_ms, is_login=True
+            payload.user,
+            payload.revision,
+            expires_ms=now_ms + self._life_ms,
+            began_ms=payload.issued_ms,
+            is_login=True,
         )
 
     def forget(self, token: str) -> None:

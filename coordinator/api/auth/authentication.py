@@ -234,16 +234,15 @@ class Authenticator:
             raise Conflict(AUTH_NOT_ENABLED)
         token = _without_bearer(credential)
         proof = self._verify(token)
-        # An API key has a scope. Only this cluster's JSON Web Tokens have the time of their login.
-        if proof.scope or not (proof.began_ms or self.credentials.issues_simple_tokens):
+        if not proof.is_login:
             raise Unauthenticated(INVALID_TOKEN)
         caller = Caller(proof.user, origin, auth_revision=proof.auth_revision)
         # Any user may ask for `AuthStatus`, so this only checks that the login still holds.
         authorize(self._node, caller, AuthStatus())
+        if now_ms() >= proof.began_ms + LOGIN_MS_MAX:
+            raise Unauthenticated(INVALID_TOKEN, reason="expired")
         expires_ms = proof.expires_ms
         if not self.credentials.issues_simple_tokens:  # Verifying has extended a simple one.
-            if now_ms() >= proof.began_ms + LOGIN_MS_MAX:
-                raise Unauthenticated(INVALID_TOKEN, reason="expired")
             token, expires_ms = await self.credentials.issue(
                 proof.user, proof.auth_revision, proof.began_ms
             )

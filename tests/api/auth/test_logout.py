@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import base64
+import time
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from coordinator.api.auth import authentication
+from coordinator.credentials.keys import private_key
 from coordinator_sdk.protocol.auth import Identity, Reauthenticate, WhoAmI
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Watch
 from tests.api.member import Answer
 from tests.api.users import KEYS, Guarded, guarded
+from tests.credentials import keys
 
 _PAGE = ("x-coordinator-csrf", "1")
 
@@ -126,6 +130,42 @@ async def test_a_simple_token_cookie_stays_valid_while_used(tmp_path: Path) -> N
         renewed = await _post(made, "/v1/auth/renew", cookie, _PAGE)
         assert renewed.status == 200
         assert f"coordinator_session={cookie};" in renewed.headers["set-cookie"]
+
+
+@pytest.mark.parametrize("setting", ["jwt,ttl=24h", "simple,ttl=24h"])
+async def test_renewal_ends_twelve_hours_after_the_login(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str
+) -> None:
+    """The twelve hours count from the login, however recently the cookie was renewed."""
+    ahead_ms, now_ms = 0, authentication.now_ms
+    monkeypatch.setattr(authentication, "now_ms", lambda: now_ms() + ahead_ms)
+    async with guarded(tmp_path, auth_token=setting) as made:
+        cookie = await _cookie(made, "root")
+        ahead_ms = 11 * 3_600_000
+        renewed = await _post(made, "/v1/auth/renew", cookie, _PAGE)
+        assert renewed.status == 200
+        cookie = renewed.headers["set-cookie"].partition("=")[2].partition(";")[0]
+        ahead_ms = 12 * 3_600_000
+        assert (await _post(made, "/v1/auth/renew", cookie, _PAGE)).status == 401
+        assert (await made.ask("GET", "/v1/kv/a", token=cookie)).status == 404
+
+
+@pytest.mark.parametrize("setting", ["jwt", "simple"])
+async def test_only_the_token_of_a_login_is_renewed(tmp_path: Path, setting: str) -> None:
+    """Neither an outside issuer's token nor an API key is renewed, though both are valid."""
+    public = private_key(keys.private_pem(keys.rsa_key()), "RS256").public
+    assert public is not None
+    file = keys.written(tmp_path, "jwks.json", msgspec.json.encode({"keys": [public]}))
+    settings = {"oidc_issuer": "https://id", "oidc_audience": "us", "oidc_jwks_file": file}
+    async with guarded(tmp_path / "member", auth_token=setting, **settings) as made:
+        await made.add_user("ana", KEYS)
+        now = int(time.time())
+        claims = {"iss": "https://id", "aud": "us", "sub": "ana", "iat": now, "exp": now + 60}
+        outside = keys.token({"alg": "RS256", "kid": public["kid"]}, claims, keys.rsa_key())
+        key = (await made.ask("POST", "/v1/api-keys", {"user": "ana"})).json["secret"]
+        for credential in (outside, key):
+            assert (await made.ask("GET", "/v1/kv/app/a", token=credential)).status == 404
+            assert (await _post(made, "/v1/auth/renew", credential, _PAGE)).status == 401
 
 
 async def test_an_overlong_token_is_rejected_as_invalid(tmp_path: Path) -> None:
