@@ -28,7 +28,11 @@ RECORDS_START: Final = SECTOR_BYTES
 Pause = Callable[[int], None]
 """Called between two pieces of a new file, with the bytes written so far; it may sleep."""
 
-_CHUNK: Final = bytes(1 << 20)
+_PIECE_BYTES: Final = 1 << 20
+"""Bytes of a new file that are synced together."""
+_ZEROS: Final = bytes(64 << 10)
+"""One write to a new file. Linux caches a file in units as large as the writes that filled it, and
+a small record takes longer to write and sync within a large unit."""
 _FIELDS: Final = struct.Struct("<II16sQQQQQ")
 
 
@@ -103,14 +107,12 @@ def create_zeroed(files: Files, path: str, size: int, pause: Pause | None = None
     """
     fd = files.create(path)
     try:
-        offset = 0
-        while offset < size:
-            if offset and pause is not None:
-                pause(offset)
-            piece = _CHUNK if size - offset >= len(_CHUNK) else bytes(size - offset)
-            write_all(files, fd, piece, offset)
+        for start in range(0, size, _PIECE_BYTES):
+            if start and pause is not None:
+                pause(start)
+            for offset in range(start, min(start + _PIECE_BYTES, size), len(_ZEROS)):
+                write_all(files, fd, _ZEROS[: size - offset], offset)
             files.sync_data(fd)
-            offset += len(piece)
         files.sync(fd)
     except Exception:  # Of the disk, or of `pause`.
         files.close(fd)
