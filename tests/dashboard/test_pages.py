@@ -249,14 +249,18 @@ def test_a_background_tab_sends_no_reads(tab: Tab, client: Client) -> None:
     sent: list[str] = []
     tab.page.on("websocket", lambda opened: opened.on("framesent", lambda f: sent.append(str(f))))
     tab.page.clock.install()
-    tab.open("topics")
+    with tab.page.expect_websocket() as connection:
+        tab.open("topics")
     settled(tab)
     tab.page.evaluate(HIDE, True)
     client.topics.publish("unseen", b"1")
     tab.page.clock.run_for(2_000)
     asked_before = len([frame for frame in sent if "topics.list" in frame])
     assert asked_before
-    tab.page.clock.run_for(10_000)
+    for _ in range(5):
+        # Each step sends a ping. Without its answer the page would reconnect, and read anew.
+        with connection.value.expect_event("framereceived"):
+            tab.page.clock.run_for(2_000)
     tab.lacks("unseen")
     assert len([frame for frame in sent if "topics.list" in frame]) == asked_before
     tab.page.evaluate(HIDE, False)
