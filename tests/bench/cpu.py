@@ -16,7 +16,7 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, cast
 
@@ -239,6 +239,11 @@ class _GrpcClient(_Client):
         )
 
 
+@cache
+def _room_of(path: str) -> str:
+    return Path(path).parent.name
+
+
 class _Tracer:
     """Counts calls and byte codes by the room they are in."""
 
@@ -254,7 +259,7 @@ class _Tracer:
         if event == "call":
             self.calls += 1
         elif event == "opcode":
-            self.codes[Path(path).parent.name] += 1
+            self.codes[_room_of(path)] += 1
         return self
 
 
