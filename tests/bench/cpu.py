@@ -52,8 +52,8 @@ CLIENT = 77
 SESSION = 78
 KEYS = 6400
 RUNS = 200
-TRACED_RUNS = 8
-"""The run with the fewest byte codes counts: in some, a batch goes to the state database."""
+TRACED_RUNS = 51
+"""Of two frames each. The median counts, as timers and the state database add to some runs."""
 PUTS = 256
 """Requests of one run."""
 OWNERS = 10
@@ -245,9 +245,10 @@ def _room_of(path: str) -> str:
 
 
 class _Tracer:
-    """Counts calls and byte codes by the room they are in."""
+    """Counts calls and byte codes by the room they are in, over a number of requests."""
 
-    def __init__(self) -> None:
+    def __init__(self, requests: int) -> None:
+        self.requests = requests
         self.calls = 0
         self.codes: Counter[str] = Counter()
 
@@ -300,13 +301,14 @@ async def of_member(
             began = time.thread_time()
             await ask(client, batch)
             best = min(best, time.thread_time() - began)
-        tracers = [_Tracer() for _ in range(TRACED_RUNS)]
+        tracers = [_Tracer(2 * requests) for _ in range(TRACED_RUNS)]
         for tracer in tracers:
-            batch = [client.frame(requests) for _ in range(PUTS // requests)]
+            batch = [client.frame(requests), client.frame(requests)]
             sys.settrace(tracer)
             await ask(client, batch)
             sys.settrace(None)
-        return best / PUTS * 1e6, min(tracers, key=lambda tracer: tracer.codes.total())
+        tracers.sort(key=lambda tracer: tracer.codes.total())
+        return best / PUTS * 1e6, tracers[TRACED_RUNS // 2]
 
 
 @contextlib.asynccontextmanager
@@ -342,7 +344,7 @@ def of_machine() -> tuple[float, _Tracer]:
 
     index = 2
     machine.apply(entry(ClientRegister(CLIENT)))
-    best, tracer = float("inf"), _Tracer()
+    best, tracer = float("inf"), _Tracer(PUTS)
     runs = 2 * KEYS // PUTS + RUNS
     for run in range(runs):
         entries = []
@@ -370,9 +372,8 @@ def line(title: str, measured: tuple[float, _Tracer]) -> str:
     cpu_us, tracer = measured
     total = sum(tracer.codes.values())
     rooms = ", ".join(f"{room} {count / total:.0%}" for room, count in tracer.codes.most_common(7))
-    return (
-        f"| {title} | {cpu_us:.1f} µs | {tracer.calls / PUTS:.0f} | {total / PUTS:,.0f} | {rooms} |"
-    )
+    calls, codes = tracer.calls / tracer.requests, total / tracer.requests
+    return f"| {title} | {cpu_us:.1f} µs | {calls:.0f} | {codes:,.0f} | {rooms} |"
 
 
 WORKLOADS: dict[str, Callable[[], tuple[float, _Tracer]]] = {
