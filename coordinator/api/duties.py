@@ -49,10 +49,10 @@ class WallClockMonitor:
         self._offset_ms = 0
         """The largest lead of the wall clock over the monotonic one since it last went back."""
 
-    def may_be_behind(self, now_ms: int, wall_ms: int, *, is_new_term: bool) -> bool:
+    def may_have_gone_back(self, now_ms: int, wall_ms: int, *, is_new_term: bool) -> bool:
         """Record the monotonic and the wall time; True in a new term, or after a set-back."""
         offset_ms = wall_ms - now_ms
-        may_be_behind = is_new_term or offset_ms < self._offset_ms - SET_BACK_MS
-        if may_be_behind or offset_ms > self._offset_ms:
+        may_have_gone_back = is_new_term or offset_ms < self._offset_ms - SET_BACK_MS
+        if may_have_gone_back or offset_ms > self._offset_ms:
             self._offset_ms = offset_ms
-        return may_be_behind
+        return may_have_gone_back

@@ -416,10 +416,12 @@ class WatchHub:
     @property
     def is_lagging(self) -> bool:
         """Whether `catch_up` has something to do."""
-        return self.has_lagging or (not self._is_publishing and self._lagging.has_room_again)
+        return self.has_unstalled_lagging or (
+            not self._is_publishing and self._lagging.has_room_again
+        )
 
     @property
-    def has_lagging(self) -> bool:
+    def has_unstalled_lagging(self) -> bool:
         """Like `is_lagging`, but cheaper: it ignores watchers whose sink was full."""
         lagging = self._lagging
         if self._is_publishing:

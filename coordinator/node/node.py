@@ -539,7 +539,7 @@ class Node:
             self._wake_sweep_waiters()
         if self.keyspace.compact_revision != self.hub.compact_revision:
             self.hub.compacted(self.keyspace.compact_revision)
-        if self.hub.has_lagging:
+        if self.hub.has_unstalled_lagging:
             self.catch_up()
         self.hub.begin_turn()
 

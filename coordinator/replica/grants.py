@@ -185,7 +185,7 @@ class GrantQueue:
         return TicketState(ticket, QUEUED, position=position)
 
     def sessions(self, records: Any, request: Any) -> list[int]:
-        """Return the sessions that a request concerns: its own, or those of its ticket."""
+        """For the access check, return the request's own session, or else those of its ticket."""
         if hasattr(request, "session"):
             return [request.session]
         held = records.get(self.holder_key(request.namespace, request.name))
@@ -234,7 +234,7 @@ class GrantQueue:
             held = self._grant_next_waiter(txn, namespace, name)
         elif not held.lease and self.may_share:
             # Likewise, if the session of the last shared holder has ended.
-            held = self._stop_sharing(txn, namespace, name)
+            held = self._grant_next_if_no_sharers(txn, namespace, name)
         is_shared = self.may_share and request.shared
         if held is None or (is_shared and not held.lease):
             since_ms, reason = txn.meta.clock_ms, getattr(request, "reason", "")
@@ -319,7 +319,7 @@ class GrantQueue:
             NotHeld: Somebody holds it, but not with the token of the request (0 means any).
         """
         held = self.holder_for_operator(txn, request)
-        return self.take_back(txn, request.namespace, request.name, held, request.reason)
+        return self.revoke_grant(txn, request.namespace, request.name, held, request.reason)
 
     def holder_for_operator(self, txn: DomainTxn, request: Any) -> KeyValue:
         """Return the holder record for an operator's request, which may name the expected token.
@@ -336,7 +336,7 @@ class GrantQueue:
             raise NotHeld(f"{name!r} is not held with token {token}", name=name, token=token)
         return held
 
-    def take_back(
+    def revoke_grant(
         self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str
     ) -> Struct:
         """Take a grant from its holder, put the reason in its ticket, and grant the next waiter."""
@@ -345,7 +345,7 @@ class GrantQueue:
             self._end_ticket(txn, namespace, each, holder.ticket, RELEASED, reason, held.lease)
         return self._end_grant(txn, namespace, name, held)
 
-    def take_from(
+    def evict_owners(
         self, txn: DomainTxn, namespace: str, name: str, session: int, owners: str, reason: str
     ) -> None:
         """Remove some owners of a session from a grant, as its sole holder and as waiters.
@@ -364,7 +364,7 @@ class GrantQueue:
         held = txn.get(self.holder_key(namespace, name))
         if held is not None and held.lease == session:
             if decode_holder(held.value).owner.startswith(owners):
-                self.take_back(txn, namespace, name, held, reason)
+                self.revoke_grant(txn, namespace, name, held, reason)
 
     def cancel(self, txn: DomainTxn, request: Any) -> Struct:
         """Cancel a ticket: leave the queue, or release the grant if it was granted already."""
@@ -406,7 +406,7 @@ class GrantQueue:
         if kind == "holder" and txn.get(record.key) is None:
             self._grant_next_waiter(txn, str(namespace), str(name))
         elif kind == "ticket" or (kind == "waiter" and txn.get(record.key) is None):
-            # If the waiter's key exists again, a hand-over has reused it before this hook ran.
+            # If the key exists again, a planned hand-over moved a waiter there: keep its timer.
             txn.cancel_timer(record.key)
 
     # ------------------------------------------------------------- the queue
@@ -464,11 +464,13 @@ class GrantQueue:
         """Return whether the request's owner is a shared holder already."""
         return False
 
-    def _stop_sharing(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
+    def _grant_next_if_no_sharers(
+        self, txn: DomainTxn, namespace: str, name: str
+    ) -> KeyValue | None:
         """Grant a shared lock to the next waiter if its last holder has gone.
 
         Returns:
-            The lock's record, or that of the waiter that is now first.
+            The shared marker if sharers remain; otherwise what `_grant_next_waiter` returns.
         """
         raise NotImplementedError
 

@@ -185,7 +185,7 @@ class LockQueue(GrantQueue):
         """Grant the waiters that can proceed now that a holder's or waiter's session has ended."""
         namespace, _, kind, name, *sharer = systemkey.unpack(record.key)
         if kind == "holder" and sharer:
-            self._stop_sharing(txn, str(namespace), str(name))
+            self._grant_next_if_no_sharers(txn, str(namespace), str(name))
             return
         super().on_lease_end(txn, record)
         if kind == "waiter":
@@ -232,7 +232,7 @@ class LockQueue(GrantQueue):
                 )
             self._check_not_owned(txn, request, name)
         for name in names:  # Hooks for ended sessions may still be pending.
-            self._stop_sharing(txn, namespace, name)
+            self._grant_next_if_no_sharers(txn, namespace, name)
             self._grant_if_available(txn, namespace, name)
         waiter = SetWaiter(*waiter_fields(request, client, txn.meta.clock_ms), int(request.shared))
         order = txn.revision
@@ -384,7 +384,7 @@ class LockQueue(GrantQueue):
         else:
             txn.delete(held.key)
             txn.delete(self.ticket_key(namespace, name, decode_holder(held.value).ticket))
-            self._stop_sharing(txn, namespace, name)
+            self._grant_next_if_no_sharers(txn, namespace, name)
         return self._result(txn.revision, True)
 
     def _end_set(self, txn: DomainTxn, namespace: str, name: str, held: KeyValue) -> None:
@@ -397,10 +397,12 @@ class LockQueue(GrantQueue):
             else:
                 txn.delete(self.holder_key(namespace, each))
         for each in names:
-            self._stop_sharing(txn, namespace, each)
+            self._grant_next_if_no_sharers(txn, namespace, each)
             self._grant_if_available(txn, namespace, each)
 
-    def _stop_sharing(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
+    def _grant_next_if_no_sharers(
+        self, txn: DomainTxn, namespace: str, name: str
+    ) -> KeyValue | None:
         key = self.holder_key(namespace, name)
         held = txn.get(key)
         if held is None or held.lease or txn.scan(*self.sharers(namespace, name), limit=1):

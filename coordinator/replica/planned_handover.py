@@ -93,7 +93,7 @@ class HandOver:
         first = self._queue.first_waiter(txn, namespace, name)
         if first is not None and self._queue.can_follow(txn, held, first):
             reason = decode_sole_holder(held.value).asked_to_leave
-            self._queue.take_back(txn, namespace, name, held, f"{NOT_LEFT}: {reason}")
+            self._queue.revoke_grant(txn, namespace, name, held, f"{NOT_LEFT}: {reason}")
         else:
             self._mark_holder(txn, held, "")
 

@@ -22,7 +22,8 @@ SILENT_MS: Final = 2000
 GONE_MS: Final = 600_000
 """Silence after which a replica is removed from the cluster."""
 PAUSE_MS: Final = 10_000
-"""A longer gap between two checks means that this replica was not listening: silences restart."""
+"""After a longer gap between two checks, this replica itself was paused: every replica then counts
+as just heard from."""
 
 
 class ReplicaLiveness:
@@ -59,7 +60,9 @@ class ReplicaLiveness:
         ]
         return max(others, key=self._heard_ms.__getitem__, default=0)
 
-    def change(self, configured: Collection[int], now_ms: int) -> ReplicasChange | None:
+    def next_membership_change(
+        self, configured: Collection[int], now_ms: int
+    ) -> ReplicasChange | None:
         """Return the command that adds new replicas and removes gone ones; None if unchanged.
 
         Call it more often than `PAUSE_MS`.

@@ -398,7 +398,9 @@ class SharedOrder:
         """Periodically propose the replicas that have joined or left."""
         if now_ms >= self._replicas_checked_ms + REPLICAS_CHECK_MS:
             self._replicas_checked_ms = now_ms
-            change = self._liveness.change(self._replica.machine.conf_state.voters, now_ms)
+            change = self._liveness.next_membership_change(
+                self._replica.machine.conf_state.voters, now_ms
+            )
             if change is not None:
                 self._replica.propose_internal(change, "replicas")
 

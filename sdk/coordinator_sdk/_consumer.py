@@ -16,7 +16,7 @@ from ._connection.connection import now
 from ._connection.failures import TRANSIENT_ERRORS
 from ._received import ReceivedBatch, ReceivedMessage
 from ._timeouts import NO_TIMEOUT
-from ._unused import WarnsIfUnused
+from ._unused_warnings import WarnsIfUnused
 from ._work import check_function, check_workers, error_text
 from .errors import (
     ClientClosed,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
-from ._unused import WarnsIfUnused
+from ._unused_warnings import WarnsIfUnused
 from .errors import ClientClosed
 
 if TYPE_CHECKING:

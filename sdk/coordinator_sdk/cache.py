@@ -14,7 +14,7 @@ from ._arguments import key_range, to_bytes, to_milliseconds, to_str_list
 from ._connection.clock import now
 from ._copy import CopyScope, LocalCopy
 from ._copy_file import CopyFile, StoredCopy, boot_id
-from ._unused import WarnsIfUnused
+from ._unused_warnings import WarnsIfUnused
 from .errors import (
     ClientClosed,
     ClusterMismatch,

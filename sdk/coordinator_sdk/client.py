@@ -17,7 +17,7 @@ from ._connection.events import Journal
 from ._connection.identity import Prover
 from ._connection.tls import Trust
 from ._part import ClientPart, lazy_part
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .credentials import TLS, Credential, credential_of, tls_of
 from .errors import ClientClosed, InvalidRequest
 from .kv import KV

@@ -11,7 +11,7 @@ from ._connection.process import process_facts
 from ._document import ConfigVersion, body_of, change_of, documents_of, folder_of, keys_of, one_line
 from ._document_type import DocumentType
 from ._part import ClientPart
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .errors import Compacted, Conflict, InvalidRequest, NotFound, PermissionDenied
 from .live_config import LiveConfig, unreadable
 from .sessions import Opening

@@ -9,7 +9,7 @@ from ._grants.handover import HandsOver, Replaceable
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._reader import Reader
 from ._streams import LeaderStream
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .errors import LeadershipLost, NotHeld
 from .protocol.elections import (
     ElectionCampaign,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from ._grants.member import GroupMember
 from ._grants.queries import Grants
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .errors import NotFound
 from .latches import Latch
 from .protocol.groups import (

@@ -21,7 +21,7 @@ from ._connection.client_stream import CREDIT_ITEMS
 from ._key_events import Event, EventStream, SyntheticEvent
 from ._part import ClientPart
 from ._reader import Reader
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .errors import ClientClosed, Compacted, FutureRevision, InvalidRequest
 from .protocol.kv import (
     Compact,

@@ -10,7 +10,7 @@ from ._connection.calls import LEAVE_SECONDS
 from ._connection.renewal import LOST, Renewal
 from ._pages import fetch_all_pages
 from ._part import ClientPart
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .errors import CoordinatorError, LeaseNotFound
 from .protocol.kv import (
     LeaseGrant,

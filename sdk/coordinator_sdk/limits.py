@@ -9,7 +9,7 @@ from ._arguments import check_seconds, check_timeout, to_milliseconds
 from ._decorators import wrap_in_async_with
 from ._grants.limit_batches import BatchPool, LimitRate
 from ._grants.queries import Grants
-from ._unused import WarnsIfUnused, warn_if_unused
+from ._unused_warnings import WarnsIfUnused, warn_if_unused
 from .errors import InvalidRequest
 from .protocol.limits import (
     UNITS_MAX,

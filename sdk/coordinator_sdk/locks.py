@@ -12,7 +12,7 @@ from ._decorators import remembers_factory, wrap_in_async_with
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .errors import (
     AcquireTimeout,
     Conflict,

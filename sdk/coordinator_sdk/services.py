@@ -11,7 +11,7 @@ from ._instances.registration import Registration
 from ._pages import fetch_all_pages
 from ._reader import Reader
 from ._streams import InstancesStream
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .protocol.services import (
     PASSING,
     STATUSES,

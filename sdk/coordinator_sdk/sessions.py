@@ -13,7 +13,7 @@ from ._connection.events import describe_also_lost
 from ._connection.process import process_facts
 from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal
 from ._pages import fetch_all_pages
-from ._unused import WarnsIfUnused, warn_if_unused
+from ._unused_warnings import WarnsIfUnused, warn_if_unused
 from .errors import CoordinatorError, InvalidRequest, SessionNotFound
 from .protocol.sessions import SessionClose, SessionGet, SessionInfo, SessionList, SessionOpen
 
@@ -145,7 +145,7 @@ class Session:
         if not self.is_ended:  # it may still exist in the cluster: close it to free what it holds
             self._moving = [move for move in moves if move is not None]
             if self._moving:
-                self._link.renewals.leaving[self.id] = self.ttl
+                self._link.renewals.migrating_ttls[self.id] = self.ttl
             for move in self._moving:
                 move.add_done_callback(self._close_if_moved)
             self._close_if_moved()
@@ -165,7 +165,7 @@ class Session:
         Closing it earlier would make a live instance disappear for a moment.
         """
         if all(move.done() for move in self._moving):
-            self._link.renewals.leaving.pop(self.id, None)
+            self._link.renewals.migrating_ttls.pop(self.id, None)
             self._link.send_and_forget(SessionClose(self.id))
 
     async def __aenter__(self) -> Session:

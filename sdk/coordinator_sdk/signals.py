@@ -18,7 +18,7 @@ from ._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ._connection.clock import now
 from ._part import ClientPart
 from ._reader import Reader
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from ._work import check_function, check_workers, error_text
 from .errors import AnswerTimeout, ConnectFailed, ConnectionLost, NotHeld, OutcomeUnknown
 from .protocol.signals import (

@@ -2190,7 +2190,8 @@ class Locks:
         Raises:
             NotFound: There is no holder, or no suitable waiter; nothing changes.
             NotHeld: It is held, but not with this token.
-            Conflict: The queue has been reordered too often.
+            Conflict: The lock is shared; or, rarely, earlier hand-overs have used up the places
+                ahead of the first waiter.
             UpgradeNeeded: A member of the cluster runs a release without hand-overs.
         """
     def list(
@@ -2392,7 +2393,8 @@ class Elections:
         Raises:
             NotFound: There is no holder, or no suitable waiter; nothing changes.
             NotHeld: It is held, but not with this token.
-            Conflict: The queue has been reordered too often.
+            Conflict: The lock is shared; or, rarely, earlier hand-overs have used up the places
+                ahead of the first waiter.
             UpgradeNeeded: A member of the cluster runs a release without hand-overs.
         """
     def lead(

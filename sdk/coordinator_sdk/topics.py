@@ -22,7 +22,7 @@ from ._pages import fetch_all_pages
 from ._publishing import to_draft, to_drafts
 from ._reader import Reader
 from ._streams import MessageStream
-from ._unused import warn_if_unused
+from ._unused_warnings import warn_if_unused
 from .consumers import Consumer, group_settings
 from .errors import InvalidRequest, UnknownOperation, UpgradeNeeded
 from .protocol.publishing import (

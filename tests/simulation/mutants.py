@@ -341,7 +341,7 @@ MUTANTS: dict[str, Mutant] = {
         LockQueue, "_join_readers", sharing.let_readers_pass, profile=READERS
     ),
     "a writer beside readers": Mutant(
-        LockQueue, "_stop_sharing", sharing.free_it_with_the_first, profile=READERS
+        LockQueue, "_grant_next_if_no_sharers", sharing.free_it_with_the_first, profile=READERS
     ),
     "readers left behind": Mutant(
         LockQueue, "_grant_if_available", sharing.leave_readers_behind, profile=READERS

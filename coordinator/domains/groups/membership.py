@@ -232,7 +232,7 @@ def _release_parts(txn: DomainTxn, namespace: str, name: str, ticket: str, reaso
     place = roster.place(ticket)
     owners = part_owner(place.owner)
     for number in range(roster.group.parts):
-        PARTS.take_from(txn, namespace, f"{name}/{number}", place.session, owners, reason)
+        PARTS.evict_owners(txn, namespace, f"{name}/{number}", place.session, owners, reason)
 
 
 def _check_same_shape(group: GroupRecord, request: Any) -> None:

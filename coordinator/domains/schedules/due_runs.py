@@ -58,7 +58,9 @@ class DueRuns:
         is_new_term = node.term != self._term
         if is_new_term:
             self._term, self._proposed, self._unplannable = node.term, {}, set()
-        if self._wall_clock.may_be_behind(replica.now_ms, replica.wall_ms, is_new_term=is_new_term):
+        if self._wall_clock.may_have_gone_back(
+            replica.now_ms, replica.wall_ms, is_new_term=is_new_term
+        ):
             self._check_at_ms = replica.now_ms
         self._propose_due(replica.now_ms, replica.wall_ms)
         if self._check_at_ms is not None and self._check_at_ms <= replica.now_ms:
@@ -74,8 +76,8 @@ class DueRuns:
             at_ms = before.get((record.key, record.mod_revision))
             if at_ms is None or now_ms - at_ms > RETRY_MS:
                 at_ms = now_ms
-                if (found := _schedule_of(view, record)) is not None:
-                    self._propose(*found, wall_ms)
+                if (schedule := _schedule_of(view, record)) is not None:
+                    self._propose(*schedule, wall_ms)
             self._proposed[record.key, record.mod_revision] = at_ms
 
     def _propose(self, namespace: str, name: str, schedule: ScheduleRecord, wall_ms: int) -> None:
@@ -109,8 +111,8 @@ class DueRuns:
         view = NowView(self._node.keyspace)
         _, start = model.due_until(wall_ms)
         for record in self._check_scan.next_page(view, start, model.all_due()[1]):
-            if (found := _schedule_of(view, record)) is not None:
-                self._plan_earlier(*found, wall_ms)
+            if (schedule := _schedule_of(view, record)) is not None:
+                self._plan_earlier(*schedule, wall_ms)
         if self._check_scan.is_complete:
             self._check_at_ms = now_ms + RETRY_MS if self._has_planned_earlier else None
             self._has_planned_earlier = False

@@ -66,7 +66,7 @@ class WatchCatchup:
         if self._fetches and self._task is None:
             self._task = task = asyncio.ensure_future(self._feed())
             task.add_done_callback(self._on_feed_done)
-        if self._hub.has_lagging:
+        if self._hub.has_unstalled_lagging:
             self._continue_soon()
 
     def _continue_soon(self) -> None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar,
 
 from .._arguments import check_timeout
 from .._connection.process import PROCESS
-from .._unused import WarnsIfUnused, set_creation_site
+from .._unused_warnings import WarnsIfUnused, set_creation_site
 from ..errors import ClientClosed
 
 if TYPE_CHECKING:

@@ -75,13 +75,13 @@ class LeaseRenewals:
 
     Attributes:
         is_failing: Whether the last renewal on this connection failed.
-        leaving: The TTLs of leases that are lost here but may live on in the cluster, with
-            something still attached that is being moved to a new lease.
+        migrating_ttls: The TTLs, by id, of lost sessions whose instances are still moving to a new
+            session. They cap the pause between connection attempts.
     """
 
     def __init__(self) -> None:
         self.is_failing: bool = False
-        self.leaving: dict[int, float] = {}
+        self.migrating_ttls: dict[int, float] = {}
         self._by_lease: dict[int, Renewal] = {}
         self._connected = True
 
@@ -191,11 +191,13 @@ class LeaseRenewals:
         time.
         """
         # After an outage the new leader gives every lease its full TTL: half of it is soon enough.
-        leaving_pause = min(self.leaving.values(), default=float("inf")) / 2
+        migrating_pause = min(self.migrating_ttls.values(), default=float("inf")) / 2
         ends_at = min((renewal.deadline for renewal in self._by_lease.values()), default=None)
         if ends_at is None:
-            return leaving_pause
-        return min(leaving_pause, max((ends_at - now) / ATTEMPTS_BEFORE_EXPIRY, PAUSE_SECONDS_MIN))
+            return migrating_pause
+        return min(
+            migrating_pause, max((ends_at - now) / ATTEMPTS_BEFORE_EXPIRY, PAUSE_SECONDS_MIN)
+        )
 
     def shortest_ttl(self) -> float | None:
         """The shortest TTL under renewal, in seconds."""

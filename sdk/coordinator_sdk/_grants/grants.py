@@ -19,7 +19,7 @@ from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._timeouts import NO_TIMEOUT
-from .._unused import WarnsIfUnused
+from .._unused_warnings import WarnsIfUnused
 from ..errors import (
     AcquireTimeout,
     CoordinatorError,

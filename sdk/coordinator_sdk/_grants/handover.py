@@ -29,7 +29,7 @@ class LeaveRequest(asyncio.Event):
         return self.is_set()
 
     def take(self, reason: str) -> None:
-        """Update it from the ticket; an empty reason withdraws the request."""
+        """Set the event with this reason; an empty reason clears it."""
         self.reason = reason
         if reason:
             self.set()
@@ -87,7 +87,8 @@ class HandsOver(Grants[InfoT]):
         Raises:
             NotFound: There is no holder, or no suitable waiter; nothing changes.
             NotHeld: It is held, but not with this token.
-            Conflict: The queue has been reordered too often.
+            Conflict: The lock is shared; or, rarely, earlier hand-overs have used up the places
+                ahead of the first waiter.
             UpgradeNeeded: A member of the cluster runs a release without hand-overs.
         """
         within_ms = to_milliseconds(within, "within")

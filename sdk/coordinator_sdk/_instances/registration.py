@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from .._connection.client_stream import ClientStream
 from .._grants.release_retry import send_release
-from .._unused import WarnsIfUnused
+from .._unused_warnings import WarnsIfUnused
 from ..errors import (
     ClientClosed,
     CoordinatorError,

@@ -166,7 +166,7 @@ def test_a_lost_lease_with_attachments_caps_the_backoff() -> None:
     """A client reconnects within the time that a recovered cluster gives its leases."""
     renewals = LeaseRenewals()
     assert renewals.longest_pause(0) == float("inf")
-    renewals.leaving[1] = 4.0
+    renewals.migrating_ttls[1] = 4.0
     assert renewals.longest_pause(1000) == 2.0
     renewals.add(2, 10.0, 1000, lambda renewal: None)
     assert renewals.longest_pause(1000) < 2.0

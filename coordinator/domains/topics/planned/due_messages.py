@@ -55,7 +55,7 @@ class DueMessages:
         is_new_term = node.term != self._term
         if is_new_term:
             self._term, self._is_in_flight = node.term, False
-        if self._wall_clock.may_be_behind(now_ms, wall_ms, is_new_term=is_new_term):
+        if self._wall_clock.may_have_gone_back(now_ms, wall_ms, is_new_term=is_new_term):
             self._unchecked = records.due_at()[0]
         elif self._unchecked is None and node.machine.clock_ms > wall_ms + AHEAD_MS:
             # The cluster's clock is ahead of this one, so delays that begin now would be too long.
