@@ -128,9 +128,7 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "docs/glossary.md": ((r"^(?=## Services and topics)", GLOSSARY),),
     "docs/reference/coordctl.md": ((r"^(?=## Elections)", COMMANDS),),
-    "docs/operating.md": (
-        (r"^\| \d \| \d\.\d\.\d \| ", "[widgets](reference/widgets.md), "),  # The newest format.
-    ),
+    "docs/operating.md": ((rf"^\| {FORMAT} \| [^|]+ \| ", "[widgets](reference/widgets.md), "),),
     "docs/dashboard.md": (
         (r"^\| Topics \|.*\n", "| Widgets | all of them, and who changed them | | yes |\n"),
     ),

@@ -7,9 +7,13 @@ import platform
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from coordinator.cli.cluster import drain
 from coordinator_sdk.sync import Client, Leadership, Lock
 from coordinator_sdk.testing import running
 from tests.cli.ctl import Ctl, until
@@ -128,3 +132,14 @@ def test_drain_rejects_an_unknown_host_or_too_long_a_time(ctl: Ctl, on: Hosts) -
     assert (unknown.returncode, "no process on hots-8 is connected" in unknown.stderr) == (1, True)
     assert ctl.run("drain", "host-8", "--within", "2h").returncode == 128
     assert [one.instance for one in client.services.discover("mail")] == [instance.instance]
+
+
+async def test_grants_of_any_other_domain_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A host that holds something in a domain that `drain` has no code for is not drained."""
+    monkeypatch.setattr(drain, "GRANT_DOMAINS", (*drain.GRANT_DOMAINS, "seats"))  # type: ignore[attr-defined]
+    nothing = SimpleNamespace(list=AsyncMock(return_value=[]))
+    parts = dict.fromkeys(("semaphores", "groups", "jobs", "schedules"), nothing)
+    draining: Any = SimpleNamespace(_client=SimpleNamespace(namespace="shop", **parts), _host="a")
+    holds = {"seats/shop/front/1", "seats/other/2", "locks/shop/3", "services/shop/4"}
+    left = [line async for line in drain._Drain._unmovable(draining, holds)]
+    assert left == ["it holds or awaits front/1 of seats"]

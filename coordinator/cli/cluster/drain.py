@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.elections import ElectionCandidate, ElectionLeader
     from coordinator_sdk.protocol.locks import LockHolder, LockWaiter
 
+_HANDLED_DOMAINS = ("locks", "elections", "semaphores", "groups", "jobs", "schedules")
+"""Domains with code of their own here; grants of any other are only named."""
 REASON = "host is drained"
 """The status reason of drained instances, by which `drain --off` finds them again."""
 WITHIN_MAX = 3600
@@ -276,3 +278,7 @@ class _Drain:
         for schedule in await client.schedules.list():
             if any(run.state == RUNNING and run.host == host for run in schedule.runs):
                 yield f"it runs schedule {schedule.name}"
+        for hold in sorted(holds):
+            domain, _, name = hold.partition(f"/{client.namespace}/")
+            if domain in GRANT_DOMAINS and domain not in _HANDLED_DOMAINS:
+                yield f"it holds or awaits {name} of {domain}"

@@ -14,14 +14,15 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from coordinator.cli.command import Context
-    from coordinator_sdk import ElectionInfo, Leadership, Lock, LockInfo, Semaphore
+    from coordinator_sdk import ElectionInfo, LockInfo
+    from coordinator_sdk._grants.grants import Grant
     from coordinator_sdk.protocol.elections import ElectionLeader
     from coordinator_sdk.protocol.locks import LockHolder
 
 
 async def hold(
     context: Context,
-    grant: Lock | Semaphore | Leadership,
+    grant: Grant,
     noun: str,
     release: Callable[[], Awaitable[None]],
     announce: Callable[[], None],

@@ -31,6 +31,7 @@ from sqlalchemy.exc import IntegrityError
 
 from .._arguments import to_guard
 from ..errors import GuardFailed, InvalidRequest
+from ..protocol.tickets import SHARED_KINDS
 
 if TYPE_CHECKING:
     from sqlalchemy import Update
@@ -40,8 +41,6 @@ if TYPE_CHECKING:
     from ..protocol.kv import Guard
 
 __all__ = ["Fences"]
-
-SHARED_KINDS = ("semaphores", "groups")
 
 
 class Fences:

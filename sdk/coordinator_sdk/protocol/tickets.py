@@ -24,6 +24,8 @@ HELD_KINDS = ("locks", "semaphores", "elections")
 """The kinds of grants that ``holds`` can list."""
 AWAITED_KINDS = ("locks", "semaphores")
 """The kinds that `WaitList` covers."""
+SHARED_KINDS = ("semaphores", "groups")
+"""The kinds that several owners hold at once, so that a token alone fences nobody out."""
 GRANT_DOMAINS = ("locks", "semaphores", "elections", "groups", "jobs", "schedules")
 """The domains that grant something, and therefore have a history of holders."""
 

@@ -1,6 +1,6 @@
 /** What locks, semaphores and elections have in common: a holder, and a queue of waiters. */
 
-import type { Action, ElectionCandidate, ElectionLeader, LockWaiter } from "./protocol";
+import type { Action, ElectionCandidate, ElectionLeader, GrantDomain, LockWaiter } from "./protocol";
 
 export type Holder = Omit<ElectionLeader, "value" | "waits_for" | "asked_to_leave"> &
   Partial<Pick<ElectionLeader, "waits_for" | "asked_to_leave">>;
@@ -19,7 +19,8 @@ export interface Grant<H extends Holder> {
 
 /** How the grants of a domain are read and ended, and the texts of their page. */
 export interface Kind<Info, H extends Holder> {
-  domain: "locks" | "semaphores" | "elections" | "groups";
+  /** Any domain with holders, except those whose runs have pages of their own. */
+  domain: Exclude<GrantDomain, "jobs" | "schedules">;
   /** Convert the domain's record to a grant. */
   grantOf: (info: Info) => Grant<H>;
   noun: string;
