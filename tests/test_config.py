@@ -79,7 +79,7 @@ def test_an_invalid_config_file_is_rejected(tmp_path: Path) -> None:
     file.write_text("snapshot-cuont = 1\nname = {}\n")
     found = problems(config_file=str(file))
     assert "snapshot-cuont is no setting; did you mean snapshot-count?" in found[0]
-    assert "name: a text" in found[1]
+    assert "name: must be a string" in found[1]
 
 
 def test_every_setting_has_all_its_sources() -> None:
