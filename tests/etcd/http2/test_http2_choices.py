@@ -101,9 +101,17 @@ async def test_messages_may_be_compressed(grpc: Grpc) -> None:
     ("encoding", "body", "text"),
     [
         ("gzip", b"nonsense", "13: grpc: failed to decompress the received message"),
-        ("gzip", gzip.compress(b"half")[:-9], "13: grpc: failed to decompress .*: unexpected EOF"),
+        (
+            "gzip",
+            gzip.compress(b"half", mtime=0)[:-9],
+            "13: grpc: failed to decompress .*: unexpected EOF",
+        ),
         ("gzip", gzip.compress(bytes(1 << 24)), "8: grpc: received message after decompression"),
-        ("identity", gzip.compress(b""), "13: grpc: compressed flag set with identity or empty"),
+        (
+            "identity",
+            gzip.compress(b"", mtime=0),
+            "13: grpc: compressed flag set with identity or empty",
+        ),
         ("zstd", b"", '12: grpc: Decompressor is not installed for grpc-encoding "zstd"'),
     ],
 )
