@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.connection import Connection
 from coordinator.api.http.routes import Route
-from coordinator.api.registry import Change, ListQuery, Live, Operation, Query
+from coordinator.api.registry import Change, Live, Operation, Query
 from coordinator_sdk.protocol.cluster import (
     ClusterSample,
     ClusterStatusResult,
@@ -187,6 +187,6 @@ def _counts(dispatcher: Dispatcher) -> tuple[int, int]:
         count = served.get(str(kind.__struct_config__.tag), 0)
         if isinstance(operation, Change):
             writes += count
-        elif isinstance(operation, Query | ListQuery) or kind is Range:
+        elif isinstance(operation, Query) or kind is Range:
             reads += count
     return reads, writes

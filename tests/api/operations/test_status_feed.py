@@ -12,7 +12,7 @@ from coordinator_sdk.protocol.cluster import (
     LeaderMoveResult,
 )
 from coordinator_sdk.protocol.codec import JSON, MSGPACK
-from coordinator_sdk.protocol.kv import LeaseList, LeaseListResult, Put, PutResult
+from coordinator_sdk.protocol.kv import Put, PutResult
 from tests.api.member import Socket, running
 from tests.api.together import together
 
@@ -78,13 +78,3 @@ async def test_watchers_share_one_sample(tmp_path: Path) -> None:
                     second = await sample(other)
             assert first == second
         assert member.node.revision == revision
-
-
-async def test_a_list_counts_as_a_read(tmp_path: Path) -> None:
-    """A request for a list is among the reads in a member's status."""
-    async with running(tmp_path) as member, member.web_socket() as socket, asyncio.timeout(30):
-        await socket.call(LeaseList(), LeaseListResult)
-        await socket.call(ClusterWatch())
-        status = (await sample(socket)).members[0].status
-        assert status is not None
-        assert (status.reads, status.writes) == (1, 0)
