@@ -194,5 +194,5 @@ def _merged(op: Range, stored: RangeResult, records: list[KeyValue]) -> RangeRes
 def _refusal(zone: Zone, reason: str) -> InvalidRequest:
     keys = zone.prefix.decode()
     return InvalidRequest(
-        f"keys below {keys} are derived from registered services and {reason}", field="key"
+        f"keys below {keys} are made of registered services and {reason}", field="key"
     )

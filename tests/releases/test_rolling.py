@@ -69,7 +69,7 @@ async def test_a_command_upgrades_a_cluster_under_load(
         ctl = Ctl(cluster.url)
         failed = await asyncio.to_thread(ctl.run, "upgrade", "--restart", "exit 3")
         assert failed.returncode == 1
-        assert "ended with 3; no other member was restarted" in failed.stderr
+        assert "exited with 3; no other member was restarted" in failed.stderr
         with restarting(cluster, tmp_path) as restarted:
             async with Load(cluster.url) as load:
                 await load.until_acknowledged(100)

@@ -181,7 +181,7 @@ class StatusStream:
 
 
 def _counts(dispatcher: Dispatcher) -> tuple[int, int]:
-    """Count the requests served so far: reads and writes."""
+    """Count the requests served so far: reads, without lists, and writes."""
     served, reads, writes = dispatcher.served, 0, 0
     for kind, operation in dispatcher.operations.items():
         count = served.get(str(kind.__struct_config__.tag), 0)
