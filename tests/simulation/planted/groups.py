@@ -26,6 +26,6 @@ def leave_the_token(move: Any) -> Any:
     """A member keeps the token of its former rank."""
 
     def mutant(present: Any, ticket: str, rank: int) -> None:
-        present._seat(ticket, present.place(ticket), rank)
+        present._assign_rank(ticket, present.place(ticket), rank)
 
     return mutant
