@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from coordinator_sdk.protocol.kv import Id
 
-FORMAT = 5
+FORMAT = 6
 """Newest format of commands that this release knows; see `coordinator.replica.formats`."""
 
 Body = TypeVar("Body")

@@ -68,7 +68,7 @@ spec:
       containers:
         - name: coordinator
           # Where your nodes pull the image from.
-          image: coordinator:0.5.2
+          image: coordinator:0.6.0
           args:
             - serve
             - --name=$(POD_NAME)

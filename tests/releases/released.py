@@ -20,7 +20,7 @@ FORMATS = {
     2: "83b8860237d51f66d9583dd718ff8005df852a6a",
     3: "73965706a6cb4e87826453320387ab7997633dec",
     4: "3cdea4b1b7dbd81af42e397dd1fdbda756faa00e",
-    5: "012d30bbd0640f44192fa5b6e6152d69191312e0",
+    5: "e5f7af20660a1c90876314520ab4d3d9532e0e44",
 }
 """Format of the cluster → a commit that knows no later one; docs/operating.md has them, too."""
 
