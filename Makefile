@@ -176,6 +176,15 @@ pictures: $(DEV_STAMP) dashboard-if-possible ## Take the pictures of the dashboa
 fuzz-api: $(DEV_STAMP) ## Fuzz every route, and look for server errors: N=100 ARGS=
 	@PYTHON=$(BIN)/python sh tools/fuzz_api.sh $(if $(N),$(N),100) $(ARGS)
 
+# make expands SECONDS itself, so the meaning that bash gives to that name does not matter.
+.PHONY: fuzz-requests
+fuzz-requests: $(DEV_STAMP) ## Send generated valid requests of every operation to a member: SECONDS=600 SEED=
+	@$(BIN)/python -m tests.property.requests --seconds $(if $(SECONDS),$(SECONDS),600) $(if $(SEED),--seed $(SEED))
+
+.PHONY: fuzz-parsers
+fuzz-parsers: $(DEV_STAMP) ## Fuzz the parsers with atheris, all or one: NAME=hpack SECONDS=120 (for each)
+	@PYTHON=$(BIN)/python sh tools/fuzz_parsers.sh --seconds $(if $(SECONDS),$(SECONDS),120) $(NAME)
+
 .PHONY: sim
 sim: $(DEV_STAMP) ## Replay one seed in the simulator: SEED=1 ARGS=
 	@$(BIN)/python -m tests.simulation --seed $(if $(SEED),$(SEED),1) $(ARGS)
