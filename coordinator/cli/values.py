@@ -18,20 +18,22 @@ _UNIT_SECONDS = {
     "h": 3600.0,
     "d": 86_400.0,
 }
+_SECONDS_MAX = 1e13
+"""Longer than any real duration, and short enough for a `timedelta` and for 64-bit milliseconds."""
 
 
 def seconds(text: str) -> float:
     """Parse a duration such as ``5s``, ``1m30s`` or ``7d``; a bare number is seconds."""
-    if re.fullmatch(r"\d+(\.\d*)?", text):
-        return float(text)
     total, at = 0.0, 0
-    for match in _DURATION.finditer(text):
-        if match.start() != at:
-            break
+    if re.fullmatch(r"\d+(\.\d*)?", text):
+        total, at = float(text), len(text)
+    while match := _DURATION.match(text, at):
         total += float(match[1]) * _UNIT_SECONDS[match[2]]
         at = match.end()
     if not text or at != len(text):
         raise argparse.ArgumentTypeError(f"{text!r} is not a duration, such as 5s, 100ms or 7d")
+    if total > _SECONDS_MAX:
+        raise argparse.ArgumentTypeError(f"{text!r} is too long for a duration")
     return total
 
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import unquote
 
 import hpack
+from google.protobuf.message import DecodeError
 
 from coordinator.grpc import frames
 from coordinator.grpc.classes import METHODS
@@ -120,7 +121,10 @@ class OutgoingCall:
                 return
             if len(body) < 5 + size:
                 break
-            message = self._method.response.FromString(bytes(body[5 : 5 + size]))
+            try:
+                message = self._method.response.FromString(bytes(body[5 : 5 + size]))
+            except DecodeError:
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a response is malformed") from None
             del body[: 5 + size]
             self._answers.append((message, size))
             self._unread_bytes += size
@@ -427,7 +431,7 @@ def _failure_of(headers: dict[bytes, bytes]) -> CallFailed | None:
     if status is None:
         http_status = headers.get(b":status", b"no").decode("latin-1")
         return CallFailed(Code.UNAVAILABLE, f"not a gRPC response: HTTP status {http_status}")
-    code = int(status) if status.isdigit() else Code.UNKNOWN
+    code = int(status) if status.isdigit() and len(status) < 10 else Code.UNKNOWN
     message = unquote(headers.get(b"grpc-message", b"").decode("latin-1"))
     return CallFailed(Code(code) if code <= max(Code) else Code.UNKNOWN, message)
 

@@ -125,7 +125,7 @@ class LogReplay:
             contents.entries = []
         if not contents.boundary_index < first <= contents.last_index + 1:
             return f"entry {first} does not continue the log, which ends at {contents.last_index}"
-        if entries[-1].index - first + 1 != len(entries):
+        if any(entry.index != index for index, entry in enumerate(entries, first)):
             return f"the batch at entry {first} has gaps"
         del contents.entries[first - contents.boundary_index - 1 :]
         contents.entries += entries
@@ -247,7 +247,7 @@ class _Scan:
     def _apply(self, path: str, offset: int, body: bytes) -> None:
         try:
             batches = record.decode_body(body)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise LogDamaged(path, offset, f"unknown content: {error}") from None
         for batch in batches:
             problem = self.replay.apply(batch)

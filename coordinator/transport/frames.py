@@ -117,7 +117,7 @@ def decode(body: bytes, struct_type: type[_Struct], what: str) -> _Struct:
     """
     try:
         return msgspec.msgpack.decode(body, type=struct_type)
-    except msgspec.MsgspecError as error:
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise ProtocolViolation(f"an unreadable {what}: {error}") from None
 
 

@@ -140,5 +140,5 @@ def decode_frame(frame: bytes) -> PeerFrame:
     """
     try:
         return _decode(frame)
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise ValueError(f"a peer sent an unreadable frame: {error}") from None

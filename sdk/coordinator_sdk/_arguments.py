@@ -125,7 +125,10 @@ def since_ms(since: datetime | timedelta) -> int:
     if isinstance(since, timedelta):
         past_ms = round((time.time() - since.total_seconds()) * 1000)
     elif isinstance(since, datetime):
-        past_ms = round(since.timestamp() * 1000)
+        try:
+            past_ms = round(since.timestamp() * 1000)
+        except (ValueError, OverflowError, OSError):  # A local time at either end of the calendar.
+            raise InvalidRequest(f"since: {since!s} is out of range", field="since") from None
     else:
         raise InvalidRequest(
             f"since: expected a datetime, or a timedelta for how long ago, got {since!r}",

@@ -18,6 +18,7 @@ import msgspec
 
 from ._connection.clock import now
 from .errors import InvalidRequest
+from .protocol.codec import DECODE_ERRORS
 from .protocol.kv import KeyValue
 from .protocol.services import Instance
 
@@ -116,7 +117,10 @@ class CopyFile:
         digest, body = content[len(_HEAD) : body_at], content[body_at:]
         if not content.startswith(_HEAD) or sha256(body).digest() != digest:
             raise ValueError("it is damaged, or is not a copy")
-        copy = _decode(body)
+        try:
+            copy = _decode(body)
+        except DECODE_ERRORS as error:
+            raise ValueError(str(error)) from None
         return copy, max(0.0, copy.age(boot_id(), now(), time.time()))
 
     def write(self, copy: StoredCopy) -> None:

@@ -17,6 +17,7 @@ import msgspec
 
 from .errors import InvalidRequest
 from .files import text_of
+from .protocol.codec import DECODE_ERRORS
 from .protocol.kv import KeyValue
 
 if TYPE_CHECKING:
@@ -117,12 +118,12 @@ class DocumentKeys(NamedTuple):
         version = ConfigVersion(self.name, document.mod_revision)
         try:
             version.value = msgspec.json.decode(text_of(document.value), type=dict[str, Any])
-        except (ValueError, RecursionError):
+        except DECODE_ERRORS:
             version.error = "is no JSON object"
         # A change key that is older than the document is left over from a deleted one.
         if change_record is not None and change_record.mod_revision >= document.create_revision:
             change = _Change()
-            with suppress(ValueError, RecursionError):
+            with suppress(*DECODE_ERRORS):
                 change = msgspec.json.decode(change_record.value, type=_Change)
             version.trial, version.share = change.trial, change.share
             version.instances = change.instances

@@ -373,5 +373,6 @@ def error_from_wire(
     """
     kind = _BY_CODE.get(code, CoordinatorError)
     error = kind.__new__(kind)
-    CoordinatorError.__init__(error, message, **(details or {}))
+    CoordinatorError.__init__(error, message)
+    error.details.update(details or {})  # Not as keywords: a detail may be named like a parameter.
     return error

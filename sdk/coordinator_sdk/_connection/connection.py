@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
 
 from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.cluster import ClusterMembers, HelloResult, Ping
-from ..protocol.codec import MSGPACK
+from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from ..protocol.kv import LeaseKeepAlive
 from .authentication import Authentication
 from .calls import (
@@ -238,11 +238,16 @@ class ClusterConnection(LoopBound):
         self._heard_at = at = now()
         try:
             header, items = MSGPACK.decode_frame(data)
-        except (ValueError, RecursionError) as error:
+        except DECODE_ERRORS as error:
             if self._socket is not None:
                 self._socket.abort(ConnectionLost(f"the server sent garbage: {error}"))
             return
-        self.conversation.receive(header, items, at)
+        try:
+            self.conversation.receive(header, items, at)
+        except ConnectionLost as error:
+            if self._socket is not None:
+                self._socket.abort(error)
+            return
         if header.leaderless_ms or self._leader_search.since or self.conversation.is_forgotten:
             self._track_leader(header.leaderless_ms, at)
         if self.conversation.reauth.is_requested and self.conversation.greeted:

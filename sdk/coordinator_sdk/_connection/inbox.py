@@ -10,8 +10,16 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from ..errors import CoordinatorError, Internal, NoLeader, OutcomeUnknown, error_from_wire
+from ..errors import (
+    ConnectionLost,
+    CoordinatorError,
+    Internal,
+    NoLeader,
+    OutcomeUnknown,
+    error_from_wire,
+)
 from ..protocol.cluster import Ping
+from ..protocol.codec import DECODE_ERRORS
 from ..protocol.frames import Failure, Header, Item, Part, Result
 from ..protocol.frames import Stream as StreamItem
 from ..protocol.kv import Cancel, Credit
@@ -157,6 +165,9 @@ class Inbox:
             header: The member that sent it, and that member's state.
             items: Its items, in order.
             now: The time, in seconds.
+
+        Raises:
+            ConnectionLost: The parts of a large item do not form an item.
         """
         self.header = header
         if header.revision > self.revision:
@@ -172,7 +183,7 @@ class Inbox:
                     continue
                 try:
                     value = call.decode(item.result)
-                except (ValueError, RecursionError) as error:
+                except DECODE_ERRORS as error:
                     sink.set_exception(Internal(f"an answer cannot be read: {error}"))
                     continue
                 if stream is None:
@@ -187,7 +198,7 @@ class Inbox:
                 self._parts.append(item.data)
                 if item.is_last:
                     whole, self._parts = b"".join(self._parts), []
-                    self.receive(header, [_decode_item(whole)], now)
+                    self.receive(header, [_reassembled(whole)], now)
             else:  # a closing notice
                 self.announced_endpoints = item.endpoints
 
@@ -214,7 +225,7 @@ class Inbox:
                     if read is not stream.read:  # A thousand watches of a key decode it once.
                         shared, read = stream.read(raw), stream.read
                     stream.deliver_decoded(shared)
-            except (ValueError, RecursionError) as error:
+            except DECODE_ERRORS as error:
                 self.close(stream)
                 stream.set_exception(Internal(f"a stream item cannot be read: {error}"))
             if stream.closed or stream.error is not None:
@@ -265,6 +276,17 @@ class Inbox:
             self._delayed.append((now + pause, self._opening(stream, NEVER)))
         else:
             stream.set_exception(error)
+
+
+def _reassembled(data: bytes) -> Item:
+    """Decode the joined parts of a large item."""
+    try:
+        item = _decode_item(data)
+    except DECODE_ERRORS as error:
+        raise ConnectionLost(f"the server sent garbage: {error}") from None
+    if isinstance(item, Part):
+        raise ConnectionLost("the server sent garbage: parts inside parts")
+    return item
 
 
 def may_give_up(call: PendingCall) -> bool:

@@ -29,8 +29,11 @@ T = TypeVar("T")
 BodyT = TypeVar("BodyT")
 Buffer = bytes | bytearray | memoryview | Raw
 
-_BAD_INPUT = (ValueError, RecursionError)
-"""Everything that msgspec raises for input that it cannot decode."""
+DECODE_ERRORS = (msgspec.DecodeError, ValueError, RecursionError)
+"""Everything that msgspec raises for input that it cannot decode.
+
+`msgspec.DecodeError` is a `ValueError` only in recent releases of msgspec.
+"""
 
 _encode_bodies = msgspec.msgpack.Encoder().encode
 
@@ -103,14 +106,14 @@ class Codec(Protocol):
         """Decode a server's frame.
 
         Raises:
-            ValueError: It is not a frame. RecursionError: It is nested too deeply.
+            ValueError: It is not a frame. See `DECODE_ERRORS` for the other types.
         """
 
     def decode_value(self, data: Buffer, kind: type[T]) -> T:
         """Decode the result or stream value that an item carries.
 
         Raises:
-            ValueError: It does not match ``kind``. RecursionError: It is nested too deeply.
+            ValueError: It does not match ``kind``. See `DECODE_ERRORS` for the other types.
         """
 
 
@@ -284,7 +287,7 @@ class RequestDecoder:
         if self._decode_whole is not None and not isinstance(data, str):
             try:
                 frame = self._decode_whole(data)
-            except _BAD_INPUT:
+            except DECODE_ERRORS:
                 pass
             else:
                 if not _BIG_UINT(data) or self._all_fit(frame.floor, frame.requests):
@@ -307,7 +310,7 @@ class RequestDecoder:
         sent_ms = 0
         try:
             frame = self._decode_envelope(data)
-        except (*_BAD_INPUT, TypeError) as error:
+        except (*DECODE_ERRORS, TypeError) as error:
             floor, raws = self._salvage(data, error, failures)
         else:
             floor, raws, sent_ms = frame.floor, frame.requests, frame.sent_ms
@@ -337,7 +340,7 @@ class RequestDecoder:
         try:
             floor, plain, *_ = json.loads(data if isinstance(data, str | bytes) else bytes(data))
             pairs = [(id, body) for id, body in plain]
-        except (*_BAD_INPUT, TypeError):
+        except (*DECODE_ERRORS, TypeError):
             raise broken from None
         if any(type(number) is not int for number in (floor, *(id for id, _ in pairs))):
             raise broken
@@ -345,7 +348,7 @@ class RequestDecoder:
         for id, body in pairs:
             try:
                 raws.append(_RawRequest(id, Raw(msgspec.json.encode(body))))
-            except _BAD_INPUT as reason:
+            except DECODE_ERRORS as reason:
                 malformed = f"the request is malformed: {reason}"
                 failures.append((id, InvalidRequest(malformed, field="request")))
         return floor, raws
@@ -358,7 +361,7 @@ class RequestDecoder:
             return self._explain(raw, str(error))
         except RecursionError:
             return InvalidRequest("the request is nested too deeply", field="request")
-        except ValueError as error:
+        except DECODE_ERRORS as error:
             return InvalidRequest(f"the request is malformed: {error}", field="request")
         if name is not None:
             return InvalidRequest(f"{name}: does not fit a 64-bit integer", field=name)
@@ -375,7 +378,7 @@ class RequestDecoder:
     def _explain(self, raw: Raw, message: str) -> CoordinatorError:
         try:
             plain = self._decode_untyped(raw)
-        except _BAD_INPUT:
+        except DECODE_ERRORS:
             return InvalidRequest(f"the request is malformed: {message}", field="request")
         tag = plain[0] if isinstance(plain, list) and plain else None
         if not isinstance(tag, str):
