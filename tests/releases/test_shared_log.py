@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
 from tests.pglog.servers import open_folder, programs
@@ -48,7 +49,7 @@ async def test_replicas_of_two_releases_share_a_log(
     engine: Engine, repository: Path, tmp_path: Path
 ) -> None:
     """Today's replicas serve and continue what the last release's wrote, with and without local
-    data, and vice versa."""
+    data, and vice versa. The format rises with the last upgrade; then the release is refused."""
     release = unpack(max(FORMATS), tmp_path / "released")
     async with engine(tmp_path, repository) as options:
         one, other = (
@@ -63,7 +64,8 @@ async def test_replicas_of_two_releases_share_a_log(
             fill(release, other, 60, 120)
             before = contents(other.url, release)
             check(release, before, contents(one.url, release))
-            for replica, take in ((one, today), (other, release.take)):
+            for replica, take in ((other, release.take), (one, today), (other, today)):
+                assert replica.status()["format"] == release.format
                 replica.kill()
                 take(replica)
                 replica.start()
@@ -71,3 +73,12 @@ async def test_replicas_of_two_releases_share_a_log(
                 assert ask(replica.url, "PUT", "/v1/kv/carried-on", b"1")[0] == 200
                 before = contents(replica.url, release)
             assert [replica.status()["alarms"] for replica in (one, other)] == [[], []]
+            assert other.status()["format"] == FORMAT
+            other.stop()
+            release.take(other)
+            if release.can_return:
+                other.start()
+            else:
+                other.spawn()
+                assert other.wait_until_ended() != 0
+                assert f"this release knows up to format {release.format}" in other.output()
