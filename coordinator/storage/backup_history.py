@@ -10,7 +10,7 @@ from bisect import bisect_right
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from coordinator.storage.engine import connect_immutable, sqlite_errors
 from coordinator.storage.errors import StateDamaged
@@ -35,6 +35,8 @@ class BackupHistory:
         compact_revision: The oldest revision in it.
         times: Samples of (Unix time, revision), oldest first.
         saved_revision: The newest revision at `saved_ms`, when the backup began; 0 if unknown.
+        first_cluster_id: The cluster from which this one descends by restores; its own id if it was
+            never restored, or was restored by a release before 0.6.0.
     """
 
     path: Path
@@ -44,6 +46,7 @@ class BackupHistory:
     compact_revision: int
     times: list[tuple[int, int]] = field(repr=False)
     saved_revision: int = 0
+    first_cluster_id: int = 0
 
     def has(self, revision: int) -> bool:
         """Whether the backup can be restored to a revision."""
@@ -81,9 +84,15 @@ def read_history(path: Path) -> BackupHistory:
     times = [(int(clock_ms), int(at)) for clock_ms, at in facts.get("times", ())]
     saved_ms, cluster_id = int(facts.get("saved_ms", 0)), int(facts.get("cluster_id", 0))
     saved_revision = int(facts.get("saved_revision", 0))
+    first = first_cluster_id(facts)
     return BackupHistory(
-        path, cluster_id, saved_ms, revision, compact_revision, times, saved_revision
+        path, cluster_id, saved_ms, revision, compact_revision, times, saved_revision, first
     )
+
+
+def first_cluster_id(facts: dict[str, Any]) -> int:
+    """Return the cluster from which a state descends, given its metadata; 0 if unknown."""
+    return int(facts.get("first_cluster_id") or facts.get("cluster_id", 0))
 
 
 @dataclass

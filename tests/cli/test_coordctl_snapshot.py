@@ -9,11 +9,13 @@ import threading
 from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import closing
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from coordinator.cli import coordctl
+from coordinator.storage.backup_history import read_history
 from coordinator_sdk.errors import ClusterMismatch, CoordinatorError
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
@@ -208,6 +210,54 @@ def test_restore_to_a_revision_matches_its_dry_run(
         status, said = refusal(capsys, "snapshot", "restore", str(folder), "--to", wrong)
         assert status in (1, 128)
         assert "--to: " in said
+
+
+def test_a_folder_is_restored_from_after_earlier_restores(
+    server: CoordinatorProcess, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """With the backups of a cluster and of its restores in one folder, the newest is chosen, or the
+    one that covers --to. If clusters ran side by side or are unrelated, the candidates are listed.
+    """
+    folder = tmp_path / "backups"
+    folder.mkdir()
+
+    def save(url: str, name: str) -> tuple[str, int]:
+        with Client(url) as client:
+            revision = client.kv.put("life", name).revision
+            client.cluster.snapshot(folder / name)
+        return str(folder / name), revision
+
+    def chosen(*options: str) -> tuple[str, int]:
+        capsys.readouterr()
+        words = ["snapshot", "restore", str(folder), "--dry-run", "-w", "json", *options]
+        assert coordctl.main(words) == 0
+        plan = json.loads(capsys.readouterr().out)
+        return plan["file"], plan["revision"]
+
+    points = [save(server.url, "first.db")]
+    for name in ("second", "third"):
+        directory = tmp_path / name
+        assert (
+            coordctl.main(["snapshot", "restore", str(folder), "--data-dir", str(directory)]) == 0
+        )
+        with CoordinatorProcess(directory) as restored:
+            points.append(save(restored.url, f"{name}.db"))
+        assert chosen() == points[-1]
+    for file, revision in points:
+        assert chosen("--to", str(revision)) == (file, revision)
+        saved = datetime.fromtimestamp(read_history(Path(file)).saved_ms / 1000, UTC)
+        assert chosen("--to", saved.isoformat())[0] == file
+
+    beside, _ = save(server.url, "beside.db")
+    status, said = refusal(capsys, "snapshot", "restore", str(folder), "--dry-run")
+    assert status == 1
+    assert all(text in said for text in ("side by side", beside, points[-1][0]))
+    with running() as other:
+        unrelated, _ = save(other.url, "unrelated.db")
+    for options in ((), ("--to", str(points[-1][1]))):
+        status, said = refusal(capsys, "snapshot", "restore", str(folder), "--dry-run", *options)
+        assert status == 1
+        assert all(file in said for file in (unrelated, beside, points[-1][0]))
 
 
 @pytest.mark.slow

@@ -47,33 +47,62 @@ def choose(path: str, when: str) -> tuple[str, int]:
         The file, and the revision; 0 for its newest.
 
     Raises:
-        CommandError: No backup covers it.
+        CommandError: No backup covers it, or those of several clusters do.
     """
     if not when and not os.path.isdir(path):
         return path, 0
     backups = histories(path)
-    if len({backup.cluster_id for backup in backups}) > 1:
-        raise CommandError(f"{path} has backups of several clusters: name the file")
+    if len({backup.first_cluster_id for backup in backups}) > 1:
+        raise _ambiguous(f"{path} has backups of several clusters", backups)
     if not when:
-        return str(backups[-1].path), 0
+        return str(_newest(path, backups).path), 0
+    candidates = _covering(backups, when)
+    if len({backup.cluster_id for backup, _ in candidates}) > 1:
+        problem = f"{path} has backups of several clusters that cover {when}"
+        raise _ambiguous(problem, [backup for backup, _ in candidates])
+    # Take the oldest: state that has no history is then closest to that revision.
+    backup, revision = candidates[0]
+    return str(backup.path), revision
+
+
+def _newest(path: str, backups: list[BackupHistory]) -> BackupHistory:
+    """Return the newest backup of a cluster and its restores, unless some ran side by side."""
+    newest = backups[-1]  # A restored cluster has higher revisions than all before it.
+    began_ms = min(backup.saved_ms for backup in backups if backup.cluster_id == newest.cluster_id)
+    if any(b.cluster_id != newest.cluster_id and b.saved_ms > began_ms for b in backups):
+        raise _ambiguous(f"{path} has backups of several clusters that ran side by side", backups)
+    return newest
+
+
+def _covering(backups: list[BackupHistory], when: str) -> list[tuple[BackupHistory, int]]:
+    """Return the backups that cover a revision or a time, each with its revision for that."""
     if when.isascii() and when.isdigit():
-        revision = int(when)
-        # Take the oldest: state that has no history is then closest to that revision.
-        for backup in backups:
-            if backup.has(revision):
-                return str(backup.path), revision
-        ranges = ", ".join(
-            f"{max(1, backup.compact_revision)} to {backup.revision}" for backup in backups
-        )
+        if candidates := [(backup, int(when)) for backup in backups if backup.has(int(when))]:
+            return candidates
+        ranges = ", ".join(_revisions(backup) for backup in backups)
         raise CommandError(f"--to: no backup has revision {when}; they cover {ranges}")
     moment_ms = round(moment_of(when, time.time(), "--to") * 1000)
-    for backup in backups:
-        revision = backup.revision_at(moment_ms)
-        if revision and backup.has(revision):
-            return str(backup.path), revision
+    revisions = ((backup, backup.revision_at(moment_ms)) for backup in backups)
+    if candidates := [(backup, revision) for backup, revision in revisions if backup.has(revision)]:
+        return candidates
     raise CommandError(
         f"--to: no backup covers {output.moment(moment_ms)}; {_time_ranges(backups)}"
     )
+
+
+def _ambiguous(problem: str, backups: list[BackupHistory]) -> CommandError:
+    """Build the error that lists the newest backup of each cluster."""
+    newest = {backup.cluster_id: backup for backup in backups}
+    lines = [
+        f"  {backup.path}: cluster {backup.cluster_id:016x}, revisions {_revisions(backup)}"
+        + (f", saved {output.moment(backup.saved_ms)}" if backup.saved_ms else "")
+        for backup in newest.values()
+    ]
+    return CommandError("\n".join((f"{problem}: name the file. The newest of each:", *lines)))
+
+
+def _revisions(backup: BackupHistory) -> str:
+    return f"{max(1, backup.compact_revision)} to {backup.revision}"
 
 
 def _time_ranges(backups: Iterable[BackupHistory]) -> str:
@@ -107,7 +136,7 @@ def print_plan(file: str, revision: int, is_json: bool) -> None:
         output.say_json(plan)
         return
     output.say(
-        f"{file}: revisions {max(1, backup.compact_revision)} to {backup.revision}",
+        f"{file}: revisions {_revisions(backup)}",
         f"restored as of revision {revision}, {output.moment(moment_ms) if moment_ms else '?'}; "
         "compared with its newest state,",
     )

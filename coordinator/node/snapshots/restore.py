@@ -26,6 +26,7 @@ from coordinator.node.snapshots.rewind import rewind
 from coordinator.replica import membership
 from coordinator.replica.restore import reset_for_restore
 from coordinator.storage.backup import BackupStatus, restore_backup
+from coordinator.storage.backup_history import first_cluster_id
 from coordinator.storage.errors import REMEDY, ArchiveDamaged, DirectoryForeign, StateDamaged
 from coordinator.storage.files import DiskFiles, discard
 from coordinator.storage.identity import DataDirectory, MemberIdentity
@@ -224,6 +225,8 @@ async def write_first_state(
 ) -> None:
     """Write the first state of a new cluster to its database, with metadata of the engine."""
     batch = machine_batch(machine)
+    # By this, a restore from a folder recognizes the backups from before and after as related.
+    batch.meta["first_cluster_id"] = first_cluster_id(await store.load_meta())
     batch.meta |= {"cluster_id": cluster, "times": [], **(facts or {})}
     await store.write(batch)
 
@@ -287,8 +290,10 @@ async def force_new_cluster(
                 machine, [identity.member_id], members, contents.hard_state.term
             )
             directory.format = machine.format
+            first = first_cluster_id(await store.load_meta() | {"cluster_id": identity.cluster_id})
+            lineage: dict[str, object] = {"first_cluster_id": first}
             identity = await asyncio.to_thread(directory.change_cluster, draw(62) + 1)
-            await write_first_state(store, machine, identity.cluster_id)
+            await write_first_state(store, machine, identity.cluster_id, lineage)
         finally:
             await store.close()
         await _begin_log(log, machine)
