@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Protocol
 
 from coordinator.access.core_rules import INTERNAL_COMMANDS
-from coordinator.access.rights import rights_of
+from coordinator.access.rights import restriction_of, rights_of
 from coordinator.access.rules import Requester
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
@@ -49,7 +49,7 @@ class Sender(Protocol):
 
     @property
     def scope(self) -> str:
-        """The role or API key that it is limited to; empty for no limit."""
+        """The role or API key that it is limited to, or its token; may be empty."""
 
 
 class Command(Sender, Protocol):
@@ -90,7 +90,8 @@ def authorize(state: State, sender: Sender, request: Any, clock_ms: int) -> Requ
     if rule.allows is None:
         return None
     rights = rights_of(state.auth, sender.actor, sender.auth_revision, sender.scope, clock_ms)
-    requester = Requester(sender.actor, sender.scope, rights, state.auth, state.keyspace)
+    scope = restriction_of(sender.scope)
+    requester = Requester(sender.actor, scope, rights, state.auth, state.keyspace)
     if not rule.allows(requester, request):
         raise PermissionDenied(PERMISSION_DENIED)  # Reveals nothing about what exists.
     return requester

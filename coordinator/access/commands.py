@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 
 from coordinator.access.records import ApiKeyRecord
 from coordinator.keyspace.check import check_id
-from coordinator.wire.command import TokenKeyAdd
+from coordinator.wire.command import LogoutsExpire, TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import (
@@ -43,6 +43,8 @@ Command = (
     | auth.ApiKeyCreate
     | auth.ApiKeyRevoke
     | TokenKeyAdd
+    | TokenRevoke
+    | LogoutsExpire
 )
 COMMANDS: Final[tuple[type[Any], ...]] = get_args(Command)
 _CREATING: Final = (
@@ -116,6 +118,16 @@ def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
             store.key_revoke(command.key)
         case TokenKeyAdd():
             store.add_token_key(command.name, command.secret)
+        case TokenRevoke():
+            store.revoke_token(
+                command.user,
+                command.token,
+                command.issued_ms,
+                command.expires_ms,
+                is_external=command.is_external,
+            )
+        case LogoutsExpire():
+            store.expire_logouts(command.users, command.now_ms)
 
 
 def _create_key(store: AuthStore, command: auth.ApiKeyCreate, clock_ms: int) -> None:

@@ -237,7 +237,10 @@ def _may_blame(requester: Requester, op: audit.Blame) -> bool:
     return rights.may_some("cluster:read") and rights.may_read(op.key)
 
 
-_READ_ACTIONS = {"topics": "topic:subscribe"}
+_READ_ACTIONS = {
+    "topics": "topic:subscribe",
+    **dict.fromkeys(("semaphores", "groups", "latches"), "lock:read"),
+}
 """The action that allows reading a domain's objects, if it is not ``<kind>:read``."""
 
 _READING = ("cluster:read", "service:read", "lock:read", "election:read", "topic:subscribe")
@@ -388,8 +391,11 @@ CORE_RULES: dict[type[Any], Rule] = {
     internal.QuotaSet: MEMBERS_ONLY,
     internal.AlarmSet: MEMBERS_ONLY,
     internal.TokenKeyAdd: MEMBERS_ONLY,
+    internal.TokenRevoke: MEMBERS_ONLY,
+    internal.LogoutsExpire: MEMBERS_ONLY,
     internal.ClientsSeen: MEMBERS_ONLY,
     internal.ReplicasChange: MEMBERS_ONLY,
+    internal.TimelineBegin: MEMBERS_ONLY,
 }
 """The rule of each command and query of the core."""
 

@@ -9,7 +9,7 @@ from bisect import bisect_right
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
-from coordinator.access.records import KEY_SCOPE, ROLE_SCOPE
+from coordinator.access.records import KEY_SCOPE, ROLE_SCOPE, TOKEN_SCOPE
 from coordinator_sdk.errors import PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import auth as texts
 from coordinator_sdk.protocol.auth import ROOT, Access, DomainPermission, KeyPermission
@@ -176,7 +176,7 @@ def rights_of(
         store: The users, roles and keys.
         actor: The user that it authenticated as; empty for none.
         auth_revision: The auth revision at which it authenticated.
-        scope: Its limit: empty, a `ROLE_SCOPE` or a `KEY_SCOPE`.
+        scope: Its limit: empty, a `ROLE_SCOPE`, a `KEY_SCOPE` or a `TOKEN_SCOPE`.
         clock_ms: Unix time, for the expiry of API keys.
 
     Raises:
@@ -192,12 +192,27 @@ def rights_of(
         _check_key(store, actor, scope, clock_ms)
     elif auth_revision < user.since:
         raise Unauthenticated(texts.OLD_REVISION)
+    elif scope.startswith(TOKEN_SCOPE):
+        check_not_logged_out(user, scope)
+        scope = ""  # All tokens of a user share one entry of the cache.
     rights = store.rights.get((actor, scope))
     if rights is None:
         if len(store.rights) >= RIGHTS_MAX:
             store.rights.clear()
         rights = store.rights[actor, scope] = _rights_of(store, user, scope)
     return rights
+
+
+def check_not_logged_out(user: UserRecord, scope: str) -> None:
+    """Raise `Unauthenticated` if a scope names a token that its user has logged out."""
+    if user.logouts and scope.startswith(TOKEN_SCOPE):
+        if bytes.fromhex(scope.removeprefix(TOKEN_SCOPE)) in user.logouts:
+            raise Unauthenticated(texts.INVALID_TOKEN)
+
+
+def restriction_of(scope: str) -> str:
+    """Return the role or API key that a scope limits its user to; empty for none."""
+    return "" if scope.startswith(TOKEN_SCOPE) else scope
 
 
 def _check_key(store: AuthStore, actor: str, scope: str, clock_ms: int) -> None:
@@ -233,6 +248,6 @@ def roles_of(store: AuthStore, user: UserRecord, scope: str) -> list[str]:
         limit = record.role if record is not None else ""
     elif scope.startswith(ROLE_SCOPE):
         limit = scope.removeprefix(ROLE_SCOPE)
-    elif scope:
+    elif restriction_of(scope):
         return []
     return [role for role in user.roles if not limit or role == limit]

@@ -14,8 +14,10 @@ from bisect import insort
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
+from msgspec import Raw
 from msgspec.structs import replace
 
+from coordinator.access.logouts import add_logout, drop_expired, summarize
 from coordinator.access.records import (
     API_KEYS_MAX,
     PERMISSIONS_MAX,
@@ -24,6 +26,7 @@ from coordinator.access.records import (
     USERS_MAX,
     ApiKeyRecord,
     AuthMeta,
+    LogoutRecord,
     RoleRecord,
     UserRecord,
     decode_key,
@@ -31,6 +34,8 @@ from coordinator.access.records import (
     decode_role,
     decode_user,
     encode,
+    encode_meta,
+    encode_user,
 )
 from coordinator.access.rights import interval_of
 from coordinator_sdk.errors import (
@@ -59,6 +64,9 @@ class AuthStore:
         roles: By name.
         api_keys: By id.
         token_keys: Secrets that tokens are signed with, by id, the newest last.
+        deleted_logouts: The summary of the external tokens that deleted users had logged out. New
+            users inherit it, because such a token would be valid for a new user of the same name.
+        logout_expiries: For each user with logouts, when the first of their tokens expires.
         changed: Per table of the state database, the records changed since the last `dump_changes`.
         rights: Cache of rights by user and scope; every change clears it.
     """
@@ -70,6 +78,8 @@ class AuthStore:
         self.roles: dict[str, RoleRecord] = {}
         self.api_keys: dict[int, ApiKeyRecord] = {}
         self.token_keys: dict[str, bytes] = {}
+        self.deleted_logouts: LogoutRecord | None = None
+        self.logout_expiries: dict[str, int] = {}
         self.changed: dict[str, dict[str | int, None]] = {"users": {}, "roles": {}, "api_keys": {}}
         self._effects: dict[tuple[str, str | int], None] = {}
         self.rights: dict[tuple[str, str], Rights] = {}
@@ -78,23 +88,28 @@ class AuthStore:
 
     def meta(self) -> bytes:
         """Return the metadata that the state database keeps beside the records."""
-        return encode(AuthMeta(self.enabled, self.revision, self.token_keys))
+        return encode_meta(
+            AuthMeta(self.enabled, self.revision, self.token_keys, self.deleted_logouts)
+        )
 
     def load(self, meta: bytes | None, tables: dict[str, dict[Any, bytes]]) -> None:
         """Load what `meta` and `dump_changes` returned."""
         if meta is not None:
             stored = decode_meta(meta)
             self.enabled, self.revision = stored.enabled, stored.revision
-            self.token_keys = stored.token_keys
+            self.token_keys, self.deleted_logouts = stored.token_keys, stored.deleted_logouts
         self.users = {name: decode_user(data) for name, data in tables["users"].items()}
         self.roles = {name: decode_role(data) for name, data in tables["roles"].items()}
         self.api_keys = {key: decode_key(data) for key, data in tables["api_keys"].items()}
+        self.logout_expiries = {}
+        for user in self.users.values():
+            self._note_logout_expiry(user)
 
     def take_effects(self) -> bytes:
         """Return the changes since the last call, encoded for the hash chain."""
         effects, self._effects = self._effects, {}
         tables = self._tables()
-        rows = [[table, name, tables[table].get(name)] for table, name in effects]
+        rows = [[table, name, Raw(_encoded(tables[table].get(name)))] for table, name in effects]
         return encode([self.revision, self.enabled, list(self.token_keys.items()), rows])
 
     def _tables(self) -> dict[str, dict[Any, Any]]:
@@ -108,7 +123,7 @@ class AuthStore:
             if names:
                 records = tables[table]
                 dumped[table] = {
-                    name: encode(records[name]) if name in records else None for name in names
+                    name: _encoded(records[name]) if name in records else None for name in names
                 }
                 names.clear()
         return dumped
@@ -234,7 +249,9 @@ class AuthStore:
         self._check_certificates(name, names)
         self._commit("users", name)
         hashed = "" if no_password else password_hash
-        self.users[name] = UserRecord(name, hashed, [], no_password, names, self.revision)
+        self.users[name] = UserRecord(
+            name, hashed, [], no_password, names, self.revision, {}, self.deleted_logouts
+        )
 
     def user_delete(self, name: str) -> None:
         """Delete a user and its API keys.
@@ -245,8 +262,13 @@ class AuthStore:
         """
         if self.enabled and name == ROOT:
             raise InvalidRequest(texts.INVALID_MANAGEMENT, field="user")
-        self.user(name)
+        user = self.user(name)
+        logouts = (self.deleted_logouts, user.dropped_logouts, *user.logouts.values())
+        self.deleted_logouts = summarize(
+            logout for logout in logouts if logout is not None and logout.is_external
+        )
         del self.users[name]
+        self.logout_expiries.pop(name, None)
         self._touch("users", name)
         for key in [key for key, record in self.api_keys.items() if record.user == name]:
             del self.api_keys[key]
@@ -319,6 +341,34 @@ class AuthStore:
             raise Conflict(texts.ROLE_NOT_GRANTED, user=name, role=role)
         user.roles.remove(role)
         self._commit("users", name)
+
+    # ------------------------------------------------------------ logouts
+
+    def revoke_token(
+        self, name: str, token: bytes, issued_ms: int, expires_ms: int, *, is_external: bool
+    ) -> None:
+        """Revoke a user's token by its digest; do nothing if it is revoked or the user is gone."""
+        user = self.users.get(name)
+        if user is None or token in user.logouts:
+            return
+        self._commit("users", name)
+        add_logout(user, token, LogoutRecord(issued_ms, expires_ms, self.revision, is_external))
+        self._note_logout_expiry(user)
+
+    def expire_logouts(self, names: list[str], now_ms: int) -> None:
+        """Drop the users' expired logouts. No permission changes, so the auth revision stays."""
+        for name in names:
+            user = self.users.get(name)
+            if user is not None and drop_expired(user, now_ms):
+                self._touch("users", name)
+                self._note_logout_expiry(user)
+
+    def _note_logout_expiry(self, user: UserRecord) -> None:
+        if user.logouts:
+            first_ms = min(logout.expires_ms for logout in user.logouts.values())
+            self.logout_expiries[user.user] = first_ms
+        else:
+            self.logout_expiries.pop(user.user, None)
 
     # ------------------------------------------------------------ roles
 
@@ -495,6 +545,11 @@ class AuthStore:
         if future_keys:
             self._commit()
         return bool(future_keys)
+
+
+def _encoded(record: object) -> bytes:
+    """Encode a record; a user without logouts has the same bytes as in earlier formats."""
+    return encode_user(record) if isinstance(record, UserRecord) else encode(record)
 
 
 def _check_password(password_hash: str) -> None:

@@ -18,8 +18,8 @@ from coordinator.config.tokens import SIMPLE, parse_token_setting
 from coordinator.credentials import jwt
 from coordinator.credentials.key_ring import KeyRing
 from coordinator.credentials.passwords import Passwords
-from coordinator.credentials.proof import CredentialRefused, CredentialTooLong, Proof
-from coordinator.credentials.revoked_tokens import RevokedTokens
+from coordinator.credentials.proof import CredentialRefused, CredentialTooLong, Proof, token_digest
+from coordinator.credentials.revoked_tokens import RevokedTokens, is_logged_out
 from coordinator.credentials.simple_tokens import SimpleTokens
 from coordinator_sdk.protocol.auth import ROOT
 
@@ -99,27 +99,35 @@ class Credentials:
             CredentialRefused: The credential is not valid.
         """
         proof = self._verify(credential)
-        # Only API keys have a scope, and a logout does not revoke them.
-        if not proof.scope and self._revoked.holds(proof.user, credential):
+        if proof.token and self._is_revoked(proof):
             self._simple.forget(credential)
             raise CredentialRefused("logged out")
         return proof
 
-    def revoke(self, credential: str) -> Proof | None:
-        """Revoke a token on this member.
+    def _is_revoked(self, proof: Proof) -> bool:
+        user = self._auth().users.get(proof.user)
+        if user is not None and is_logged_out(user, proof):
+            return True
+        return self._revoked.holds(proof.user, proof.token)
+
+    def revocable(self, credential: str) -> Proof | None:
+        """Return the identity of a token that this or another member may accept.
 
         Returns:
-            The identity that the token had; None for an invalid credential, and for an API key,
-            which is revoked by a command instead.
+            None for an invalid credential, and for an API key, which a logout does not revoke.
         """
         try:
-            proof = self.verify(credential)
+            if credential.startswith("ck_") or jwt.looks_like_jwt(credential):
+                proof = self._verify(credential)
+            else:
+                proof = self._simple.unseal(credential, self._clock_ms())
         except CredentialRefused:
             return None
-        if proof.scope:
-            return None
-        self._revoked.add(proof.user, credential, proof.expires_ms, self._clock_ms())
-        return proof
+        return proof if proof.token else None
+
+    def revoke_locally(self, proof: Proof) -> None:
+        """Revoke a token on this member only, until it restarts."""
+        self._revoked.add(proof.user, proof.token, proof.expires_ms, self._clock_ms())
 
     def _verify(self, credential: str) -> Proof:
         auth = self._auth()
@@ -140,7 +148,7 @@ class Credentials:
         elif credential.startswith("ck_"):
             return self._verify_api_key(credential, auth, now_ms)
         elif not jwt.looks_like_jwt(credential):
-            return self._simple.verify(credential, now_ms)
+            return self._simple.verify(credential, now_ms, auth.revision)
         else:
             proof = self._verify_jwt(credential, now_ms)
             if len(self._proofs) >= CACHED_MAX:
@@ -167,12 +175,19 @@ class Credentials:
         if not self.keys.has(kid):
             self.keys.reload_for_unknown_key()
             raise CredentialRefused("signed with a key that is not known")
+        digest = token_digest(token.rpartition(".")[0].encode())
         if kid in self.keys.external and kid not in self.keys.own():
             claims = jwt.verify(token, self._external_issuer(), now_ms / 1000)
             user = self._config.oidc_user_prefix + claims.subject
             if user == ROOT:
                 raise CredentialRefused("an external issuer's token can't be for root")
-            return Proof(user, EXTERNAL_REVISION, expires_ms=claims.expires_ms)
+            return Proof(
+                user,
+                EXTERNAL_REVISION,
+                expires_ms=claims.expires_ms,
+                token=digest,
+                issued_ms=claims.issued_ms,
+            )
         claims = jwt.verify(token, self._issuer(), now_ms / 1000)
         if claims.revision > self._auth().revision + REVISIONS_AHEAD_MAX:
             raise CredentialRefused("of a cluster that was restored from a backup of this one")
@@ -182,6 +197,9 @@ class Credentials:
             expires_ms=claims.expires_ms,
             began_ms=claims.began_ms,
             is_login=True,
+            token=digest,
+            issued_ms=claims.issued_ms,
+            accepted_revision=claims.revision,
         )
 
     def verify_certificate(self, names: Sequence[str]) -> Proof | None:

@@ -58,12 +58,14 @@ class Claims:
         expires_ms: Unix time at which the token expires.
         revision: The revision of users and roles at which it was issued; 0 if it has no such claim.
         began_ms: Unix time of the original login; never later than the time of issue.
+        issued_ms: Unix time at which it was issued.
     """
 
     subject: str
     expires_ms: int
     revision: int = 0
     began_ms: int = 0
+    issued_ms: int = 0
 
 
 @dataclass(frozen=True)
@@ -166,7 +168,7 @@ def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) ->
     if type(revision) is not int or not 0 <= revision < 1 << 63:
         raise CredentialRefused("its revision is invalid")
     began = min(issued, _time(claims, "began")) if "began" in claims else issued
-    return Claims(subject, int(expires * 1000), revision, int(began * 1000))
+    return Claims(subject, int(expires * 1000), revision, int(began * 1000), int(issued * 1000))
 
 
 def _time(claims: dict[str, Any], name: str) -> float:

@@ -2,7 +2,19 @@
 
 from __future__ import annotations
 
+import hashlib
 from dataclasses import dataclass
+from typing import Final
+
+DIGEST_BYTES: Final = 16
+
+
+def token_digest(payload: bytes) -> bytes:
+    """Return the digest of a token, given the part that is signed.
+
+    The signature is left out, because it has several valid encodings.
+    """
+    return hashlib.sha256(payload).digest()[:DIGEST_BYTES]
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,6 +28,11 @@ class Proof:
         expires_ms: Unix time at which the credential expires; 0 for never.
         began_ms: Unix time of the original login; 0 if unknown.
         is_login: Whether the credential is a token from a login to this cluster.
+        token: The digest that identifies a token in a logout; empty for other credentials.
+        issued_ms: Unix time at which a token was issued.
+        accepted_revision: For a token from a login, an auth revision at which it is known not to
+            have been logged out.
+        is_sliding: Whether each use extends the token's lifetime.
     """
 
     user: str
@@ -24,6 +41,10 @@ class Proof:
     expires_ms: int = 0
     began_ms: int = 0
     is_login: bool = False
+    token: bytes = b""
+    issued_ms: int = 0
+    accepted_revision: int = 0
+    is_sliding: bool = False
 
 
 class CredentialRefused(Exception):

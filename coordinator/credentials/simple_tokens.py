@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec import Struct
 
-from coordinator.credentials.proof import CredentialRefused, Proof
+from coordinator.credentials.proof import CredentialRefused, Proof, token_digest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -32,12 +32,6 @@ class _Payload(Struct, array_like=True):
     issued_ms: int
 
 
-def payload_of(token: str) -> bytes:
-    """Return the payload of a verified token, which all encodings of that token share."""
-    text = token.partition(".")[0]
-    return urlsafe_b64decode(text + "=" * (-len(text) % 4))[:-SEAL_BYTES]
-
-
 _decode = msgspec.msgpack.Decoder(_Payload).decode
 
 
@@ -52,7 +46,7 @@ class SimpleTokens:
     def __init__(self, secrets: Callable[[], Mapping[str, bytes]], life_ms: int) -> None:
         self._secrets = secrets
         self._life_ms = life_ms
-        self._last_used_ms: dict[str, int] = {}
+        self._last_uses: dict[str, tuple[int, int]] = {}  # Unix time and auth revision.
 
     def issue(self, kid: str, user: str, revision: int, now_ms: int) -> tuple[str, int]:
         """Issue a token.
@@ -71,11 +65,32 @@ class SimpleTokens:
         text = urlsafe_b64encode(sealed).rstrip(b"=").decode()
         return f"{text}.{revision}", now_ms + self._life_ms
 
-    def verify(self, token: str, now_ms: int) -> Proof:
-        """Verify a token at the Unix time ``now_ms``, and extend its lifetime.
+    def verify(self, token: str, now_ms: int, auth_revision: int = 0) -> Proof:
+        """Verify a token, and extend its lifetime.
+
+        Args:
+            token: The token.
+            now_ms: Unix time.
+            auth_revision: The auth revision that this member has applied.
 
         Raises:
             CredentialRefused: The token is not valid.
+        """
+        proof = self.unseal(token, now_ms)
+        used_ms, _ = self._last_uses.get(token, (proof.issued_ms, 0))
+        if now_ms >= used_ms + self._life_ms:
+            self.forget(token)
+            raise CredentialRefused("expired")
+        if len(self._last_uses) >= REMEMBERED_MAX:
+            self._last_uses.clear()
+        self._last_uses[token] = now_ms, auth_revision
+        return proof
+
+    def unseal(self, token: str, now_ms: int) -> Proof:
+        """Verify a token's seal but not its lifetime, which another member may have extended.
+
+        Raises:
+            CredentialRefused: This cluster has not issued the token.
         """
         parts = _FORM.fullmatch(token) if len(token) <= LENGTH_MAX else None
         if parts is None:
@@ -95,24 +110,22 @@ class SimpleTokens:
             )
         ):
             raise CredentialRefused("its seal is wrong")
-        used_ms = self._last_used_ms.get(token, payload.issued_ms)
-        if now_ms >= used_ms + self._life_ms:
-            self._last_used_ms.pop(token, None)
-            raise CredentialRefused("expired")
-        if len(self._last_used_ms) >= REMEMBERED_MAX:
-            self._last_used_ms.clear()
-        self._last_used_ms[token] = now_ms
+        _, used_revision = self._last_uses.get(token, (0, 0))
         return Proof(
             payload.user,
             payload.revision,
             expires_ms=now_ms + self._life_ms,
             began_ms=payload.issued_ms,
             is_login=True,
+            token=token_digest(b"simple\0" + sealed[:-SEAL_BYTES]),
+            issued_ms=payload.issued_ms,
+            accepted_revision=max(payload.revision, used_revision),
+            is_sliding=True,
         )
 
     def forget(self, token: str) -> None:
         """Forget that a token was used."""
-        self._last_used_ms.pop(token, None)
+        self._last_uses.pop(token, None)
 
     def _seal(self, secret: bytes, payload: bytes) -> bytes:
         return hmac.digest(secret, b"simple token\0" + payload, "sha256")

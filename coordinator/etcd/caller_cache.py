@@ -65,12 +65,12 @@ class CallerCache:
         self._slot = slot
         self._credential: bytes | None = None
         self._caller: Caller | None = None
-        self._revision = -1
+        self._revision = (-1, -1)  # The auth revision and the number of unreplicated logouts.
         self._until_s = 0.0
 
     def caller(self, credential: bytes, now_s: float) -> Caller:
         """Identify a caller, from the cache if the credential is the same; `now_s` is loop time."""
-        revision = self._node.machine.auth.revision
+        revision = self._node.machine.auth.revision, self._lookup.authenticator.logouts
         cached = self._caller
         if (
             cached is not None

@@ -12,7 +12,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from coordinator.wire.command import ClientsSeen, ReplicasChange
+from coordinator.wire.command import (
+    ClientsSeen,
+    LogoutsExpire,
+    ReplicasChange,
+    TimelineBegin,
+    TokenRevoke,
+)
 from coordinator_sdk.errors import UpgradeNeeded
 
 if TYPE_CHECKING:
@@ -26,7 +32,13 @@ OLDEST: Final = 1
 Since = type[Any] | tuple[type[Any], str]
 """A command, or a command and the name of one of its fields."""
 
-CORE: Final[dict[Since, int]] = {ClientsSeen: 2, ReplicasChange: 5}
+CORE: Final[dict[Since, int]] = {
+    ClientsSeen: 2,
+    ReplicasChange: 5,
+    TokenRevoke: 6,
+    LogoutsExpire: 6,
+    TimelineBegin: 6,
+}
 """The format that each command of the core needs.
 
 Domains declare it per command (`DomainCommand.since`), and commands declare it for their later

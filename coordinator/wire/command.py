@@ -8,7 +8,7 @@ entry, with the envelope as its context.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, TypeVar, Union
+from typing import Any, ClassVar, Generic, TypeVar, Union
 
 import msgspec
 from msgspec import Struct
@@ -17,6 +17,8 @@ from coordinator_sdk.protocol.kv import Id
 
 FORMAT = 6
 """Newest format of commands that this release knows; see `coordinator.replica.formats`."""
+FIRST_TIMELINE: Final = 1
+"""The timeline of a log whose system has never failed over, or has no timelines."""
 
 Body = TypeVar("Body")
 
@@ -66,7 +68,15 @@ class LeaseExpire(Struct, array_like=True, tag="leases.expire"):
 
 
 class LeaseContinue(Struct, array_like=True, tag="leases.continue"):
-    """Run the next hooks for the records that ended leases left behind."""
+    """Run the next hooks for the records that ended leases left behind.
+
+    Attributes:
+        skip: Keys of records whose hook has failed; they stay queued.
+    """
+
+    fields_since: ClassVar = {"skip": 6}
+
+    skip: list[bytes] = []
 
 
 class TimerFire(Struct, array_like=True, tag="timers.fire"):
@@ -118,6 +128,31 @@ class TokenKeyAdd(Struct, array_like=True, tag="auth.token_key"):
         return f"TokenKeyAdd(name={self.name!r}, secret=***)"
 
 
+class TokenRevoke(Struct, array_like=True, tag="auth.logout"):
+    """Revoke a token that its user has logged out.
+
+    Attributes:
+        user: The token's user.
+        token: A digest of the token.
+        issued_ms: Unix time at which the token was issued.
+        expires_ms: Unix time at which it would have expired.
+        is_external: Whether it comes from an external issuer.
+    """
+
+    user: str
+    token: bytes
+    issued_ms: int
+    expires_ms: int
+    is_external: bool = False
+
+
+class LogoutsExpire(Struct, array_like=True, tag="auth.logouts_expire"):
+    """Drop the logouts of these users whose tokens have expired by the Unix time ``now_ms``."""
+
+    users: list[str]
+    now_ms: int
+
+
 class ClientsSeen(Struct, array_like=True, tag="clients.seen"):
     """Report the clients that are connected to a member, and those that have closed.
 
@@ -137,6 +172,15 @@ class ReplicasChange(Struct, array_like=True, tag="replicas.change"):
 
     here: list[Id]
     gone: list[Id]
+
+
+class TimelineBegin(Struct, array_like=True, tag="timeline.begin"):
+    """Raise the revision above all that a failover of the shared log's system may have lost.
+
+    It does nothing if the cluster is on that timeline already.
+    """
+
+    timeline: int
 
 
 class UnknownCommand(Exception):

@@ -18,6 +18,7 @@ from coordinator.domains import DOMAINS
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
 from tests.api.member import Running, until
+from tests.api.users import PASSWORD, Guarded
 from tests.transport.memory import MemoryNetwork, MemorySwitchboard
 
 NAMES = ("a", "b", "c")
@@ -67,6 +68,18 @@ class Together:
     def url(self, name: str) -> str:
         """Return the client URL of a member."""
         return f"http://127.0.0.1:{self.members[name].port}"
+
+
+async def guard(cluster: Together) -> list[Guarded]:
+    """Turn authentication on; return each member with root's login."""
+    members = list(cluster.members.values())
+    initialized = await members[0].ask("POST", "/v1/auth/init", {"password": PASSWORD})
+    assert initialized.status == 200, initialized.body
+    root = await Guarded(members[0], "").token("root")
+    houses = [Guarded(member, root) for member in members]
+    for house in houses:
+        assert (await house.ask("GET", "/v1/auth/status")).json["enabled"]
+    return houses
 
 
 async def _run(

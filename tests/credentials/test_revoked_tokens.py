@@ -9,13 +9,12 @@ def test_revoked_tokens_are_bounded_per_user_and_expire() -> None:
     """The list holds a bounded number of tokens per user, one user evicts none of another's, and no
     token is kept past its expiry."""
     revoked = RevokedTokens()
-    revoked.add("ben", "a.b.c", 2000, 1000)
+    revoked.add("ben", b"one", 2000, 1000)
     for number in range(3 * PER_USER_MAX):
-        revoked.add("ana", f"a.{number}.c", 2000, 1000)
+        revoked.add("ana", b"%d" % number, 2000, 1000)
     assert len(revoked) == PER_USER_MAX + 1
-    assert revoked.holds("ben", "a.b.c")
-    assert revoked.holds("ben", "a.b.another")
-    assert not revoked.holds("ben", "a.c.c")
-    assert not revoked.holds("eve", "a.b.c")
-    revoked.add("eve", "e.e.e", 3000, 2000)
+    assert revoked.holds("ben", b"one")
+    assert not revoked.holds("ben", b"other")
+    assert not revoked.holds("eve", b"one")
+    revoked.add("eve", b"third", 3000, 2000)
     assert len(revoked) == 1

@@ -13,8 +13,11 @@ import logging
 import time
 from typing import TYPE_CHECKING, Final
 
+from coordinator.access.logouts import LOGOUTS_FORMAT
+from coordinator.access.records import TOKEN_SCOPE
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
+from coordinator.api.auth.logout_expiry import LogoutExpiry
 from coordinator.api.auth.origin_check import is_this_machine
 from coordinator.api.reading import fresh
 from coordinator.config import ConfigError
@@ -25,7 +28,7 @@ from coordinator.credentials.proof import CredentialRefused, CredentialTooLong, 
 from coordinator.credentials.token_key import InvalidKey
 from coordinator.metrics import by_label
 from coordinator.tls.names import certificate_names
-from coordinator.wire.command import TokenKeyAdd
+from coordinator.wire.command import TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import Conflict, CoordinatorError, Exhausted, Unauthenticated
 from coordinator_sdk.protocol.auth import (
     AUTH_FAILED,
@@ -57,7 +60,7 @@ class Authenticator:
     Attributes:
         credentials: Verifies and issues tokens.
         logins: The number of login attempts by result.
-        logouts: How many tokens were revoked on this member.
+        logouts: How many tokens were revoked on this member only.
 
     Raises:
         ConfigError: A key that the settings name can't be used.
@@ -80,6 +83,7 @@ class Authenticator:
         except InvalidKey as error:
             raise ConfigError([str(error)]) from None
         node.on_tick.append(self.credentials.keys.tick)
+        node.on_tick.append(LogoutExpiry(node, now_ms).tick)
 
     def register(self, metrics: Metrics) -> None:
         """Register the metrics of logins."""
@@ -123,12 +127,17 @@ class Authenticator:
             proof = self.credentials.verify_certificate(certificate_names(connection))
         if proof is None:
             return Caller(origin=origin)
+        scope = proof.scope
+        if proof.token and self._replicates_logouts:
+            # This member may not have applied a logout yet. With the digest, a read is checked
+            # again after catching up, and a change when it is applied.
+            scope = TOKEN_SCOPE + proof.token.hex()
         return Caller(
             proof.user,
             origin,
             0,  # No client id before the greeting.
             proof.auth_revision,
-            proof.scope,
+            scope,
             proof.expires_ms,
             proof.is_login,
         )
@@ -204,19 +213,59 @@ class Authenticator:
         token, expires_ms = await self.credentials.issue(user, revision)
         return LoginResult(token, user, expires_ms, revision, now_ms())
 
-    def log_out(self, credential: str, origin: str) -> None:
-        """Revoke a token on this member; an API key or a wrong credential changes nothing.
+    async def log_out(self, credential: str, origin: str) -> None:
+        """Revoke a token on all members; an API key or a wrong credential changes nothing.
+
+        Below format 6, the token is revoked on this member only.
 
         Args:
             credential: The value of ``Authorization`` or of the cookie.
             origin: The client's ``host:port``.
+
+        Raises:
+            CoordinatorError: The logout was not replicated, so other members may accept the token.
         """
         if not self._node.machine.auth.enabled:
             return
-        revoked = self.credentials.revoke(_without_bearer(credential))
-        if revoked is not None:
-            self.logouts += 1
-            audit.info("logout user=%r origin=%s", revoked.user, origin)
+        token = _without_bearer(credential)
+        proof = self.credentials.revocable(token)
+        try:
+            if self._replicates_logouts:
+                # The token's user or signing key may not have reached this member yet.
+                await self.credentials.keys.wait_for_key(token)
+                await fresh(self._node)
+                proof = proof or self.credentials.revocable(token)
+            if proof is None:
+                return
+            if not await self._replicate_logout(proof):
+                self._revoke_locally(proof)
+        except CoordinatorError:
+            if proof is not None:
+                self._revoke_locally(proof)
+            raise
+        audit.info("logout user=%r origin=%s", proof.user, origin)
+
+    @property
+    def _replicates_logouts(self) -> bool:
+        return self._node.machine.format >= LOGOUTS_FORMAT
+
+    async def _replicate_logout(self, proof: Proof) -> bool:
+        """Revoke a token on all members; return False if the cluster has no place to record it."""
+        user = self._node.machine.auth.users.get(proof.user)
+        if user is None or not self._replicates_logouts:
+            return False
+        if proof.is_login and proof.auth_revision < user.since:
+            return False  # It is invalid everywhere, and must not count against the user's limit.
+        if proof.token not in user.logouts:
+            command = TokenRevoke(
+                proof.user, proof.token, proof.issued_ms, proof.expires_ms, not proof.is_login
+            )
+            await self._node.execute(command, actor=proof.user)
+        return True
+
+    def _revoke_locally(self, proof: Proof) -> None:
+        self.credentials.revoke_locally(proof)
+        self.logouts += 1
 
     async def renew(self, credential: str, origin: str) -> LoginResult:
         """Exchange a valid token for one of the same user that expires later.
@@ -229,10 +278,13 @@ class Authenticator:
             Conflict: Authentication is off.
             Unauthenticated: The token is invalid, comes from another issuer, or stems from a login
                 more than `LOGIN_MS_MAX` ago.
+            Unavailable: This member can't confirm that the token was not logged out.
         """
         if not self._node.machine.auth.enabled:
             raise Conflict(AUTH_NOT_ENABLED)
         token = _without_bearer(credential)
+        if self._replicates_logouts:
+            await fresh(self._node)  # Else a lagging member would replace a revoked token.
         proof = self._verify(token)
         if not proof.is_login:
             raise Unauthenticated(INVALID_TOKEN)

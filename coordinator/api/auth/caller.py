@@ -15,7 +15,7 @@ class Caller:
         client: Client id given by the greeting, 0 for plain HTTP.
         auth_revision: The revision of users and roles at which the caller was authenticated.
         scope: Restricts the user's permissions: ``role:NAME`` or ``key:ID``; empty for no
-            restriction.
+            restriction. ``token:DIGEST`` restricts nothing, but ends with a logout.
         expires_ms: Unix time at which the credential expires; 0 for never.
         is_login: Whether the credential is a token from a login to this cluster.
     """

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import Struct
 
 from coordinator.access.commands import check_action, check_lengths, check_names
-from coordinator.access.rights import roles_of
+from coordinator.access.rights import check_not_logged_out, restriction_of, roles_of
 from coordinator.api.auth.authentication import Authenticator, now_ms
 from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import refuse_controls
@@ -349,12 +349,14 @@ def _identity(node: Node, caller: Caller, op: auth.WhoAmI) -> Identity:
     """Describe a caller: its user, roles, permissions and the expiry of its token."""
     store = node.machine.auth
     user = store.users.get(caller.actor)
+    if user is not None:
+        check_not_logged_out(user, caller.scope)
     roles = [] if user is None else roles_of(store, user, caller.scope)
     held_roles = [store.roles[role] for role in roles if role in store.roles]
     return Identity(
         caller.actor,
         roles,
-        caller.scope,
+        restriction_of(caller.scope),
         caller.expires_ms,
         now_ms(),
         store.enabled,

@@ -5,15 +5,17 @@ from __future__ import annotations
 import msgspec
 from fastapi import Request, Response
 
+from coordinator.access.rights import restriction_of
 from coordinator.api.auth.authentication import Authenticator, now_ms
 from coordinator.api.auth.http_credentials import cookie_header, origin_of, request_credential
 from coordinator.api.auth.reauthorization import end_unauthorized_streams
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.errors import JSON_TYPE
+from coordinator.api.http.errors import JSON_TYPE, answer_error
 from coordinator.api.http.routes import Route, answer_json, documented, new_router
 from coordinator_sdk.errors import (
     Conflict,
+    CoordinatorError,
     Exhausted,
     PermissionDenied,
     Unauthenticated,
@@ -51,7 +53,12 @@ async def serve_reauthenticate(
     user = store.users.get(caller.actor)
     roles = [] if user is None else list(user.roles)
     identity_result = auth.Identity(
-        caller.actor, roles, caller.scope, caller.expires_ms, now_ms(), store.enabled
+        caller.actor,
+        roles,
+        restriction_of(caller.scope),
+        caller.expires_ms,
+        now_ms(),
+        store.enabled,
     )
     connection.answer(id, connection.node.revision, identity_result)
 
@@ -113,16 +120,22 @@ async def _renew(request: Request) -> Response:
     status_code=204,
 )
 async def _logout(request: Request) -> Response:
-    """Revoke the request's token on this member, and delete the browser's cookie.
+    """Revoke the request's token on every member, and delete the browser's cookie.
 
     Streams that were opened with the token end. An API key is not affected: revoke it instead.
+    After an error, other members may still accept the token: repeat the request.
     """
     serving = request.app.state.serving
     credential = request_credential(request.scope, serving.origin_check)
+    answer = Response(None, 204)
     if credential:
-        serving.authenticator.log_out(credential, origin_of(request.scope))
-    headers = {"set-cookie": cookie_header(request, "", 0), "cache-control": "no-store"}
-    return Response(None, 204, headers)
+        try:
+            await serving.authenticator.log_out(credential, origin_of(request.scope))
+        except CoordinatorError as error:
+            answer = answer_error(error)  # The browser must lose its cookie all the same.
+    answer.headers["set-cookie"] = cookie_header(request, "", 0)
+    answer.headers["cache-control"] = "no-store"
+    return answer
 
 
 @router.get(

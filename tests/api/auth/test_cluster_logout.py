@@ -1,0 +1,126 @@
+"""A logout counts on every member."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from coordinator.api.auth import authentication
+from coordinator.api.auth.authorization import authorize
+from coordinator.credentials.keys import private_key
+from coordinator_sdk.errors import Unauthenticated
+from coordinator_sdk.protocol.auth import Reauthenticate
+from coordinator_sdk.protocol.frames import Failure
+from coordinator_sdk.protocol.kv import Put, Range, Watch
+from tests.api.member import until
+from tests.api.together import NAMES, guard, together
+from tests.api.users import COST, KEYS
+from tests.credentials import keys
+
+
+@pytest.mark.parametrize("kind", ["jwt", "simple", "external"])
+async def test_every_member_and_front_end_refuses_the_token(tmp_path: Path, kind: str) -> None:
+    """After a logout at one member, the others refuse the token over HTTP, the gateway and open
+    WebSockets, end its streams, and refuse requests that they had accepted before."""
+    public = private_key(keys.private_pem(keys.rsa_key()), "RS256").public
+    assert public is not None
+    file = keys.written(tmp_path, "jwks.json", msgspec.json.encode({"keys": [public]}))
+    settings: dict[str, Any] = {"auth_token": kind}
+    if kind == "external":
+        settings = {"oidc_issuer": "https://id", "oidc_audience": "us", "oidc_jwks_file": file}
+    async with together(tmp_path, password_cost=COST, **settings) as cluster:
+        first, second, third = await guard(cluster)
+        await first.add_user("ana", KEYS)
+        token, other = await first.token("ana"), await first.token("ana")
+        if kind == "external":
+            now = int(time.time())
+            claims = {"iss": "https://id", "aud": "us", "sub": "ana", "iat": now, "exp": now + 600}
+            token = keys.token({"alg": "RS256", "kid": public["kid"]}, claims, keys.rsa_key())
+        for house in (second, third):
+            assert (await house.ask("GET", "/v1/auth/whoami", token=token)).json["scope"] == ""
+        node = third.member.node
+        caller = third.member.serving.authenticator.identify(token, "127.0.0.1:1")
+        async with second.member.web_socket(greet=False) as socket:
+            await socket.call(Reauthenticate(token))
+            await socket.greet()
+            assert not isinstance(await socket.call(Watch(b"app/b")), Failure)
+            assert (await first.ask("POST", "/v1/auth/logout", token=token)).status == 204
+            for house in (third, second, first):
+                assert (await house.ask("PUT", "/v1/kv/app/a", b"1", token=token)).status == 401
+                assert (await house.ask("GET", "/v1/auth/whoami", token=token)).status == 401
+                gateway = await house.ask("POST", "/v3/kv/range", {"key": "YXBwL2E="}, token=token)
+                assert gateway.status == 401
+                assert (await house.ask("GET", "/v1/kv/app/a", token=other)).status == 404
+            assert isinstance(await socket.item(), Failure)
+            assert (await socket.call(Put(b"app/a", b"1"))).code == "unauthenticated"
+        with pytest.raises(Unauthenticated):
+            authorize(node, caller, Range(b"app/a"))
+        sender = {"auth_revision": caller.auth_revision, "scope": caller.scope}
+        with pytest.raises(Unauthenticated):
+            await node.execute(Put(b"app/a", b"1"), actor="ana", origin=caller.origin, **sender)
+
+
+async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> None:
+    """A member that is cut off renews no cookie, and answers a logout with an error although it
+    refuses the token itself. Repeated later, the logout reaches the others."""
+    async with together(tmp_path, password_cost=COST) as cluster:
+        houses = dict(zip(NAMES, await guard(cluster), strict=True))
+        name = cluster.follower()
+        alone, leader = houses[name], houses[cluster.leader()]
+        token = await alone.token("root")
+        cluster.cut_off(name)
+        leader_watch = alone.member.node.group.leader_watch
+        await until(lambda: leader_watch.is_leaderless)
+        own = f"127.0.0.1:{alone.member.port}"
+        page = [("host", own), ("origin", f"http://{own}"), ("x-coordinator-csrf", "1")]
+        page.append(("cookie", f"coordinator_session={token}"))
+        renewal, logout = await asyncio.gather(
+            *(alone.member.ask("POST", f"/v1/auth/{to}", b"", page) for to in ("renew", "logout"))
+        )
+        assert (renewal.status, logout.status) == (503, 503)
+        assert "Max-Age=0" in logout.headers["set-cookie"]
+        cluster.switchboard.mend_all()
+        await until(lambda: not leader_watch.is_leaderless)
+        assert (await alone.ask("GET", "/v1/kv/a", token=token)).status == 401
+        assert (await leader.ask("GET", "/v1/kv/a", token=token)).status == 404
+        assert (await alone.ask("POST", "/v1/auth/logout", token=token)).status == 204
+        assert (await leader.ask("GET", "/v1/kv/a", token=token)).status == 401
+
+
+async def test_a_simple_token_stays_revoked_after_its_logout_has_expired(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A simple token can be logged out where it has expired. The logout is removed after one
+    lifetime, yet a member that was cut off and kept extending the token refuses it afterwards; an
+    older token that is still in use stays valid."""
+    ahead_ms, now_ms = 0, authentication.now_ms
+    monkeypatch.setattr(authentication, "now_ms", lambda: now_ms() + ahead_ms)
+    async with together(tmp_path, password_cost=COST, auth_token="simple,ttl=10m") as cluster:
+        houses = dict(zip(NAMES, await guard(cluster), strict=True))
+        name = cluster.follower()
+        alone, leader = houses[name], houses[cluster.leader()]
+        token = await alone.token("root")
+        store = leader.member.node.machine.auth
+
+        async def pass_a_lifetime() -> None:
+            nonlocal ahead_ms
+            for _ in range(2):
+                assert (await leader.ask("GET", "/v1/kv/a")).status == 404
+                ahead_ms += 6 * 60_000
+                alone.member.serving.authenticator.identify(token, "127.0.0.1:1")
+
+        await pass_a_lifetime()
+        cluster.cut_off(name)
+        assert (await leader.ask("POST", "/v1/auth/logout", token=token)).status == 204
+        assert len(store.users["root"].logouts) == 1
+        await pass_a_lifetime()
+        await until(lambda: not store.users["root"].logouts)
+        cluster.switchboard.mend_all()
+        await until(lambda: bool(alone.member.node.machine.auth.users["root"].dropped_logouts))
+        assert (await alone.ask("GET", "/v1/kv/a", token=token)).status == 401
+        assert (await leader.ask("GET", "/v1/kv/a")).status == 404

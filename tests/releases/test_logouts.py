@@ -1,0 +1,76 @@
+"""Logouts in a cluster that is upgraded from the last release without replicated logouts."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import httpx
+import pytest
+
+from coordinator.access.logouts import LOGOUTS_FORMAT
+from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
+from tests.api.users import COST, PASSWORD
+from tests.releases.released import today, unpack
+from tests.releases.test_shared_log import Engine, etcd, postgres
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
+
+
+def post(member: CoordinatorProcess, path: str, token: str = "", **body: str) -> httpx.Response:
+    headers = {"authorization": token} if token else {}
+    url = f"{member.url}/v1/{path}"
+    return httpx.post(url, json=body, headers=headers, timeout=30, trust_env=False)
+
+
+def logged_out(member: CoordinatorProcess) -> str:
+    """Log in and out at a member; return the token."""
+    token: str = post(member, "auth/login", user="root", password=PASSWORD).json()["token"]
+    assert post(member, "auth/logout", token).status_code == 204
+    return token
+
+
+def accepting(members: list[CoordinatorProcess], token: str) -> list[bool]:
+    """Return for each member whether it accepts a write with a token."""
+    statuses = [post(member, "kv/txn", token).status_code for member in members]
+    assert {*statuses} <= {200, 401}
+    return [status != 401 for status in statuses]
+
+
+@pytest.mark.parametrize("engine", [None, postgres, etcd], ids=["raft", "postgres", "etcd"])
+async def test_logouts_are_replicated_from_the_last_upgrade_on(
+    engine: Engine | None, repository: Path, tmp_path: Path
+) -> None:
+    """In a mixed cluster a logout counts on its member only, and states stay equal. After the last
+    upgrade it counts on all members, also after they were killed."""
+    release = unpack(LOGOUTS_FORMAT - 1, tmp_path / "released")
+    options = [f"--password-cost={COST}"]
+    async with AsyncExitStack() as stack:
+        if engine is None:
+            members = ClusterProcess(tmp_path, options=options).members
+        else:
+            options += await stack.enter_async_context(engine(tmp_path, repository))
+            members = [CoordinatorProcess(tmp_path / name, options=options) for name in "ab"]
+        for member in members:
+            stack.callback(member.kill)
+
+        async def start() -> None:
+            await asyncio.gather(*(asyncio.to_thread(member.start, 60) for member in members))
+
+        new, old = members[0], members[-1]
+        release.take(old)
+        await start()
+        assert post(old, "auth/init", password=PASSWORD).status_code == 200
+        assert accepting([new, old], logged_out(new)) == [False, True]
+        assert new.status()["format"] == release.format
+        old.stop()
+        today(old)
+        old.start(60)
+        token = logged_out(old)
+        assert not any(accepting(members, token))
+        for member in members:
+            member.kill()
+        await start()
+        assert not any(accepting(members, token))
+        assert all("differ" not in member.output() for member in members)
