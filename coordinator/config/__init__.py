@@ -98,6 +98,7 @@ class Config:
 
     Attributes:
         etcd_password: The password of ``etcd_user``; not a flag, as command lines are visible.
+        etcd_password_file: The file that ``etcd_password`` was read from, if any.
         postgres_password: The password of the user in ``postgres_url``; not a flag either.
         origins: Where each value came from: default, flag, environment or file.
     """
@@ -250,7 +251,10 @@ class Config:
     )
     initial_cluster: str = _flag("", "The first members: name=url,...", _CLUSTER)
     initial_cluster_state: str = _flag(
-        "new", "Whether to create or join a cluster.", _CLUSTER, choices=("new", "existing")
+        "new",
+        "Whether to create or join a cluster; auto asks the first members.",
+        _CLUSTER,
+        choices=("new", "existing", "auto"),
     )
     initial_cluster_token: str = _flag(
         "coordinator", "Distinguishes clusters.", _CLUSTER, is_secret=True
@@ -292,6 +296,7 @@ class Config:
         "", "File with the password; or COORDINATOR_POSTGRES_PASSWORD.", LOG_GROUP, is_secret=True
     )
     etcd_password: str = field(default="", repr=False)
+    etcd_password_file: str = field(default="", repr=False)
     postgres_password: str = field(default="", repr=False)
     origins: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
@@ -382,6 +387,8 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
                 problems.append(f"{rules.problem(flag, text, str(error))} ({origin})")
     for name in PASSWORDS:
         values[name] = _password(environment, f"COORDINATOR_{name.upper()}", problems)
+    if not environment.get("COORDINATOR_ETCD_PASSWORD", "").rstrip("\r\n"):
+        values["etcd_password_file"] = environment.get("COORDINATOR_ETCD_PASSWORD_FILE", "").strip()
     config = _with_derived_defaults(Config(**values, origins=origins))
     problems += config.validate()
     if problems:

@@ -227,4 +227,6 @@ def _discovery_problems(config: Config) -> Iterator[str]:
     uses_discovery = config.discovery or config.discovery_token or config.discovery_srv
     if uses_discovery and config.initial_cluster_state == "existing":
         yield f"{ways_in_use[-1]}: is for a new cluster, not with --initial-cluster-state existing"
+    if config.initial_cluster_state == "auto" and not config.initial_cluster:
+        yield problem("initial-cluster-state", "auto", "needs --initial-cluster")
     yield from _url_problems("discovery-endpoints", config.discovery_endpoints)

@@ -9,11 +9,13 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from coordinator.node.membership.automatic import create_or_join
 from coordinator.node.membership.bootstrap import (
     CannotJoin,
     Inquire,
     Origin,
     find_origin,
+    founder,
     parse_initial_cluster,
     rejoin,
     warn_of_changed_flags,
@@ -112,7 +114,7 @@ async def boot(
             _log.error("the disk altered unused space of log segment %s: replace the disk", segment)
         origin: Origin | None = None
         if directory.identity is None:
-            origin = await find_origin(config, draw, inquire)
+            origin = await _first_origin(config, environment, inquire)
             if origin.is_joining:
                 await _mark_joiner(log, contents)
             directory.create_identity(member_id=origin.member_id, cluster_id=origin.cluster_id)
@@ -127,7 +129,7 @@ async def boot(
         if machine.index == 0 and _is_joiner(contents):
             peers = dict(origin.peers) if origin else await _rejoin_peers(config, identity, inquire)
         elif machine.index == 0:
-            origin = origin or await find_origin(config, draw, inquire)
+            origin = origin or await _former_origin(config, identity, environment, inquire)
             await _begin_group(machine, identity, origin.members, store, log, contents)
         elif machine.index > contents.last_index:
             await _drop_log(machine, log, contents)
@@ -140,6 +142,32 @@ async def boot(
         replica = Replica(order, machine, on_events=on_events)
         opened.pop_all()
     return Booted(directory, identity, store, machine, replica, log, memory, order, peers)
+
+
+async def _first_origin(
+    config: Config, environment: Environment, inquire: Inquire | None
+) -> Origin:
+    """Determine the identity of a member whose data directory is empty."""
+    if config.initial_cluster_state != "auto":
+        return await find_origin(config, environment.random.getrandbits, inquire)
+    assert inquire is not None, "nobody can be asked without a network"
+    return await create_or_join(config, environment, inquire)
+
+
+async def _former_origin(
+    config: Config, identity: MemberIdentity, environment: Environment, inquire: Inquire | None
+) -> Origin:
+    """Determine the origin of a member that has an identity but no state, and is not joining.
+
+    Raises:
+        StateDamaged: It is not an initial member, so it must have lost its state database.
+    """
+    if config.initial_cluster_state != "auto":
+        return await find_origin(config, environment.random.getrandbits, inquire)
+    cluster = parse_initial_cluster(config)
+    if cluster.member_ids.get(config.name) != identity.member_id:
+        raise StateDamaged(f"the state database is empty, so the member list is lost; {REMEDY}")
+    return founder(config, cluster)
 
 
 async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberIdentity) -> Machine:

@@ -11,12 +11,18 @@ FORMAT: Final = 1
 
 
 class DescribedMember(Struct, array_like=True, frozen=True):
-    """A member of the cluster."""
+    """A member of the cluster.
+
+    Attributes:
+        has_started: Whether it has ever run; None if the member that answers cannot tell yet,
+            and from releases before 0.6.0.
+    """
 
     member: int
     name: str
     peer_urls: list[str]
     is_learner: bool = False
+    has_started: bool | None = None
 
 
 class PeerDescription(Struct, array_like=True, frozen=True):
@@ -24,7 +30,7 @@ class PeerDescription(Struct, array_like=True, frozen=True):
 
     Attributes:
         format: `FORMAT` of the member that answers.
-        cluster: Id of its cluster.
+        cluster: Id of its cluster; 0 if its data directory is still empty.
         member: Its own id.
         members: All members, itself included; empty if it has not joined yet itself.
     """

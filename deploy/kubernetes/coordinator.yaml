@@ -81,7 +81,10 @@ spec:
             - --require-auth
             - --listen-peer-urls=https://[::]:2380
             - --initial-advertise-peer-urls=https://$(POD_NAME).coordinator.$(POD_NAMESPACE).svc:2380
+            # The first three members. Pods that are added later need not be listed.
             - --initial-cluster=$(MEMBERS)
+            # A pod with an empty volume asks them whether to create the cluster, join it, or wait.
+            - --initial-cluster-state=auto
             - --peer-cert-file=/etc/coordinator/peer-tls/tls.crt
             - --peer-key-file=/etc/coordinator/peer-tls/tls.key
             - --peer-trusted-ca-file=/etc/coordinator/peer-tls/ca.crt

@@ -29,6 +29,7 @@ from coordinator.wire.peer_description import (
 
 if TYPE_CHECKING:
     from coordinator.config import Config
+    from coordinator.raft import RawNode
     from coordinator.replica.machine import Machine
     from coordinator.storage.identity import MemberIdentity
 
@@ -177,10 +178,25 @@ def warn_of_changed_flags(config: Config, member: Member | None) -> None:
         )
 
 
-def describe(identity: MemberIdentity, machine: Machine) -> bytes:
+def describe(identity: MemberIdentity, machine: Machine, raw: RawNode) -> bytes:
     """Answer the inquiry of a member that wants to join."""
+    # After a restart the state lags behind the log until a leader commits it again, so the entry by
+    # which a member has started may not be applied yet.
+    is_current = raw.last_index <= machine.index or (raw.lead != 0 and machine.term == raw.term)
+
+    def has_started(member: int) -> bool | None:
+        if machine.members[member].is_started or member == raw.lead:
+            return True
+        return False if is_current else None
+
     members = [
-        DescribedMember(info.member, info.name, info.peer_urls, info.is_learner)
+        DescribedMember(
+            info.member,
+            info.name,
+            info.peer_urls,
+            info.is_learner,
+            has_started(info.member),
+        )
         for info in membership.member_infos(machine)
     ]
     return encode_description(
@@ -223,7 +239,7 @@ async def join(
         for answer in answers:
             problem = _mismatch(cluster, own, answer)
             if not problem:
-                return _joiner(own, answer)
+                return joiner(own, answer)
         if not answers:
             problem = problem or failure
             continue
@@ -283,28 +299,34 @@ async def rejoin(
     raise CannotJoin(problem)
 
 
-async def _ask(urls: Sequence[str], inquire: Inquire) -> tuple[list[PeerDescription], str]:
-    """Query all URLs at once; return the answers, and an error text in case there are none."""
-    answers: list[PeerDescription] = []
-    reasons: list[str] = []
+async def inquire_all(
+    urls: Sequence[str], inquire: Inquire
+) -> tuple[dict[str, PeerDescription], dict[str, str]]:
+    """Query all URLs at once; return the answers and the reasons for failures, both by URL."""
+    answers: dict[str, PeerDescription] = {}
+    failures: dict[str, str] = {}
     for url, answer in zip(
         urls, await asyncio.gather(*map(inquire, urls), return_exceptions=True), strict=True
     ):
         if isinstance(answer, asyncio.CancelledError):
             raise answer
         if isinstance(answer, BaseException):
-            reasons.append(f"{url}: {str(answer) or type(answer).__name__}")
+            failures[url] = str(answer) or type(answer).__name__
             continue
         try:
-            description = decode_description(answer)
+            answers[url] = decode_description(answer)
         except msgspec.DecodeError as error:
-            reasons.append(f"{url}: {error}")
-            continue
-        if description.members:
-            answers.append(description)
-        else:
-            reasons.append(f"{url}: has not joined the cluster yet either")
-    return answers, (
+            failures[url] = str(error)
+    return answers, failures
+
+
+async def _ask(urls: Sequence[str], inquire: Inquire) -> tuple[list[PeerDescription], str]:
+    """Return the answers that list members, and an error text in case there are none."""
+    answers, failures = await inquire_all(urls, inquire)
+    reasons = [
+        f"{url}: {failures.get(url, 'has not joined the cluster yet either')}" for url in urls
+    ]
+    return [answer for answer in answers.values() if answer.members], (
         "could not retrieve cluster information from the given URLs: " + "; ".join(reasons)
     )
 
@@ -332,7 +354,8 @@ def _mismatch(cluster: InitialCluster, own: Iterable[str], answer: PeerDescripti
     return ""
 
 
-def _joiner(own: Sequence[str], answer: PeerDescription) -> Origin:
+def joiner(own: Sequence[str], answer: PeerDescription) -> Origin:
+    """Return the origin of the member that an answer lists with these peer URLs."""
     ours = next(member for member in answer.members if set(member.peer_urls) == set(own))
     peers = _peer_urls(answer)
     del peers[ours.member]

@@ -273,7 +273,7 @@ class Peers:
 
     def describe(self) -> bytes:
         """Return the member list for a peer that wants to join."""
-        return describe(self.identity, self._machine)
+        return describe(self.identity, self._machine, self.raw)
 
     # ------------------------------------------------------------ receiving
 

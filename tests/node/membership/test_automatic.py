@@ -1,0 +1,110 @@
+"""When a member with ``--initial-cluster-state auto`` may create or join a cluster."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from coordinator.config import ConfigError, resolve
+from coordinator.node.membership.automatic import join_if_safe
+from coordinator.node.membership.bootstrap import Origin, describe
+from coordinator.storage.errors import StateDamaged
+from coordinator.wire.peer_description import (
+    FORMAT,
+    DescribedMember,
+    PeerDescription,
+    decode_description,
+    encode_description,
+)
+from coordinator.wire.raft import Entry
+from tests.node.membership.test_bootstrap import URLS, booted, closed, config
+from tests.node.running import lose_state
+from tests.replica.raw import raw_of
+
+OTHERS = [
+    DescribedMember(1, "a", [URLS["a"]], False, True),
+    DescribedMember(2, "b", [URLS["b"]], False, True),
+]
+NEW_VOTER = DescribedMember(3, "c", [URLS["c"]], False, False)
+USED_VOTER = DescribedMember(3, "c", [URLS["c"]], False, True)
+VOTER_OF_OLD_RELEASE = DescribedMember(3, "c", [URLS["c"]], False)
+NEW_LEARNER = DescribedMember(4, "c", [URLS["c"]], True, False)
+EMPTY = PeerDescription(FORMAT, 0, 0, [])
+
+
+def listing(*own: DescribedMember, cluster: int = 5) -> PeerDescription:
+    """Describe a cluster of two other members and these."""
+    return PeerDescription(FORMAT, cluster, 1, [*OTHERS, *own])
+
+
+@pytest.mark.parametrize(
+    ("answers", "expected"),
+    [
+        ({"a": listing(NEW_LEARNER)}, 4),
+        ({"a": listing(NEW_LEARNER), "b": listing(USED_VOTER)}, 4),
+        ({"a": listing(NEW_VOTER), "b": listing(NEW_VOTER)}, 3),
+        ({"a": listing(NEW_VOTER), "b": EMPTY}, 3),
+        ({"a": listing(NEW_VOTER)}, f"no answer from {URLS['b']}"),
+        ({"a": listing(NEW_VOTER), "b": listing(USED_VOTER)}, "has run at this address"),
+        ({"a": listing(VOTER_OF_OLD_RELEASE), "b": EMPTY}, "may have run at this address"),
+        ({"a": listing(NEW_VOTER), "b": listing(NEW_LEARNER)}, "disagree"),
+        ({"a": listing(NEW_LEARNER), "b": listing(cluster=6)}, "different clusters"),
+        ({"a": listing()}, "coordctl member add"),
+    ],
+)
+def test_only_an_id_that_never_ran_is_taken(
+    answers: dict[str, PeerDescription], expected: int | str
+) -> None:
+    """A member joins under an id that has never run, and otherwise says why it waits."""
+    outcome = join_if_safe([URLS["c"]], {URLS[name]: answer for name, answer in answers.items()})
+    if isinstance(expected, str):
+        assert isinstance(outcome, str)
+        assert expected in outcome
+    else:
+        assert isinstance(outcome, Origin)
+        assert (outcome.member_id, outcome.cluster_id, outcome.is_joining) == (expected, 5, True)
+
+
+def test_earlier_releases_exchange_descriptions_with_this_one() -> None:
+    """A description is readable with and without the field that says whether a member has run."""
+
+    class FormerMember(msgspec.Struct, array_like=True):
+        member: int
+        name: str
+        peer_urls: list[str]
+        is_learner: bool = False
+
+    encoded = encode_description(listing(USED_VOTER))
+    former = msgspec.msgpack.decode(encoded, type=tuple[int, int, int, list[FormerMember]])
+    assert decode_description(msgspec.msgpack.encode(former)).members[-1] == VOTER_OF_OLD_RELEASE
+
+
+async def test_a_member_with_unapplied_entries_vouches_for_nobody(tmp_path: Path) -> None:
+    """Without a leader, a member whose log is ahead of its state cannot tell who has never run."""
+    member = await closed(await booted(config(tmp_path)))
+    raw = raw_of(member.replica)
+
+    def reported() -> set[bool | None]:
+        answer = decode_description(describe(member.identity, member.machine, raw))
+        return {each.has_started for each in answer.members}
+
+    assert reported() == {False}
+    raw.raft.log.append([Entry(term=1, index=raw.last_index + 1)])
+    assert reported() == {None}
+
+
+async def test_a_lost_database_never_creates_a_cluster(tmp_path: Path) -> None:
+    """A member that is not an initial one and has lost its database is refused."""
+    await closed(await booted(config(tmp_path)))
+    lose_state(tmp_path)
+    with pytest.raises(StateDamaged, match="member list is lost"):
+        await booted(replace(config(tmp_path, "d"), initial_cluster_state="auto"))
+
+
+def test_auto_needs_the_initial_members() -> None:
+    """Without members to ask, ``auto`` is refused."""
+    with pytest.raises(ConfigError, match="auto: needs --initial-cluster"):
+        resolve({"initial-cluster-state": "auto"}, {})
