@@ -27,6 +27,7 @@ def open_log(config: Config) -> EtcdLog:
         config.etcd_user,
         config.etcd_password,
         config.etcd_allow_faulty,
+        config.etcd_password_file,
     )
     if problems := settings.problems():
         raise ConfigError(problems)

@@ -17,7 +17,9 @@ from coordinator.grpc.classes import METHODS
 from coordinator.grpc.codes import Code
 from coordinator.grpc.texts import NO_SPACE
 from coordinator.sharedlog.ports import LogError, LogFull, LogRefused, LogUnreachable
+from coordinator_sdk.files import read_secret
 from coordinator_sdk.protocol.auth import (
+    AUTH_FAILED,
     AUTH_NOT_ENABLED,
     INVALID_TOKEN,
     OLD_REVISION,
@@ -41,8 +43,15 @@ TIMEOUT_FACTOR_MAX: Final = 4.0
 """Timeouts grow by up to this factor, or no call to a slow etcd would ever succeed."""
 GRACE_S: Final = 0.02
 """Extra time to read an answer that arrived while this process was busy."""
+LOGIN_PAUSE_S: Final = 1.0
+"""Time before a refused password is tried again; etcd computes a bcrypt hash for each attempt."""
 _MEMBER_FAILURES: Final = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
 """Status codes that indicate a problem with the member, not with the call."""
+_LEARNER: Final = "etcdserver: rpc not supported for learner"
+_MEMBER_STATES: Final = (_LEARNER, "etcdserver: not capable")
+"""Errors of a member that cannot serve yet: UNAVAILABLE up to 3.5, FAILED_PRECONDITION since."""
+_LOGIN_NEEDED: Final = (INVALID_TOKEN, OLD_REVISION, USER_EMPTY)
+"""Errors after which a new login helps."""
 _REFUSALS: Final = (
     Code.INVALID_ARGUMENT,
     Code.PERMISSION_DENIED,
@@ -56,6 +65,10 @@ _REFUSALS: Final = (
 _NO_TLS: Final = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE")
 _REMEDIES: Final = {
     NO_SPACE: "compact and defragment it, or raise its quota; then `etcdctl alarm disarm`",
+    AUTH_FAILED: (
+        "if the password was changed, put it into the file that COORDINATOR_ETCD_PASSWORD_FILE "
+        "names, or restart this replica with it"
+    ),
     PERMISSION_DENIED: "the etcd user needs a role with readwrite on all of --etcd-prefix",
     USER_EMPTY: "authenticate with --etcd-user or --etcd-cert",
 }
@@ -101,6 +114,8 @@ class EtcdClient:
         self._context: ssl.SSLContext | None = None
         self._is_closed = self._has_connected = False
         self._warnings: set[str] = set()
+        self._password = settings.password
+        self._next_login_at = float("-inf")
 
     async def call(self, name: str, request: dict[str, Any], megabytes: int = 0) -> Message:
         """Make a unary call and return its response; log in again if the token has expired.
@@ -121,7 +136,7 @@ class EtcdClient:
         try:
             return await self._call_with_timeout(connection, path, message, timeout_s)
         except CallFailed as failure:
-            if failure.message not in (INVALID_TOKEN, OLD_REVISION) or not self._settings.user:
+            if failure.message not in _LOGIN_NEEDED or not self._settings.user:
                 raise self._handle_failure(connection, failure) from failure
         try:
             async with self._renewing:
@@ -246,17 +261,17 @@ class EtcdClient:
         raise kind(f"no member of etcd is usable: {'; '.join(problems)}")
 
     async def _connect_to(self, address: Address) -> GrpcConnection:
-        """Connect to a member, log in, and check its release."""
+        """Connect to a member, log in, and check its role and release."""
         connection = await dial(address, self._tls() if address.scheme == "https" else None)
         try:
             if self._settings.user:
                 await self._log_in(connection)
-            await self._check_release(connection)
+            await self._check_member(connection)
         except CallFailed as failure:
             connection.close(failure.message)
             if isinstance(connection.error, ssl.SSLError):
                 raise connection.error from failure
-            raise _log_error(failure) from failure
+            raise self._log_error(failure) from failure
         except BaseException:
             connection.close("the member is not usable")
             raise
@@ -283,20 +298,44 @@ class EtcdClient:
         return self._context
 
     async def _log_in(self, connection: GrpcConnection) -> None:
-        user, password = self._settings.user, self._settings.password
-        request = METHODS[LOGIN].request(name=user, password=password)
+        now = asyncio.get_running_loop().time
+        self._reload_password()
+        if now() < self._next_login_at:
+            raise CallFailed(Code.INVALID_ARGUMENT, AUTH_FAILED)
+        request = METHODS[LOGIN].request(name=self._settings.user, password=self._password)
         try:
             answer = await self._call_with_timeout(connection, LOGIN, request, self._timeout_s)
             connection.token = answer.token
         except CallFailed as failure:
+            if failure.message == AUTH_FAILED and self._has_connected:
+                self._next_login_at = now() + LOGIN_PAUSE_S
             if failure.message != AUTH_NOT_ENABLED:
                 raise
             connection.token = ""
 
-    async def _check_release(self, connection: GrpcConnection) -> None:
+    def _reload_password(self) -> None:
+        """Read the password file again, if there is one; a new password may be tried at once."""
+        if not (path := self._settings.password_file):
+            return
+        try:
+            password = read_secret(path)
+        except (OSError, ValueError) as error:
+            # The file may be in the middle of being replaced.
+            self._warn_once(
+                f"COORDINATOR_ETCD_PASSWORD_FILE {path}: {_describe(error)}; keeping the password "
+                "read before"
+            )
+            return
+        if password != self._password:
+            self._password, self._next_login_at = password, float("-inf")
+
+    async def _check_member(self, connection: GrpcConnection) -> None:
         path = "/etcdserverpb.Maintenance/Status"
         try:
-            release = (await connection.call(path, METHODS[path].request())).version
+            status = await connection.call(path, METHODS[path].request())
+            if status.isLearner:
+                raise CallFailed(Code.UNAVAILABLE, _LEARNER)
+            release = status.version
         except CallFailed as failure:
             # Some releases show the version only to root; none of those is one that is refused.
             if failure.code != Code.PERMISSION_DENIED:
@@ -306,9 +345,12 @@ class EtcdClient:
         if verdict.refusals and not self._settings.takes_faulty:
             raise LogRefused("; ".join(verdict.refusals))
         for text in (*verdict.refusals, *verdict.warnings):
-            if text not in self._warnings:
-                self._warnings.add(text)
-                logger.warning("%s", text)
+            self._warn_once(text)
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warnings:
+            self._warnings.add(text)
+            logger.warning("%s", text)
 
     # ---------------------------------------------------------------- calls
 
@@ -328,22 +370,26 @@ class EtcdClient:
 
     def _handle_failure(self, connection: GrpcConnection, failure: CallFailed) -> LogError:
         """Translate a failure; if the member is at fault, switch to the next one."""
-        if failure.code in _MEMBER_FAILURES and connection is self._connection:
+        is_member_failure = failure.code in _MEMBER_FAILURES or failure.message in _MEMBER_STATES
+        if is_member_failure and connection is self._connection:
             connection.close(failure.message)
             self._connection = None
             self._addresses.rotate(-1)
-        return _log_error(failure)
+        return self._log_error(failure)
 
-
-def _log_error(failure: CallFailed) -> LogError:
-    """Translate a gRPC status into an error of the shared log."""
-    remedy = _REMEDIES.get(failure.message, "")
-    text = f"etcd: {failure.message.removeprefix('etcdserver: ')}{remedy and f': {remedy}'}"
-    if failure.message == NO_SPACE:
-        return LogFull(text)
-    if failure.code in _REFUSALS or "larger than max" in failure.message:
-        return LogRefused(text)
-    return LogUnreachable(text)
+    def _log_error(self, failure: CallFailed) -> LogError:
+        """Translate a gRPC status into an error of the shared log."""
+        remedy = _REMEDIES.get(failure.message, "")
+        text = f"etcd: {failure.message.removeprefix('etcdserver: ')}{remedy and f': {remedy}'}"
+        if failure.message == NO_SPACE:
+            return LogFull(text)
+        # A password that has worked before is being changed, and all replicas share it.
+        is_password_changed = failure.message == AUTH_FAILED and self._has_connected
+        if is_password_changed or failure.message in _MEMBER_STATES:
+            return LogUnreachable(text)
+        if failure.code in _REFUSALS or "larger than max" in failure.message:
+            return LogRefused(text)
+        return LogUnreachable(text)
 
 
 def _describe(error: Exception) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import secrets
 from contextlib import aclosing, suppress
@@ -41,8 +42,16 @@ READ_BYTES_MAX: Final = 4 << 20
 """Limit on the batches in one response, unless a single batch is larger."""
 OPERATIONS_MAX: Final = 100
 """How many keys are read or removed in one transaction; etcd allows 128 by default."""
-WARN_BYTES: Final = 1 << 30
-"""Database size at which to warn about missing compaction: half of etcd's default quota."""
+DEFAULT_QUOTA_BYTES: Final = 2 << 30
+"""The default of etcd's ``--quota-backend-bytes``."""
+WARN_BYTES: Final = DEFAULT_QUOTA_BYTES // 2
+"""Database size at which to warn about missing compaction."""
+WARN_SHARE: Final = 0.75
+"""The share of its quota at which to warn that etcd is filling up."""
+SIZE_CHECK_S: Final = 10.0
+"""Time between two checks of etcd's size while the log is followed."""
+SIZE_WARNING_S: Final = 300.0
+"""Minimum time between two warnings about etcd's size."""
 SILENCE_S: Final = 2.0
 """Silence of the watch after which the end is queried, in case an event was lost."""
 
@@ -94,6 +103,7 @@ class EtcdLog:
         self._last: tuple[int, bytes] = 0, b""
         """Position and key of the last batch known to be in the log."""
         self._created_revision = 0
+        self._next_size_check_at = self._next_size_warning_at = float("-inf")
 
     async def open(self) -> int:
         """Connect, create the log if it does not exist, and return the cluster id."""
@@ -121,7 +131,7 @@ class EtcdLog:
 
     # ---------------------------------------------------------------- the log
 
-    async def append(self, name: str, seen: int, data: bytes) -> Appended:
+    async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Appended:
         """Append a batch, unless it is there or its writer is too far behind."""
         _require_size("a batch", data, BATCH_BYTES_MAX)
         key, head = self._keys.batch(name, seen, len(data)), self._keys.head
@@ -280,22 +290,47 @@ class EtcdLog:
             await self._client.call("KV/DeleteRange", _range(pieces))
 
     async def check_size(self) -> None:
-        """Warn if etcd is large and has never been compacted, which only its operator may do.
+        """Warn if etcd is close to its quota, or is large and has never been compacted.
+
+        Only etcd's operator may compact it, so a warning is all that a replica can do.
 
         Raises:
-            LogError: etcd does not report its size, or it was compacted since the log was created.
+            LogError: etcd does not report its size, or it is large and was compacted since the log
+                was created.
         """
         status = await self._client.call("Maintenance/Status", {})
-        if status.dbSize >= WARN_BYTES:
+        size, quota = status.dbSize, status.dbSizeQuota or DEFAULT_QUOTA_BYTES
+        # Before 3.6 etcd does not report its quota; above the default, it must have been raised.
+        is_quota_known = status.dbSizeQuota > 0 or size <= quota
+        if is_quota_known and size >= WARN_SHARE * quota > 0:
+            self._warn_of_size(
+                f"etcd has {size >> 20} MiB, of which {status.dbSizeInUse >> 20} MiB are in use, "
+                f"and refuses all writes at its {'' if status.dbSizeQuota else 'default '}quota of "
+                f"{quota >> 20} MiB: run it with --auto-compaction-retention=5m and defragment "
+                "it, or raise its --quota-backend-bytes"
+            )
+        elif size >= WARN_BYTES:
             # This read raises if the revision has been compacted.
             await self._client.call(
                 "KV/Range", {"key": self._keys.about, "revision": self._created_revision}
             )
-            logger.warning(
-                "etcd has %d MiB, and nobody has compacted it since this log began: start etcd "
-                "with --auto-compaction-retention",
-                status.dbSize >> 20,
+            self._warn_of_size(
+                f"etcd has {size >> 20} MiB, and nobody has compacted it since this log began: "
+                "start etcd with --auto-compaction-retention=5m"
             )
+
+    async def _check_size_if_due(self) -> None:
+        now = asyncio.get_running_loop().time()
+        if now >= self._next_size_check_at:
+            self._next_size_check_at = now + SIZE_CHECK_S
+            with suppress(LogError):
+                await self.check_size()
+
+    def _warn_of_size(self, text: str) -> None:
+        now = asyncio.get_running_loop().time()
+        if now >= self._next_size_warning_at:
+            self._next_size_warning_at = now + SIZE_WARNING_S
+            logger.warning("%s", text)
 
     # ---------------------------------------------------------------- reading
 
@@ -389,6 +424,7 @@ class EtcdLog:
         call = await self._client.watch(request)
         try:
             while True:
+                await self._check_size_if_due()
                 answer = await self._client.next_answer(call, SILENCE_S)
                 if answer is None:
                     if await self.end() > after:

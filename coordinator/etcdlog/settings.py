@@ -31,6 +31,7 @@ class EtcdSettings:
         user: The etcd user; empty for none, or if the certificate names it.
         password: The user's password.
         takes_faulty: Whether to accept releases of etcd that may lose acknowledged writes.
+        password_file: A file that is read again for each login; empty if the password is fixed.
     """
 
     endpoints: tuple[str, ...]
@@ -41,6 +42,7 @@ class EtcdSettings:
     user: str = ""
     password: str = field(default="", repr=False)
     takes_faulty: bool = False
+    password_file: str = ""
 
     def problems(self) -> list[str]:
         """List all invalid settings; each message names the flag, its value and the rule."""

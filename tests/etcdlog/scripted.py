@@ -19,6 +19,8 @@ class ScriptedEtcd(grpc.GenericRpcHandler):
         url: Where it is.
         release: What it calls itself.
         size: Of its data, in bytes.
+        quota: What it reports as its quota; 0 like releases before 3.6.
+        is_learner: Whether it reports that it is a learner.
         delay_s: How long each answer takes.
         failures: How the next calls end, by method, such as ``KV/Range``: code and text.
         calls: The methods of all calls so far.
@@ -28,7 +30,8 @@ class ScriptedEtcd(grpc.GenericRpcHandler):
     def __init__(self, release: str = "3.6.16") -> None:
         self.url = ""
         self.release = release
-        self.size = 0
+        self.size = self.quota = 0
+        self.is_learner = False
         self.delay_s = 0.0
         self.failures: dict[str, list[tuple[Any, str]]] = {}
         self.calls: list[str] = []
@@ -49,6 +52,7 @@ class ScriptedEtcd(grpc.GenericRpcHandler):
             fields: dict[str, Any] = {}
             if name == "Maintenance/Status":
                 fields |= {"version": self.release, "dbSize": self.size}
+                fields |= {"dbSizeQuota": self.quota, "isLearner": self.is_learner}
             elif name == "Auth/Authenticate":
                 self._logins += 1
                 fields["token"] = f"token-{self._logins}"

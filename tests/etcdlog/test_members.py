@@ -7,6 +7,7 @@ import contextlib
 import socket
 import time
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import grpc
 import pytest
@@ -21,7 +22,7 @@ from coordinator.sharedlog.ports import (
     LogRefused,
     LogUnreachable,
 )
-from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED, USER_EMPTY
+from coordinator_sdk.protocol.auth import AUTH_FAILED, INVALID_TOKEN, PERMISSION_DENIED, USER_EMPTY
 from coordinator_sdk.testing import free_port
 from tests.api.member import Running, running
 from tests.etcdlog.scripted import scripted
@@ -202,6 +203,73 @@ async def test_a_large_uncompacted_etcd_is_warned_of(caplog: pytest.LogCaptureFi
         await log.check_size()
     (warning,) = caplog.messages
     assert warning.startswith("etcd has 3072 MiB")
+
+
+@pytest.mark.parametrize(
+    ("size", "quota", "warning"),
+    [
+        (700 << 20, 1 << 30, ""),
+        (800 << 20, 1 << 30, "its quota of 1024 MiB"),
+        (1600 << 20, 0, "its default quota of 2048 MiB"),
+        (1600 << 20, 8 << 30, ""),
+    ],
+)
+async def test_an_etcd_close_to_its_quota_is_warned_of(
+    size: int, quota: int, warning: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Operators are warned before the quota is reached, even if etcd is being compacted."""
+    async with scripted() as etcd, log_on(etcd.url) as log:
+        etcd.size, etcd.quota = size, quota
+        etcd.failures["KV/Range"] = [(Status.OUT_OF_RANGE, COMPACTED)] * 2
+        for _ in range(2):
+            with contextlib.suppress(LogError):
+                await log.check_size()
+    assert [warning in message for message in caplog.messages] == [True] * bool(warning)
+
+
+@pytest.mark.parametrize("code", [Status.UNAVAILABLE, Status.FAILED_PRECONDITION])
+@pytest.mark.parametrize("text", ["rpc not supported for learner", "not capable"])
+async def test_a_member_that_cannot_serve_yet_is_left(code: grpc.StatusCode, text: str) -> None:
+    """Whichever code a release refuses with, logins and calls are retried at another member."""
+    async with scripted() as first, scripted() as second:
+        async with log_on(first.url, second.url, user="ada", password="x") as log:
+            for etcd in (first, second):
+                etcd.failures["Auth/Authenticate"] = [(code, f"etcdserver: {text}")]
+            with pytest.raises(LogUnreachable, match=text):
+                await log.end()
+            await log.end()
+            used, other = (first, second) if "KV/Range" in first.calls else (second, first)
+            used.failures["KV/Range"] = [(code, f"etcdserver: {text}")]
+            with pytest.raises(LogUnreachable, match=text):
+                await log.end()
+            await log.end()
+            assert "KV/Range" in other.calls
+
+
+async def test_a_learner_is_used_once_it_is_promoted() -> None:
+    """A learner gets no calls, and is no reason to stop even if it is the only endpoint."""
+    async with scripted() as etcd, log_on(etcd.url) as log:
+        etcd.is_learner = True
+        with pytest.raises(LogUnreachable, match="learner"):
+            await log.end()
+        etcd.is_learner = False
+        assert await log.end() == 0
+
+
+async def test_a_changed_password_is_awaited(tmp_path: Path) -> None:
+    """A password that has worked is retried when refused, also while its file is being replaced."""
+    file = tmp_path / "password"
+    file.write_text("old")
+    async with scripted() as etcd:
+        async with log_on(etcd.url, user="ada", password="old", password_file=str(file)) as log:
+            await log.end()
+            file.unlink()
+            etcd.failures["KV/Range"] = [(Status.UNAUTHENTICATED, INVALID_TOKEN)] * 2
+            etcd.failures["Auth/Authenticate"] = [(Status.INVALID_ARGUMENT, AUTH_FAILED)]
+            with pytest.raises(LogUnreachable, match="COORDINATOR_ETCD_PASSWORD_FILE"):
+                await log.end()
+            file.write_text("new")
+            assert await log.end() == 0
 
 
 async def test_a_token_is_renewed() -> None:

@@ -25,6 +25,7 @@ from coordinator.sharedlog.ports import (
 )
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_cluster, etcd_program, running_etcd
 from tests.etcd.client import Refused, connected
+from tests.node.shared_log.replicas import until
 from tests.sharedlog.batches import fill, insist, read
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
@@ -99,6 +100,20 @@ async def test_a_full_etcd_refuses_writes_until_it_has_space(
             disarming = {"action": "DEACTIVATE", "memberID": alarm.memberID, "alarm": alarm.alarm}
             await grpc.call("/etcdserverpb.Maintenance/Alarm", **disarming)
     assert (await log.append("new", WINDOW + 10, b"")).is_new
+
+
+async def test_a_follower_warns_before_etcd_is_full(
+    log: EtcdLog, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Following the log checks etcd's size, whether or not a snapshot is published."""
+    monkeypatch.setattr("coordinator.etcdlog.log.DEFAULT_QUOTA_BYTES", 8 << 20)
+    while (await log._client.call("Maintenance/Status", {})).dbSize < 6 << 20:
+        await log.save_piece("large", 0, bytes(10_000))
+    async with aclosing(log.follow(0)) as following:
+        waiting = asyncio.ensure_future(anext(following))
+        await until(lambda: "refuses all writes at its default quota of 8 MiB" in caplog.text)
+        await log.append("a", 0, b"")
+        await waiting
 
 
 async def test_only_accepted_batches_are_in_a_log_that_filled_up(

@@ -3,6 +3,9 @@
 A replica without a state starts from the snapshot and follows the log from there. The replica on
 duty writes a new snapshot periodically. It trims only up to the previous one, which another replica
 may still be loading.
+
+etcd keeps a removed snapshot until its history is compacted. There, snapshots are also paced by
+their size, so that a larger state is written less often and does not fill etcd with old copies.
 """
 
 from __future__ import annotations
@@ -12,6 +15,9 @@ import logging
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
+from coordinator.config.values import HOUR_MS
 from coordinator.node.shared_log import streams
 from coordinator.node.shared_log.driver import unusable
 from coordinator.node.shared_log.retry import LogRetry
@@ -20,12 +26,12 @@ from coordinator.sharedlog.ports import LogError, LogRefused, LogRewound
 from coordinator.storage.errors import StorageError
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import AsyncIterator, Collection
 
     from coordinator.node.faults.comparison import Comparison
     from coordinator.node.group import GroupHost
     from coordinator.node.shared_log.boot import BootedReplica
-    from coordinator.sharedlog.ports import LoggedBatch
+    from coordinator.sharedlog.ports import LoggedBatch, SnapshotManifest
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
@@ -37,7 +43,13 @@ BATCHES: Final = 20_000
 """One is also due at every multiple of this many batches: idle replicas write batches too, and a
 starting replica has to read them all."""
 URGENT_BYTES: Final = 4 * BYTES
-"""Growth at which a snapshot is written regardless of `PAUSE_MS`."""
+"""Growth at which a snapshot is written regardless of `PAUSE_MS` and `ETCD_BYTES_PER_HOUR`.
+
+On etcd the growth must also have reached the size of the last snapshot, so that urgent snapshots
+never write more than the log itself.
+"""
+ETCD_BYTES_PER_HOUR: Final = 256 << 20
+"""The average rate at which snapshots are written into etcd, unless they are urgent."""
 PAUSE_MS: Final = 300_000
 """Minimum time between two snapshots."""
 PAUSE_FACTOR: Final = 10
@@ -49,6 +61,21 @@ TIMEOUT_SECONDS: Final = 60.0
 CONFIRM_SECONDS: Final = 30.0
 """How long to wait for a majority to confirm the state before it is published."""
 POLL_SECONDS: Final = 0.1
+
+
+class SnapshotFacts(msgspec.Struct):
+    """The `SnapshotManifest.facts` of a snapshot in etcd; releases before 0.6.0 leave them empty.
+
+    Attributes:
+        written_ms: Its writer's wall clock; the next replica on duty counts the pause from it.
+    """
+
+    written_ms: int
+
+
+def etcd_pause_ms(nbytes: int) -> int:
+    """Return the pause after writing so many bytes of snapshots into etcd."""
+    return nbytes * HOUR_MS // ETCD_BYTES_PER_HOUR
 
 
 class SnapshotWriter:
@@ -67,6 +94,11 @@ class SnapshotWriter:
         self._grown_bytes = 0
         self._saved_ms = -PAUSE_MS
         self._due_ms = 0
+        self._is_paced = host.config.engine == "etcd"
+        self._wall_ms = host.environment.wall_ms
+        self._paced_until_ms = 0
+        self._urgent_bytes = URGENT_BYTES
+        self._current_name = ""
 
     def count(self, batches: Collection[LoggedBatch]) -> None:
         """Add batches to the growth of the log since the last snapshot."""
@@ -83,9 +115,12 @@ class SnapshotWriter:
             or self._grown_bytes >= BYTES
             or place.position // BATCHES > self._saved_position // BATCHES
         )
-        is_too_soon = replica.now_ms < self._saved_ms + PAUSE_MS
-        if is_due and not (is_too_soon and self._grown_bytes < URGENT_BYTES):
+        if is_due and not self._is_too_soon():
             self._task = asyncio.create_task(self._write(), name="snapshot into the shared log")
+
+    def _is_too_soon(self) -> bool:
+        earliest_ms = max(self._saved_ms + PAUSE_MS, self._paced_until_ms)
+        return self._replica.now_ms < earliest_ms and self._grown_bytes < self._urgent_bytes
 
     async def stop(self) -> None:
         """Cancel a snapshot in progress."""
@@ -96,6 +131,10 @@ class SnapshotWriter:
     async def _write(self) -> None:
         began_ms = self._replica.now_ms
         try:
+            if self._is_paced:
+                self._adopt(await LogRetry(self._draw, TIMEOUT_SECONDS).call(self._log.snapshot))
+                if self._is_too_soon():
+                    return
             await self.write()
         except (LogRefused, LogRewound) as error:
             self._on_failure(unusable(error))
@@ -109,6 +148,39 @@ class SnapshotWriter:
             self._saved_ms, self._due_ms = now_ms, now_ms + PAUSE_FACTOR * (now_ms - began_ms)
         finally:
             self._task = None
+
+    def _adopt(self, current: SnapshotManifest | None) -> None:
+        """Continue the pause after a snapshot that another process wrote.
+
+        Otherwise every restart, and every change of the replica on duty, would add a snapshot.
+        """
+        if current is None or current.name == self._current_name:
+            return
+        self._note_current(current)
+        position = self._order.place.position
+        if self._saved_position < current.position <= position:
+            # Sizes are not kept by position, so assume that the log has grown evenly.
+            batches = position - self._saved_position
+            self._grown_bytes = self._grown_bytes * (position - current.position) // batches
+            self._saved_position = current.position
+        if current.facts:
+            written_ms = msgspec.json.decode(current.facts, type=SnapshotFacts).written_ms
+            age_ms = max(self._wall_ms() - written_ms, 0)  # The writer's clock may be ahead.
+            until_ms = self._replica.now_ms + etcd_pause_ms(current.nbytes) - age_ms
+            self._paced_until_ms = max(self._paced_until_ms, until_ms)
+
+    def _note_current(self, current: SnapshotManifest) -> None:
+        self._current_name = current.name
+        self._urgent_bytes = max(URGENT_BYTES, current.nbytes)
+
+    async def _metered(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        """Extend the pause with each chunk; a snapshot that fails takes space in etcd too."""
+        nbytes = 0
+        async for chunk in chunks:
+            nbytes += len(chunk)
+            until_ms = self._replica.now_ms + etcd_pause_ms(nbytes)
+            self._paced_until_ms = max(self._paced_until_ms, until_ms)
+            yield chunk
 
     async def write(self) -> None:
         """Write a snapshot, publish it, and trim the log below the previous one.
@@ -124,13 +196,19 @@ class SnapshotWriter:
         position = self._order.place.position
         name = f"{position:x}-{self._draw.getrandbits(62):x}"
         async with aclosing(self._persistence.read_snapshot()) as chunks:
-            saved, header = await streams.save(log, name, chunks, retry)
+            stream = self._metered(chunks) if self._is_paced else chunks
+            saved, header = await streams.save(log, name, stream, retry)
+        if self._is_paced:
+            facts = msgspec.json.encode(SnapshotFacts(self._wall_ms()))
+            saved = msgspec.structs.replace(saved, facts=facts)
         index = streams.applied_index(header)
         is_published = (
             await self._is_confirmed(index)
             and (former is None or former.position < saved.position)
             and await retry.call(lambda: log.publish_snapshot(saved, former))
         )
+        if is_published and self._is_paced:
+            self._note_current(saved)
         if is_published:
             _log.info("snapshot at batch %d: %d bytes", saved.position, saved.nbytes)
         self._saved_index, self._saved_position = index, position
