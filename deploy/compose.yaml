@@ -9,9 +9,8 @@ name: coordinator
 
 x-member: &member
   image: coordinator
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
+  # member-a builds the image; it is in no registry.
+  pull_policy: never
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
@@ -28,6 +27,10 @@ x-settings: &settings
 services:
   member-a:
     <<: *member
+    # Only one service builds: parallel builds of one image name collide.
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
     environment:
       <<: *settings
       COORDINATOR_NAME: a

@@ -9,9 +9,8 @@ name: coordinator-postgres
 
 x-replica: &replica
   image: coordinator
-  build:
-    context: ../..
-    dockerfile: deploy/Dockerfile
+  # replica-a builds the image; it is in no registry.
+  pull_policy: never
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
@@ -47,6 +46,10 @@ services:
 
   replica-a:
     <<: *replica
+    # Only one service builds: parallel builds of one image name collide.
+    build:
+      context: ../..
+      dockerfile: deploy/Dockerfile
     environment:
       <<: *settings
       COORDINATOR_NAME: a

@@ -109,9 +109,11 @@ spec:
             httpGet: *livez
             timeoutSeconds: 5
             failureThreshold: 6
+          # Without PostgreSQL all replicas fail the check `leader` at once, but they still answer
+          # serializable reads, so that check must not take them out of the Service.
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz?exclude=leader
               port: client
               scheme: HTTPS
             periodSeconds: 5

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from coordinator.api.auth.origin_check import PROBED_PATHS
 from coordinator.config import setting_fields
@@ -62,6 +63,18 @@ def test_compose_reads_its_file(repository: Path) -> None:
     """Docker Compose takes the file as it is."""
     composer = program(repository, "docker-compose/bin/docker-compose")
     run(composer, "--file", repository / "deploy/compose.yaml", "config", "--quiet")
+
+
+@pytest.mark.parametrize("file", ["compose.yaml", "postgres/compose.yaml"])
+def test_compose_builds_the_image_once_and_never_pulls_it(repository: Path, file: str) -> None:
+    """One service builds the image, and no service that uses it asks a registry for it."""
+    path = repository / "deploy" / file
+    services = yaml.safe_load(path.read_text())["services"].values()
+    (builder,) = [service for service in services if "build" in service]
+    assert (path.parent / builder["build"]["context"] / builder["build"]["dockerfile"]).is_file()
+    policies = [each.get("pull_policy") for each in services if each["image"] == builder["image"]]
+    assert len(policies) > 1
+    assert set(policies) == {"never"}
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="SYSTEMD-ANALYZE IS NOT INSTALLED")

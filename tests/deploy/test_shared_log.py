@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 import yaml
 
 from coordinator.config import setting_fields
+from coordinator_sdk import Client
+from coordinator_sdk.testing import CoordinatorProcess
+from tests.chaos.running import START_SECONDS, start
 from tests.deploy.programs import program
 from tests.deploy.test_files import run
 
@@ -47,6 +52,38 @@ def test_the_manifests_refer_to_each_other(
     assert {mount["name"] for mount in container["volumeMounts"]} == volumes.keys()
     flags = {word[2:].partition("=")[0] for word in container["args"][1:]}
     assert {"engine", "postgres-password-file"} <= flags <= set(setting_fields())
+
+
+@pytest.mark.slow
+@pytest.mark.process
+async def test_a_replica_stays_in_the_service_without_its_log(folder: Path, tmp_path: Path) -> None:
+    """All probes of the Deployment pass while the log's system is down, as reads still work."""
+    *_, deployment = yaml.safe_load_all((folder / "kubernetes.yaml").read_text())
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
+    # The probes are the same on every engine, and a member can stand in for etcd.
+    system = CoordinatorProcess(tmp_path / "system")
+    options = ("--engine=etcd", f"--etcd-endpoints={system.url}")
+    replica = CoordinatorProcess(tmp_path / "replica", options=options)
+    try:
+        await start(system)
+        await start(replica)
+        async with (
+            Client(replica.url) as client,
+            httpx.AsyncClient(base_url=replica.url, trust_env=False) as kubelet,
+            asyncio.timeout(START_SECONDS),
+        ):
+            await client.kv.put("key", "value")
+            system.kill()
+            while (await kubelet.get("/readyz")).is_success:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+            for kind in ("startup", "liveness", "readiness"):
+                assert (await kubelet.get(container[f"{kind}Probe"]["httpGet"]["path"])).is_success
+            entry = await client.kv.get("key", serializable=True)
+            assert entry is not None
+            assert entry.value == b"value"
+    finally:
+        replica.kill()
+        system.kill()
 
 
 def test_compose_publishes_only_local_ports(folder: Path) -> None:
