@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.limits.settings import Limits
 from coordinator.api.server import Server, listen
 from coordinator.app import build_app
 from coordinator.config import Config
@@ -70,9 +71,9 @@ class Together:
         return f"http://127.0.0.1:{self.members[name].port}"
 
 
-async def guard(cluster: Together) -> list[Guarded]:
+async def guard(members: Iterable[Running]) -> list[Guarded]:
     """Turn authentication on; return each member with root's login."""
-    members = list(cluster.members.values())
+    members = list(members)
     initialized = await members[0].ask("POST", "/v1/auth/init", {"password": PASSWORD})
     assert initialized.status == 200, initialized.body
     root = await Guarded(members[0], "").token("root")
@@ -87,6 +88,7 @@ async def _run(
     name: str,
     switchboard: MemorySwitchboard,
     domains: Sequence[DomainApi],
+    limits: Limits | None,
     settings: dict[str, Any],
 ) -> Running:
     config = Config(
@@ -96,16 +98,14 @@ async def _run(
         initial_advertise_peer_urls=(f"http://{name}:2380",),
         listen_peer_urls=("http://127.0.0.1:2380",),
         initial_cluster=CLUSTER,
-        heartbeat_interval=20,
-        election_timeout=200,
-        **settings,
+        **{"heartbeat_interval": 20, "election_timeout": 200, **settings},
     )
     sockets = listen(config)
     port = sockets[0][0].getsockname()[1]
     config = replace(config, advertise_client_urls=(f"http://127.0.0.1:{port}",))
     node = Node(config, DOMAINS, Machine(switchboard))
     await node.start()
-    app = build_app(node, domains)
+    app = build_app(node, domains, limits)
     server = Server(app, app.state.serving, sockets)
     await server.startup()
     task = asyncio.ensure_future(server.until_stopped())
@@ -120,14 +120,18 @@ async def _stop(member: Running) -> None:
 
 @asynccontextmanager
 async def together(
-    folder: Path, domains: Sequence[DomainApi] = (), **settings: Any
+    folder: Path,
+    domains: Sequence[DomainApi] = (),
+    *,
+    limits: Limits | None = None,
+    **settings: Any,
 ) -> AsyncIterator[Together]:
     """Run three members, with these domains and settings, until the end of the block."""
     switchboard = MemorySwitchboard(random.Random(0))
     switchboard.silence_seconds = 0.5
     async with AsyncExitStack() as stack:
         created = await asyncio.gather(
-            *(_run(folder, name, switchboard, domains, settings) for name in NAMES)
+            *(_run(folder, name, switchboard, domains, limits, settings) for name in NAMES)
         )
         for one in created:
             stack.push_async_callback(_stop, one)

@@ -2,41 +2,46 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
+from typing import Any
 
-from coordinator.domains import apis
+from coordinator.api.auth.caller import Caller
+from coordinator.api.reading import fresh
 from coordinator_sdk.errors import NotApplied, PermissionDenied
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import KeyPermission
 from coordinator_sdk.protocol.kv import Put, Watch
 from tests.access import people
 from tests.api.auth import test_walk
-from tests.api.member import running
 from tests.api.people import ROOT, Person, allow, propose
-from tests.api.users import KEYS, PASSWORD, guarded
+from tests.api.together import guard
+from tests.api.users import COST, KEYS, PASSWORD, Guarded
+from tests.promises.members import AnyMembers, serving
 
 
-def test_38_permissions_are_checked_when_a_write_is_applied():
+def test_38_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
     """A permission that is revoked while a write is in flight no longer applies to it."""
-    member = people.guarded()
-    people.allow(member, "ana", KeyPermission(2, b"k"))
-    known = people.who(member, "ana")
+    members: Any = member
+    people.guarded(members)
+    people.allow(members, "ana", KeyPermission(2, b"k"))
+    known = people.who(members, "ana")
     member.execute(Put(b"k", b"1"), **known)
-    member.execute(auth.UserRevokeRole("ana", "ana"), **people.who(member, "root"))
-    for who in (known, people.who(member, "ana")):
+    member.execute(auth.UserRevokeRole("ana", "ana"), **people.who(members, "root"))
+    for who in (known, people.who(members, "ana")):
         assert isinstance(member.refusal(Put(b"k", b"2"), **who), NotApplied)
     assert member.value(b"k") == b"1"
 
 
-async def test_38_revoking_a_permission_ends_its_streams(tmp_path: Path):
+async def test_38_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path):
     """Revoking a permission ends the streams that needed it, and no others."""
-    async with running(tmp_path, domains=apis()) as member, asyncio.timeout(50):
+    async with serving(size, tmp_path) as members:
+        member = members[-1]
         await member.node.execute(auth.AuthInit(password_hash="hash"))
         opened = []
         for user in ("ana", "bob"):
             await allow(member, user, KeyPermission(0, b"k"))
-            person = Person(member, user)
+            await fresh(members[0].node)
+            person = Person(members[0], user)
             opened.append((person, await person.open(Watch(b"k"))))
         await propose(member, ROOT, auth.UserRevokeRole("ana", "ana"))
         (ana, watch), (bob, other) = opened
@@ -44,27 +49,42 @@ async def test_38_revoking_a_permission_ends_its_streams(tmp_path: Path):
         assert bob.is_open(other)
 
 
-async def test_39_anonymous_requests_are_rejected(tmp_path: Path):
+async def test_39_anonymous_requests_are_rejected(size: int, tmp_path: Path):
     """With authentication on, anonymous callers are rejected on every route and operation that is
     not listed as open."""
-    async with guarded(tmp_path, domains=apis()) as house, asyncio.timeout(50):
-        await house.add_user("nothing")
+    async with serving(size, tmp_path, password_cost=COST) as members:
+        *others, house = await guard(members)
         walk = test_walk.Walk((await house.member.ask("GET", "/openapi.json")).json)
         assert len(test_walk.guarded_routes(walk)) > 70
         for route in test_walk.guarded_routes(walk):
-            assert (await test_walk.asked(house, route, ""))[0] == 401, route
-        await test_walk.test_an_anonymous_websocket_is_denied_every_operation(house)
+            for each in (*others, house):
+                assert (await test_walk.asked(each, route, ""))[0] == 401, route
+        for member in members:
+            async with Guarded(member, "").socket() as socket:
+                (connection,) = member.serving.websockets
+                connection.caller = Caller(origin=connection.caller.origin).greeted(
+                    connection.caller.client
+                )
+                for kind in test_walk.OPERATIONS:
+                    refused = await socket.call(test_walk.body_of(kind))
+                    assert refused.code == "unauthenticated", kind
 
 
-async def test_40_revoked_credentials_are_invalid(tmp_path: Path):
+async def test_40_revoked_credentials_are_invalid(size: int, tmp_path: Path):
     """Tokens end with a logout or a change of password, API keys when they are revoked, and both
     with their user, even if a later user has the same name."""
-    async with guarded(tmp_path) as house, asyncio.timeout(50):
+    async with serving(size, tmp_path, password_cost=COST) as members:
+        houses = await guard(members)
+        house = houses[-1]
 
         async def is_good(token: str) -> bool:
-            answer = await house.ask("GET", "/v1/kv?prefix=app/", token=token)
-            assert answer.status in (200, 401, 403)
-            return answer.status == 200
+            statuses = [
+                (await each.ask(method, "/v1/kv/app/a", body, token=token)).status
+                for each in houses
+                for method, body in (("PUT", b"1"), ("GET", b""))
+            ]
+            assert {*statuses} == {200} or {*statuses} <= {401, 403}, statuses
+            return statuses[0] == 200
 
         await house.add_user("ana", KEYS)
         for end in ("logout", "password", "key", "user"):

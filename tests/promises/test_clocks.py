@@ -11,31 +11,33 @@ from coordinator.replica.clock import STEP_MS
 from coordinator_sdk.protocol.kv import Compact, Put
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.tickets import EXPIRED, QUEUED
-from tests.replica.member import Member
+from tests.promises.members import AnyMembers, simulated
 from tests.replica.test_clock import HOUR_MS, YEAR_MS, keep_writing, upgraded
 
 
-def test_24_wall_clock_jumps_expire_nothing():
+def test_24_wall_clock_jumps_expire_nothing(member: AnyMembers):
     """While the leader's wall clock jumps by years, back and forth, leases and places in a queue
     last exactly as long as they would."""
-    rng, member = random.Random(5), Member()
+    rng = random.Random(5)
     for session in (5, 6):
         member.open_session(session, 600_000)
     member.execute(LockAcquire("default", "l", 5, "me", "t5"))
+    began_ms, checked = member.now_ms, set()
     member.grant(9, 7000)
     member.execute(LockAcquire("default", "l", 6, "me", "t6", 7000))
-    began_ms = member.now_ms
     while member.now_ms < began_ms + 10_000:
-        member.wall_ms += rng.randrange(-YEAR_MS, YEAR_MS)
+        member.shift_clock(rng.randrange(-YEAR_MS, YEAR_MS))
         member.advance(100)
         member.execute(Put(b"k", b"v"))
-        age_ms = member.now_ms - began_ms
         state = member.execute(LockAcquire("default", "l", 6, "me", "t6", 7000)).state
         is_there = member.machine.keyspace.leases.get(9) is not None
+        age_ms = member.now_ms - began_ms
+        checked.add(state)
         if age_ms < 7000:
             assert (state, is_there) == (QUEUED, True)
         elif age_ms > 8000:
             assert (state, is_there) == (EXPIRED, False)
+    assert checked == {QUEUED, EXPIRED}
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -47,6 +49,7 @@ def test_25_a_clock_that_was_ahead_leaves_no_trace(seed: int):
         member.machine, HistoryRetention(HOUR_MS, 0, 0), member.machine.quota_bytes
     )
     written: dict[int, int] = {}
+    compacted: list[int] = []
 
     def work(ms: int) -> None:
         for _ in range(ms // 20_000):
@@ -56,6 +59,7 @@ def test_25_a_clock_that_was_ahead_leaves_no_trace(seed: int):
                 if isinstance(body, Compact):
                     gone = [at for revision, at in written.items() if revision < body.revision]
                     assert max(gone, default=0) <= member.now_ms - HOUR_MS
+                    compacted.extend(gone)
 
     work(600_000)
     for _ in range(3):
@@ -66,3 +70,28 @@ def test_25_a_clock_that_was_ahead_leaves_no_trace(seed: int):
         keep_writing(member, 5000)
         assert abs(member.machine.clock_ms - member.wall_ms) <= STEP_MS
         work(600_000)
+    while not compacted:  # Only a compaction shows whether it comes too early.
+        work(60_000)
+
+
+def test_25_a_leader_with_a_wrong_clock_leaves_no_trace_on_the_others():
+    """After a leader whose clock was a year ahead is replaced, the other members stamp changes
+    correctly, and have compacted nothing."""
+    with simulated(3, auto_compaction_retention="1h") as member:
+
+        def work(seconds: int) -> None:
+            for _ in range(seconds // 5):
+                member.advance(5000)
+                member.execute(Put(b"k", b"v"))
+
+        work(10)
+        correct_ms = member.wall_ms
+        member.shift_clock(YEAR_MS)
+        work(90)
+        assert member.machine.clock_ms > correct_ms + YEAR_MS
+        member.restart()
+        for _ in range(3):
+            work(5)
+            assert abs(member.machine.clock_ms - member.wall_ms) <= STEP_MS
+            assert member.machine.clock_ms < correct_ms + HOUR_MS
+            assert member.machine.keyspace.compact_revision == 0

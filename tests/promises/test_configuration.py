@@ -9,9 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from coordinator.domains import apis
 from coordinator_sdk import Client, ConfigVersion, NotFound, UnreadableConfig
-from tests.api.member import running
+from tests.promises.members import serving, url_of
 
 NAMES = [f"web-{number}" for number in range(8)]
 CHANGES = ("all", "some", "promote", "rollback", "spoil", "delete", "cut")
@@ -58,14 +57,13 @@ def wanted(version: ConfigVersion | None, name: str, former: Pair) -> Pair:
     return Pair(**document) if document.get("left") == document.get("right") else former
 
 
-async def test_51_programs_keep_the_newest_valid_configuration(tmp_path: Path) -> None:
+async def test_51_programs_keep_the_newest_valid_configuration(size: int, tmp_path: Path) -> None:
     """Through writes, trials, rollbacks, invalid versions and deletions, each instance has the
     newest valid document that is meant for it, also after a broken connection and during an
     outage."""
     chance = random.Random(1)
-    async with running(tmp_path, domains=apis()) as member:
-        url = f"http://127.0.0.1:{member.port}"
-        async with Client(url) as writer, Client(url) as client:
+    async with serving(size, tmp_path) as members:
+        async with Client(url_of(members[-1])) as writer, Client(*map(url_of, members)) as client:
             follows = (client.config.follow("pair", Pair, instance=name) for name in NAMES)
             configs = dict(zip(NAMES, [await follow for follow in follows], strict=True))
             former = dict.fromkeys(NAMES, Pair())

@@ -16,16 +16,16 @@ from coordinator_sdk.protocol.consumers import (
 from coordinator_sdk.protocol.kv import Put, Range, RangeResult
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.replica.member import Member
+from tests.promises.members import AnyMembers
 
 GROUP = ("default", "billing")
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_52_a_message_is_held_by_one_member(seed: int):
+def test_52_a_message_is_held_by_one_member(member: AnyMembers, seed: int):
     """While members join and die and the cluster restarts, each message is handled by one member at
     a time, and its writes are applied once."""
-    rng, member = random.Random(seed), Member()
+    rng = random.Random(seed)
     member.execute(ConsumerGroupSet(*GROUP, "orders"))
     sessions = {number: member.open_session(number, 600_000) for number in (1, 2)}
     batches: dict[int, tuple[int, list[int]]] = {}

@@ -8,14 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import apis
 from coordinator_sdk import Client, Stale, cache
 from coordinator_sdk._connection.clock import now
-from tests.api.member import running
+from tests.promises.members import serving, url_of
 
 
 async def test_48_a_local_copy_shows_one_revision(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two ranges of keys and a service change in turn, and no read of the copy sees them out of
     step, even when its connection breaks. Without the cluster the copy stays, and ages."""
@@ -30,9 +29,8 @@ async def test_48_a_local_copy_shows_one_revision(
         assert counts[0] >= counts[1] >= counts[2] >= counts[0] - 1, counts
         return near.revision, sum(counts)
 
-    async with running(tmp_path, domains=apis()) as member:
-        url = f"http://127.0.0.1:{member.port}"
-        async with Client(url) as writer, Client(url) as client:
+    async with serving(size, tmp_path) as members:
+        async with Client(url_of(members[-1])) as writer, Client(*map(url_of, members)) as client:
             for key in ("a/n", "b/n"):
                 await writer.kv.put(key, "0")
             await writer.services.register("web", instance="one", ttl=60)

@@ -4,31 +4,36 @@ from __future__ import annotations
 
 import asyncio
 import random
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from coordinator.keyspace.records import USER
 from coordinator.node.faults.comparison import BUSY_MS
+from coordinator.storage import upkeep
 from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import StorageError
+from coordinator.wire.command import QuotaSet
+from coordinator_sdk import Client
 from coordinator_sdk.errors import NoSpace, Unavailable
-from coordinator_sdk.protocol.kv import Delete, Put
+from coordinator_sdk.protocol import auth
+from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, Put
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.node.faults.test_comparison import compared, healed, spoil, write
 from tests.node.running import copied, running, value
 from tests.node.virtual import Members, play
-from tests.replica.member import Member
-from tests.replica.test_commands import full
-from tests.storage import test_tables, test_upkeep
+from tests.promises.members import serving, simulated, url_of
 
 KEYS = 40
+QUOTA_BYTES = 10_000
 
 
 async def test_32_a_flipped_bit_is_detected(tmp_path: Path):
     """Whichever bit of its files a disk flips, the member does not start, or has the newest version
-    of every key intact. No corrupted user, role, API key, lease or backup is accepted."""
+    of every key intact. No corrupted backup is accepted."""
     rng, whole = random.Random(31), tmp_path / "whole"
     async with running(whole) as node:
         for number in range(KEYS):
@@ -59,7 +64,24 @@ async def test_32_a_flipped_bit_is_detected(tmp_path: Path):
         except StorageError:
             refused += 1
     assert refused
-    await test_tables.test_every_altered_byte_of_a_table_is_detected(tmp_path)
+
+
+@pytest.mark.parametrize("table", ["users", "roles", "api_keys", "leases"])
+async def test_32_an_altered_record_stops_the_start(tmp_path: Path, table: str):
+    """A member does not start after a bit of a user, role, API key or lease was flipped."""
+    async with running(tmp_path) as node:
+        await node.execute(auth.UserAdd("ana", no_password=True))
+        await node.execute(auth.RoleAdd("role"))
+        await node.execute(auth.ApiKeyCreate("ana", key=1, secret_hash=b"h" * 32))
+        await node.execute(LeaseGrant(600_000, 5))
+    with closing(sqlite3.connect(tmp_path / "state.db")) as database, database:
+        cursor = database.execute(f"SELECT * FROM {table}")
+        column, [(_, record, *_)] = cursor.description[1][0], cursor.fetchall()
+        altered = record[:-1] + bytes([record[-1] ^ 1])
+        database.execute(f"UPDATE {table} SET {column} = ?", (altered,))
+    with pytest.raises(StorageError):
+        async with running(tmp_path):
+            pass
 
 
 @pytest.mark.parametrize("leads", [False, True])
@@ -90,25 +112,47 @@ def test_33_a_diverged_member_rejects_all_requests(leads: bool):
     play(scene)
 
 
-def test_34_a_full_quota_rejects_only_what_needs_space():
+def test_34_a_full_quota_rejects_only_what_needs_space(size: int):
     """With the quota used up, puts and publishes are rejected; reads, deletions, locks, sessions
     and renewals continue, and deleting makes room without an operator."""
-    member = Member()
-    member.open_session(5)
-    token = member.execute(LockAcquire("default", "l", 5, "me", "t5")).token
-    full(member)
-    assert isinstance(member.refusal(Put(b"k", b"v")), NoSpace)
-    assert isinstance(member.refusal(TopicPublish("default", "t", b"x")), NoSpace)
-    member.open_session(6)
-    member.execute(LockAcquire("default", "l", 6, "me", "t6"))
-    member.execute(LockRelease("default", "l", 5, "me", token))
-    assert member.execute(LockAcquire("default", "l", 6, "me", "t6")).token > token
-    assert member.replica.clock.renew(5, member.now_ms)
-    assert member.machine.keyspace.get(USER, b"ballast") is not None
-    member.execute(Delete(b"ballast"))
-    assert member.value(b"ballast") is None
+    with simulated(size, quota_backend_bytes=QUOTA_BYTES) as member:
+        member.open_session(5)
+        token = member.execute(LockAcquire("default", "l", 5, "me", "t5")).token
+        member.execute(QuotaSet(QUOTA_BYTES))
+        while not member.machine.is_full:
+            member.execute(Put(b"ballast", b"x" * 200))
+        assert isinstance(member.refusal(Put(b"k", b"v")), NoSpace)
+        assert isinstance(member.refusal(TopicPublish("default", "t", b"x")), NoSpace)
+        member.open_session(6)
+        member.execute(LockAcquire("default", "l", 6, "me", "t6"))
+        member.execute(LockRelease("default", "l", 5, "me", token))
+        assert member.execute(LockAcquire("default", "l", 6, "me", "t6")).token > token
+        assert all(member.renew(5))
+        assert member.value(b"ballast") is not None
+        member.execute(Delete(b"ballast"))
+        assert member.value(b"ballast") is None
+        member.execute(Compact(member.machine.keyspace.revision))
+        member.advance(2000)
+        member.execute(Put(b"k", b"v"))
 
 
-async def test_35_disk_space_is_reclaimed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """A mostly empty state database shrinks while others read and write."""
-    await test_upkeep.test_the_database_shrinks_after_compaction(tmp_path, monkeypatch)
+async def test_35_disk_space_is_reclaimed(
+    size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """After keys are deleted and compacted, each member's database shrinks while it serves."""
+    monkeypatch.setattr(upkeep, "UNUSED_BYTES", 100_000)
+    monkeypatch.setattr(upkeep, "CHECK_SECONDS", 0.05)
+    async with serving(size, tmp_path) as members, Client(url_of(members[0])) as client:
+        files = [Path(member.node.config.data_dir, "state.db") for member in members]
+
+        async def serve_until(holds: Callable[[int], bool]) -> None:
+            while not all(holds(file.stat().st_size) for file in files):
+                await client.kv.put("small", "1")
+                assert await client.kv.get("small") is not None
+
+        for number in range(12):
+            await client.kv.put(f"large/{number}", bytes(500_000))
+        await serve_until(lambda size_bytes: size_bytes > 3_000_000)
+        await client.kv.delete(prefix="large/")
+        await client.kv.compact((await client.kv.put("small", "0")).revision)
+        await serve_until(lambda size_bytes: size_bytes < 1_500_000)

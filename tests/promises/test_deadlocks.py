@@ -7,14 +7,13 @@ from typing import Any
 
 import pytest
 
-from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import WouldDeadlock
 from coordinator_sdk.protocol.elections import ElectionCampaign, ElectionResign
 from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreRelease
 from coordinator_sdk.protocol.tickets import GRANTED
-from tests.replica.member import MEMBER, Member
+from tests.promises.members import AnyMembers
 
 RELEASES = {"locks": LockRelease, "semaphores": SemaphoreRelease, "elections": ElectionResign}
 WANTED = ("locks", "locks", "semaphores", "elections")
@@ -29,7 +28,7 @@ class Worker:
         refusals: How often it was refused, and began anew.
     """
 
-    def __init__(self, member: Member, session: int, rng: random.Random) -> None:
+    def __init__(self, member: AnyMembers, session: int, rng: random.Random) -> None:
         self.member, self.session, self.rng = member, session, rng
         self.rounds = self.refusals = self._asked = 0
         self._holds: list[Guard] = []
@@ -74,11 +73,11 @@ class Worker:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_43_no_worker_waits_forever_in_a_deadlock(seed: int) -> None:
+def test_43_no_worker_waits_forever_in_a_deadlock(member: AnyMembers, seed: int) -> None:
     """Workers acquire things in any order and wait without a timeout, and all keep making
     progress."""
-    rng, member = random.Random(seed), Member()
-    member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:2380"]))
+    rng = random.Random(seed)
+    member.upgrade()
     workers = [Worker(member, session, rng) for session in range(1, 5)]
     for _ in range(4):
         before = sum(worker.rounds for worker in workers)

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from coordinator.domains import apis
 from coordinator_sdk import Client
 from coordinator_sdk.errors import Exhausted
-from tests.api.member import few, running
+from tests.api.member import few
+from tests.promises.members import serving, url_of
 
 BAD: tuple[tuple[str, str, Any, str], ...] = (
     ("PUT", "/v1/kv/a?lease=xyz", b"v", "lease"),
@@ -26,37 +26,40 @@ BAD: tuple[tuple[str, str, Any, str], ...] = (
 )
 
 
-async def test_36_bad_input_never_reaches_the_log(tmp_path: Path):
+async def test_36_bad_input_never_reaches_the_log(size: int, tmp_path: Path):
     """Whatever is wrong with a request, it is rejected with the name of the field, and the log is
     unchanged."""
-    async with running(tmp_path, domains=apis()) as member, asyncio.timeout(50):
-        before = member.node.replica.standing.last_index
-        for method, target, body, field in BAD:
+    async with serving(size, tmp_path) as members:
+        leader = members[-1]
+        assert (await leader.ask("PUT", "/v1/kv/good", b"v")).status == 200
+        before = leader.node.replica.standing.last_index
+        for member, (method, target, body, field) in product(members, BAD):
             answer = await member.ask(method, target, body)
             assert 400 <= answer.status < 500, (target, answer.body)
             assert field in str(answer.error["details"].get("field", "")), answer.body
             assert answer.error["message"]
-        assert member.node.replica.standing.last_index == before
+        assert leader.node.replica.standing.last_index == before
 
 
-async def test_37_an_exceeded_limit_is_named_in_the_error(tmp_path: Path):
+async def test_37_an_exceeded_limit_is_named_in_the_error(size: int, tmp_path: Path):
     """A request over a limit is rejected with the limit's name, harms nothing that exists, and
     succeeds once there is room."""
     limits = few(streams_per_connection=3, leases=4, leases_reserve=0)
     async with (
-        running(tmp_path, domains=apis(), limits=limits) as member,
-        asyncio.timeout(50),
-        Client(f"http://127.0.0.1:{member.port}") as client,
+        serving(size, tmp_path, limits=limits) as members,
+        Client(url_of(members[0])) as client,
+        Client(url_of(members[-1])) as other,
     ):
         watches = [await client.kv.watch("k").open() for _ in range(3)]
         with pytest.raises(Exhausted) as refused:
             await client.kv.watch("k").open()
         assert refused.value.details["limit"]
         leases = [await client.leases.grant(600) for _ in range(4)]
+        assert len(await other.leases.list()) == 4
         with pytest.raises(Exhausted) as refused:
-            await client.leases.grant(600)
+            await other.leases.grant(600)
         assert refused.value.details["limit"]
-        await client.kv.put("k", "v")
+        await other.kv.put("k", "v")
         assert [(await anext(watch)).value for watch in watches] == [b"v"] * 3
         await leases[0].revoke()
         await client.leases.grant(600)

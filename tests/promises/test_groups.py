@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import Counter
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
 
 import pytest
 
@@ -22,8 +23,7 @@ from coordinator_sdk.protocol.groups import (
     GroupState,
 )
 from coordinator_sdk.protocol.sessions import SessionClose
-from coordinator_sdk.testing import running
-from tests.replica.member import Member
+from tests.promises.members import AnyMembers, serving, url_of
 
 NAME = ("default", "crew")
 SIZE = 3
@@ -36,9 +36,9 @@ class Crew:
         waiting: Generation and number of the barrier at which a member waits, by its session.
     """
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, member: AnyMembers, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.member = Member()
+        self.member = member
         self.present: list[int] = []
         self.waiting: dict[int, tuple[int, int]] = {}
         self._sessions = 0
@@ -76,10 +76,10 @@ class Crew:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_44_a_barrier_never_waits_for_a_lost_member(seed: int):
+def test_44_a_barrier_never_waits_for_a_lost_member(member: AnyMembers, seed: int):
     """Through joins, leaves, losses and restarts, a barrier passes exactly when all members have
     arrived, and members that wait for one that is gone are notified."""
-    crew = Crew(seed)
+    crew = Crew(member, seed)
     passed = changed = 0
     for number in range(200):
         if len(crew.present) < SIZE or crew.rng.random() < 0.05:
@@ -108,7 +108,7 @@ def test_44_a_barrier_never_waits_for_a_lost_member(seed: int):
     assert min(passed, changed) > SIZE
 
 
-async def test_45_a_part_has_one_owner():
+async def test_45_a_part_has_one_owner(size: int, tmp_path: Path):
     """While processes join and leave, no two work on the same part; in the end the last one has
     all."""
     owners: Counter[int] = Counter()
@@ -127,10 +127,10 @@ async def test_45_a_part_has_one_owner():
                 owners.subtract([*parts])
                 parts.changed.set()  # go on, whether there are others or not
 
-    with running() as server:
-        async with Client(server.url) as client:
-            await asyncio.gather(*[work(client, rounds) for rounds in (1, 2, 3, 4)])
-            assert len(steps) == 10
-            async with client.groups.share("work", 12) as share:
-                while len(await anext(share)) < 12:
-                    pass
+    async with serving(size, tmp_path) as members, AsyncExitStack() as stack:
+        clients = [await stack.enter_async_context(Client(url_of(one))) for one in members]
+        await asyncio.gather(*[work(clients[rounds % size], rounds) for rounds in (1, 2, 3, 4)])
+        assert len(steps) == 10
+        async with clients[0].groups.share("work", 12) as share:
+            while len(await anext(share)) < 12:
+                pass

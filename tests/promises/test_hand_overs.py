@@ -15,19 +15,19 @@ from coordinator_sdk.protocol.elections import (
 from coordinator_sdk.protocol.kv import Guard, Put
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.tickets import GRANTED, TicketState
-from tests.replica.member import Member
+from tests.promises.members import AnyMembers
 
 NAME = ("default", "scheduler")
 WITHIN_MS = 2_000
 
 
-def stand(member: Member, session: int) -> TicketState:
+def stand(member: AnyMembers, session: int) -> TicketState:
     """Campaign, or read the state of the campaign."""
     state: TicketState = member.execute(ElectionCampaign(*NAME, session, "me", b"", f"t{session}"))
     return state
 
 
-def passes(member: Member, session: int, token: int) -> bool:
+def passes(member: AnyMembers, session: int, token: int) -> bool:
     """Return whether a write guarded by a term is accepted."""
     guard = Guard("elections", *NAME, token, session, "me")
     try:
@@ -38,10 +38,10 @@ def passes(member: Member, session: int, token: int) -> bool:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_46_a_hand_over_leaves_no_gap_in_leadership(seed: int):
+def test_46_a_hand_over_leaves_no_gap_in_leadership(member: AnyMembers, seed: int):
     """However a leader that was asked to leave ends, its successor has a live token from that
     revision on, and the old token is void."""
-    rng, member = random.Random(seed), Member()
+    rng = random.Random(seed)
     line = list(range(1, 12))
     for session in line:
         member.execute(SessionOpen(10_000_000, session, "app", f"host-{session}"))

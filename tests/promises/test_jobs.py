@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from pathlib import Path
 
 import pytest
 
@@ -12,17 +13,17 @@ from coordinator_sdk.errors import Conflict, ConnectionLost, GuardFailed, NotHel
 from coordinator_sdk.protocol.jobs import JobAbandon, JobFinish, JobForget, JobStart
 from coordinator_sdk.protocol.kv import Guard, Put
 from coordinator_sdk.protocol.sessions import SessionClose
-from coordinator_sdk.testing import running
-from tests.replica.member import Member
+from tests.chaos import running as chaos
+from tests.promises.members import AnyMembers
 
 JOB = ("default", "schema")
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_42_one_run_leaves_one_outcome(seed: int) -> None:
+def test_42_one_run_leaves_one_outcome(member: AnyMembers, seed: int) -> None:
     """Through arrivals, departures, deaths, late requests and restarts, one run is live at a time,
     only that run leaves an outcome, and a finished job is not run again until it is forgotten."""
-    rng, member = random.Random(seed), Member()
+    rng = random.Random(seed)
     live, outcome = (0, 0), b""
     past: list[tuple[int, int]] = []
     for session in range(1, 80):
@@ -70,7 +71,8 @@ def test_42_one_run_leaves_one_outcome(seed: int) -> None:
     assert len(past) > 5
 
 
-async def test_42_a_job_runs_once_despite_broken_connections() -> None:
+@pytest.mark.process
+async def test_42_a_job_runs_once_despite_broken_connections(size: int, tmp_path: Path) -> None:
     """Although connections break all the time, each job is done once, and all get its outcome."""
     rng, runs = random.Random(41), []
 
@@ -81,8 +83,8 @@ async def test_42_a_job_runs_once_despite_broken_connections() -> None:
                 socket.abort(ConnectionLost("cut by the test"))
             await asyncio.sleep(rng.random() * 0.02)
 
-    with running() as member:
-        clients = [Client(member.url) for _ in range(3)]
+    async with chaos.running(tmp_path, size) as cluster:
+        clients = [Client(cluster.urls[number % size]) for number in range(3)]
         async with clients[0], clients[1], clients[2]:
             breaking = asyncio.create_task(break_connections(clients))
             for number in range(20):

@@ -9,17 +9,17 @@ import pytest
 from coordinator.api.reading import NowView
 from coordinator.domains.latches import model
 from coordinator_sdk.protocol.latches import LatchArrive, LatchReset
-from tests.replica.member import Member
+from tests.promises.members import AnyMembers
 
 NAME = ("default", "warm")
 COUNT = 3
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_47_a_latch_opens_when_all_have_arrived(seed: int):
+def test_47_a_latch_opens_when_all_have_arrived(member: AnyMembers, seed: int):
     """For any order and number of arrivals, and across restarts, a latch is open from the last
     arrival to the next reset, even for a waiter that checks only now and then."""
-    rng, member = random.Random(seed), Member()
+    rng = random.Random(seed)
     arrived: set[str] = set()
     waiting: list[int] = []
     openings = passed = 0

@@ -22,8 +22,8 @@ from coordinator_sdk.protocol.services import (
 )
 from coordinator_sdk.protocol.sessions import SessionClose
 from tests.node.virtual import Members, play
+from tests.promises.members import AnyMembers
 from tests.replica.member import Member
-from tests.replica.test_clock import upgraded
 
 TTL_SECONDS = 3.0
 CLOCKS = 0.01
@@ -87,17 +87,18 @@ def test_17_nothing_expires_early(seed: int):
 
 
 @pytest.mark.parametrize("heartbeat_ms", [10, 10_000])
-def test_18_an_unrenewed_lease_expires_in_time(heartbeat_ms: int):
+def test_18_an_unrenewed_lease_expires_in_time(size: int, heartbeat_ms: int):
     """Leases of any length end within a second of their TTL, however rare heartbeats are."""
 
     async def scene(members: Members) -> None:
-        rng, loop, [host] = random.Random(heartbeat_ms), members.cluster.loop, members.hosts
-        host.kill()
-        host.config = replace(
-            host.config, heartbeat_interval=heartbeat_ms, election_timeout=5 * heartbeat_ms
-        )
-        host.boot()
-        await members.until(lambda: host.is_serving)
+        rng, loop = random.Random(heartbeat_ms), members.cluster.loop
+        for host in members.hosts:
+            host.kill()
+            host.config = replace(
+                host.config, heartbeat_interval=heartbeat_ms, election_timeout=5 * heartbeat_ms
+            )
+        await members.start()
+        reader = (members.followers() or [members.leader()])[0]
         ends: dict[int, float] = {}
         for lease in range(1, 40):
             ttl_ms = rng.randrange(500, 20_000)
@@ -105,12 +106,12 @@ def test_18_an_unrenewed_lease_expires_in_time(heartbeat_ms: int):
             await members.leader().execute(LeaseGrant(ttl_ms, lease))
         while ends:
             await asyncio.sleep(0.05)
-            known = members.leader().machine.keyspace.leases
+            known = reader.machine.keyspace.leases
             for lease in [lease for lease in ends if known.get(lease) is None]:
                 assert ends.pop(lease) - 20 * CLOCKS <= loop.now
             assert all(loop.now <= end + EXPIRY_LATE_SECONDS for end in ends.values())
 
-    play(scene, size=1)
+    play(scene, size)
 
 
 def test_18_leases_expire_despite_repeated_leader_pauses():
@@ -126,10 +127,10 @@ def test_18_leases_expire_despite_repeated_leader_pauses():
         member.settle()
 
 
-def test_19_a_process_that_was_replaced_changes_nothing():
+def test_19_a_process_that_was_replaced_changes_nothing(member: AnyMembers):
     """An earlier process's updates to an instance are rejected; an operator's maintenance outlasts
     new processes, new sessions and the absence of the instance."""
-    member = upgraded()
+    member.upgrade()
     for session in (5, 6, 7):
         member.open_session(session, 600_000)
 

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from coordinator_sdk import Client, RetryPolicy, sync
+from coordinator_sdk import Client, RetryPolicy
 from coordinator_sdk._connection.renewal import LeaseRenewals, margin
 from coordinator_sdk.errors import Conflict, GuardFailed
 from coordinator_sdk.protocol.elections import ElectionCampaign, ElectionCancel, ElectionResign
@@ -28,11 +28,7 @@ from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import GRANTED, QUEUED
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.chaos import running as chaos
-from tests.replica.member import Member
-from tests.sdk.blocking import test_interrupted
-from tests.sdk.blocking.test_sync import Background
-from tests.sdk.grants import test_grants
-from tests.sdk.server import fake_server
+from tests.promises.members import AnyMembers, simulated
 
 NAME = ("default", "job")
 TTL_MS = 4000
@@ -50,10 +46,10 @@ class Queue:
         wanted: The sessions that want it, in the order in which they asked.
     """
 
-    def __init__(self, kind: str, seed: int) -> None:
+    def __init__(self, member: AnyMembers, kind: str, seed: int) -> None:
         self.kind = kind
         self.rng = random.Random(seed)
-        self.member = Member()
+        self.member = member
         self.wanted: list[int] = []
         self._sessions = 0
 
@@ -65,6 +61,7 @@ class Queue:
 
     def step(self) -> None:
         """Somebody comes, gives it back, gives up, ends its session or dies."""
+        self.member.renew(*self.wanted)
         action = self.rng.choice(("come", "come", "give back", "give up", "end", "die"))
         if not self.wanted or action == "come":
             self._sessions += 1
@@ -85,9 +82,7 @@ class Queue:
             self.member.execute(SessionClose(gone))
         else:
             for _ in range(5):
-                for session in range(1, self._sessions + 1):
-                    if session != gone:
-                        self.member.replica.clock.renew(session, self.member.now_ms)
+                self.member.renew(*(s for s in range(1, self._sessions + 1) if s != gone))
                 self.member.advance(TTL_MS // 4)
 
 
@@ -100,10 +95,8 @@ def passes(queue: Queue, token: int, session: int) -> bool:
         Txn(success=[Put(b"k", b"v")], guard=guard),
         TopicPublish("default", "t", b"x", guard=guard),
     )
-    answer = queue.member.propose(queue.rng.choice(bodies))
-    queue.member.settle()
     try:
-        answer.result()
+        queue.member.execute(queue.rng.choice(bodies))
     except GuardFailed:
         return False
     return True
@@ -111,10 +104,10 @@ def passes(queue: Queue, token: int, session: int) -> bool:
 
 @pytest.mark.parametrize("kind", ["locks", "elections"])
 @pytest.mark.parametrize("seed", [1, 2])
-def test_11_only_the_current_fencing_token_is_live(kind: str, seed: int):
+def test_11_only_the_current_fencing_token_is_live(member: AnyMembers, kind: str, seed: int):
     """Whatever holders do, tokens grow, and only the current holder's token lets a write through,
     also after restarts."""
-    queue, grants = Queue(kind, seed), [(0, 0)]
+    queue, grants = Queue(member, kind, seed), [(0, 0)]
     for number in range(60):
         queue.step()
         if number % 20 == 19:
@@ -136,10 +129,10 @@ def test_11_only_the_current_fencing_token_is_live(kind: str, seed: int):
 
 @pytest.mark.parametrize("kind", ["locks", "elections"])
 @pytest.mark.parametrize("seed", [3, 4])
-def test_12_locks_are_granted_in_request_order(kind: str, seed: int):
+def test_12_locks_are_granted_in_request_order(member: AnyMembers, kind: str, seed: int):
     """Through releases, withdrawals and deaths anywhere in the queue, the first remaining contender
     holds it, and the others wait in the order in which they asked."""
-    queue = Queue(kind, seed)
+    queue = Queue(member, kind, seed)
     for _ in range(60):
         queue.step()
         states = [queue.ask(session) for session in queue.wanted]
@@ -155,8 +148,8 @@ class Readers(Queue):
         sharing: The sessions that share it, or would.
     """
 
-    def __init__(self, seed: int) -> None:
-        super().__init__("locks", seed)
+    def __init__(self, member: AnyMembers, seed: int) -> None:
+        super().__init__(member, "locks", seed)
         self.sharing: set[int] = set()
 
     def ask(self, session: int) -> Any:
@@ -175,10 +168,10 @@ class Readers(Queue):
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_11_a_lock_is_either_exclusive_or_shared(seed: int):
+def test_11_a_lock_is_either_exclusive_or_shared(member: AnyMembers, seed: int):
     """The lock has either one exclusive holder or only shared ones, and only holders can write. A
     downgrade admits the shared waiters, and ends the old token."""
-    queue, tokens, most = Readers(seed), dict[int, int](), 0
+    queue, tokens, most = Readers(member, seed), dict[int, int](), 0
     for number in range(60):
         queue.step()
         if number % 20 == 19:
@@ -201,10 +194,10 @@ def test_11_a_lock_is_either_exclusive_or_shared(seed: int):
 
 
 @pytest.mark.parametrize("seed", [5, 6])
-def test_11_a_transaction_takes_only_a_free_lock(seed: int):
+def test_11_a_transaction_takes_only_a_free_lock(member: AnyMembers, seed: int):
     """A transaction under a lock runs in one step exactly when the lock has no holder of either
     kind."""
-    queue, made = Readers(seed), 0
+    queue, made = Readers(member, seed), 0
     request = LockTxn(*NAME, Txn(success=[Put(b"k", b"v")]))
     for _ in range(60):
         queue.step()
@@ -214,26 +207,37 @@ def test_11_a_transaction_takes_only_a_free_lock(seed: int):
         else:
             made += 1
             assert queue.member.execute(request).revision == before + 1
-    assert made > 3
+    assert 3 < made < 57, "both cases occurred"
 
 
 @pytest.mark.parametrize("seed", [3, 4])
-def test_12_readers_do_not_overtake_a_writer(seed: int):
+def test_12_readers_do_not_overtake_a_writer(member: AnyMembers, seed: int):
     """Readers that come after a writer wait behind it, and are granted together after it."""
-    queue = Readers(seed)
+    queue, waiting_readers = Readers(member, seed), 0
     for _ in range(60):
         queue.step()
         waiting = queue.wanted[len(queue.expected()) :]
         states = [queue.ask(session) for session in waiting]
         assert [state.position for state in states] == list(range(1, len(waiting) + 1))
+        waiting_readers += len(queue.sharing.intersection(waiting))
+    assert waiting_readers
 
 
-@settings(max_examples=40)
+@settings(
+    max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
+)
 @given(st.integers(1000, 8000), st.randoms(use_true_random=False))
-def test_13_a_holder_notices_its_loss_before_the_next_grant(ttl_ms: int, chance: random.Random):
+def test_13_a_holder_notices_its_loss_before_the_next_grant(
+    size: int, ttl_ms: int, chance: random.Random
+):
     """However long renewals and their responses take, and although the holder's clock is slower by
     a twentieth, it stops trusting its lock before the cluster can grant it to the next."""
-    member = Member()
+    with simulated(size) as member:
+        check_loss_is_noticed(member, ttl_ms, chance)
+
+
+def check_loss_is_noticed(member: AnyMembers, ttl_ms: int, chance: random.Random) -> None:
+    """Renew a lock with delays, then let it expire while another session waits for it."""
     renewals = LeaseRenewals()
 
     def client_now() -> float:
@@ -250,11 +254,10 @@ def test_13_a_holder_notices_its_loss_before_the_next_grant(ttl_ms: int, chance:
         member.advance(chance.randrange(0, ttl_ms // 3))
         sent_at = client_now()
         member.advance(chance.randrange(0, ttl_ms // 3))
-        told = member.replica.clock.renew(1, member.now_ms)
-        member.settle()
+        ttls = member.renew(1)
         if chance.random() < 0.7:
             member.advance(chance.randrange(0, ttl_ms // 3))
-            renewals.answered([1], [told], sent_at)
+            renewals.answered([1], ttls, sent_at)
     while member.execute(LockAcquire(*NAME, 2, "me", "t2")).state == QUEUED:
         member.advance(100)
     assert not lock.trusted(client_now())
@@ -302,18 +305,3 @@ async def test_14_a_member_that_stops_answering_costs_no_lock(tmp_path: Path, le
             task.cancel()
         lost.resume()
         assert not done, [lock.reason_lost for lock in held]
-
-
-async def test_15_leaving_a_body_takes_bounded_time(monkeypatch: pytest.MonkeyPatch):
-    """Leaving the body of anything held ends within its bound while the cluster does not answer."""
-    for kind in ("lock", "registration"):
-        retry = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
-        async with fake_server() as server, Client(server.url, retry=retry) as client:
-            await test_grants.test_no_body_exit_waits_for_a_ttl(server, client, monkeypatch, kind)
-
-
-def test_16_an_interrupted_program_leaves_nothing_held():
-    """Wherever a signal hits a `with` of the sync client, what it acquired is released."""
-    for kind in ("lock", "registration"):
-        with Background() as server, sync.Client(server.url) as client:
-            test_interrupted.test_an_interrupted_with_leaves_nothing(server, client, kind)

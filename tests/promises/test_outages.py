@@ -8,16 +8,19 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.domains import DOMAINS
+from coordinator.node.snapshots.restore import restore_directory, restored_origin
 from coordinator.replica.requests import Outcome
 from coordinator.storage.backup import verify_backup
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoLeader
 from coordinator_sdk.protocol.kv import Put
 from tests.api.member import until
-from tests.api.together import NAMES, together
+from tests.api.together import CLUSTER, NAMES, together
 from tests.domains.topics.bench import Bench
 from tests.node.running import value
 from tests.node.virtual import Members, play
+from tests.promises.members import serving, url_of
 from tests.simulation.lives import restores
 
 
@@ -71,7 +74,7 @@ async def test_27_a_backup_holds_every_acknowledged_write(tmp_path: Path):
                     acknowledged = (await writer.kv.put("k", "x" * 1000)).revision
 
             writing = asyncio.create_task(write())
-            for url in urls[:2]:
+            for url in urls:
                 async with Client(url) as client:
                     await until(lambda: acknowledged > 0)
                     before = acknowledged
@@ -111,3 +114,50 @@ def test_29_consumers_resume_after_a_restore(seed: int):
     assert len(seen) == new + max(0, saved - read)
     assert seen == sorted(set(seen))
     assert bool(bench.gaps(subscription)) == (read > saved)
+
+
+async def restore_three(backup: Path, folder: Path) -> Path:
+    """Restore the data directories of three members into a new folder, and return that."""
+    await asyncio.to_thread(folder.mkdir)
+    for name in NAMES:
+        origin = restored_origin(name, CLUSTER, "", (f"http://{name}:2380",), random.getrandbits)
+        await restore_directory(str(backup), str(folder / name), DOMAINS, origin)
+    return folder
+
+
+@pytest.mark.slow
+async def test_28_restored_members_reuse_no_number(tmp_path: Path):
+    """Three members that are restored twice from one backup issue higher revisions, fencing tokens
+    and sequences than every cluster before them, whichever member is asked."""
+    backup, issued = tmp_path / "backup", list[tuple[int, int, int]]()
+    for life in range(3):
+        folder = await restore_three(backup, tmp_path / str(life)) if life else tmp_path
+        async with serving(3, folder) as members:
+            for member in members:
+                async with Client(url_of(member)) as client, client.locks.lock("l") as lock:
+                    message = await client.topics.publish("t", b"x")
+                    issued.append((message.revision, lock.token, message.sequence))
+                    if len(issued) == 1:
+                        await client.cluster.snapshot(backup)
+    for numbers in zip(*issued, strict=True):
+        assert list(numbers) == sorted(set(numbers))
+
+
+@pytest.mark.slow
+async def test_29_consumers_resume_at_another_restored_member(tmp_path: Path):
+    """A consumer of a restored cluster gets what was published since, and a gap only if it had read
+    past the backup."""
+    backup = tmp_path / "backup"
+    async with serving(3, tmp_path) as members, Client(url_of(members[0])) as client:
+        saved = (await client.topics.publish("t", b"saved")).sequence
+        await client.cluster.snapshot(backup)
+        lost = (await client.topics.publish("t", b"lost")).sequence
+    async with serving(3, await restore_three(backup, tmp_path / "restored")) as members:
+        async with Client(url_of(members[0])) as writer, Client(url_of(members[1])) as reader:
+            for payload in (b"1", b"2"):
+                await writer.topics.publish("t", payload)
+            for position in (saved, lost):
+                resumed = reader.topics.subscribe("t", after={"t": position}, on_gap="skip")
+                async with resumed as subscription:
+                    assert [(await anext(subscription)).payload for _ in "12"] == [b"1", b"2"]
+                    assert bool(subscription.gaps) == (position == lost)

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import ast
 import re
+from collections.abc import Iterator
 from pathlib import Path
+
+import pytest
 
 from coordinator.api.auth.reauthorization import EXPIRY_GRACE_SECONDS
 from coordinator.config import Config
@@ -33,6 +37,13 @@ ROW = re.compile(r"^\| (\d+) \| (\*\*.+) \|$", re.MULTILINE)
 TEST = re.compile(r"^(?:async )?def test_(\d\d)_", re.MULTILINE)
 LINK = re.compile(r"\]\(.*?\)")
 FIGURE = re.compile(r"\d(?:[\d,.]*\d)?(?: (?:ms|s|min|h|KiB|MiB|GiB|%)(?!\w))?")
+
+ONE_MEMBER = {32: "It is about the start of one member from its own files, and an offline restore."}
+"""The promises that need no test on three members, each with the reason."""
+CLUSTER_FIXTURES = {"size", "member", "processes"}
+CLUSTER_CALLS = {"together", "chaos.running", "ClusterProcess", "upgrade_under_load"}
+
+Test = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 def mib(size: int) -> str:
@@ -99,3 +110,72 @@ def test_every_promise_has_its_tests(repository: Path):
     tested = {int(number) for file in files for number in TEST.findall(file.read_text())}
     assert sorted(promised) == list(range(1, len(promised) + 1))
     assert tested == set(promised)
+
+
+def promise_tests() -> Iterator[tuple[int, Test]]:
+    """Yield every test of a promise, with the promise's number."""
+    for file in sorted(HERE.glob("test_*.py")):
+        for node in ast.parse(file.read_text()).body:
+            if isinstance(node, Test) and (match := re.match(r"test_(\d\d)_", node.name)):
+                yield int(match[1]), node
+
+
+def runs_on_a_cluster(test: Test) -> bool:
+    """Return whether a test uses a fixture or a call that starts at least three members."""
+    names = {node.id for node in ast.walk(test) if isinstance(node, ast.Name)}
+    if CLUSTER_FIXTURES & names & {argument.arg for argument in test.args.args}:
+        return True
+    return any(
+        ast.unparse(node.func) in CLUSTER_CALLS
+        or re.match(r"play\(scene\)|(serving|simulated)\(3\b", ast.unparse(node))
+        for node in ast.walk(test)
+        if isinstance(node, ast.Call)
+    )
+
+
+def shortcuts(test: Test) -> Iterator[str]:
+    """Yield the statements by which a test ends early, or leaves its work to another test."""
+    nested = {
+        inner
+        for node in ast.walk(test)
+        if isinstance(node, Test) and node is not test and node.name != "scene"
+        for inner in ast.walk(node)
+    }
+    for node in ast.walk(test):
+        is_return = isinstance(node, ast.Return) and node not in nested
+        callee = ast.unparse(node.func) if isinstance(node, ast.Call) else ""
+        if is_return or re.fullmatch(r"(.*\.)?test_\w+|pytest\.(skip|xfail)", callee):
+            yield f"{test.name}: {ast.unparse(node)}"
+
+
+def test_every_promise_is_tested_on_three_members():
+    """Each promise has a test on a cluster, unless it is listed with a reason."""
+    tests = list(promise_tests())
+    on_cluster = {number for number, test in tests if runs_on_a_cluster(test)}
+    assert {number for number, _ in tests} - on_cluster == set(ONE_MEMBER)
+
+
+def test_no_promise_test_takes_a_shortcut():
+    """No test of a promise returns early, skips itself or calls another test."""
+    assert [line for _, test in promise_tests() for line in shortcuts(test)] == []
+
+
+@pytest.mark.parametrize(
+    ("code", "is_cluster", "is_shortcut"),
+    [
+        ("def test(member): member.execute()", True, False),
+        ("def test(size): pass", False, False),
+        ("def test(): play(scene)", True, False),
+        ("def test(): play(scene, size=1)", False, False),
+        ("def test(): serving(1, folder)", False, False),
+        ("def test():\n if done: return", False, True),
+        ("def test():\n def scene(): return", False, True),
+        ("def test():\n def read(): return 1", False, False),
+        ("def test(): other.test_it()", False, True),
+    ],
+)
+def test_the_rules_recognize_their_cases(code: str, is_cluster: bool, is_shortcut: bool):
+    """Tests on one member and shortcuts are told from the tests that the rules ask for."""
+    [test] = ast.parse(code).body
+    assert isinstance(test, Test)
+    assert (runs_on_a_cluster(test), any(shortcuts(test))) == (is_cluster, is_shortcut)

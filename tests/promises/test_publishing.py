@@ -10,15 +10,15 @@ from coordinator.domains.topics import model
 from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
 from coordinator.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.replica.member import Member
+from tests.promises.members import AnyMembers
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_53_a_message_with_an_id_is_published_once(seed: int):
+def test_53_a_message_with_an_id_is_published_once(member: AnyMembers, seed: int):
     """Programs republish their own and each other's messages, at once or for later, and the cluster
     restarts: each message is stored once, with the sequence that all callers got, and none
     early."""
-    rng, member = random.Random(seed), Member()
+    rng = random.Random(seed)
     planned_ms: dict[bytes, int] = {}
     sequences: dict[bytes, int] = {}
     for step in range(300):

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.reading import filled
+from coordinator.api.reading import filled, fresh
 from coordinator.keyspace.records import USER
 from coordinator_sdk import Client
 from coordinator_sdk.errors import Compacted, CoordinatorError, NoLeader
@@ -134,11 +134,12 @@ def test_09_a_lagging_member_returns_no_stale_state():
     play(scene)
 
 
-def test_10_past_revisions_are_readable_until_compacted():
+def test_10_past_revisions_are_readable_until_compacted(size: int):
     """Every revision can be read as it was until it is compacted; after that the error says so."""
 
     async def scene(members: Members) -> None:
         rng, node = random.Random(1), members.leader()
+        reader = (members.followers() or [node])[0]
         now: dict[bytes, bytes] = {}
         past: dict[int, dict[bytes, bytes]] = {}
         for number in range(150):
@@ -152,8 +153,9 @@ def test_10_past_revisions_are_readable_until_compacted():
             past[outcome.revision] = dict(now)
 
         async def read(revision: int) -> dict[bytes, bytes]:
-            found = node.keyspace.range(Range(b"k", b"l", revision=revision, space=USER))
-            return {one.key: one.value for one in (await filled(node, found)).kvs}
+            await fresh(reader)
+            found = reader.keyspace.range(Range(b"k", b"l", revision=revision, space=USER))
+            return {one.key: one.value for one in (await filled(reader, found)).kvs}
 
         for revision, state in past.items():
             assert await read(revision) == state
@@ -166,4 +168,4 @@ def test_10_past_revisions_are_readable_until_compacted():
             with pytest.raises(Compacted):
                 await read(revision)
 
-    play(scene, size=1)
+    play(scene, size)

@@ -16,7 +16,7 @@ from coordinator_sdk.protocol.semaphores import (
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import GRANTED, TicketState
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.replica.member import Member
+from tests.promises.members import AnyMembers
 
 NAME = ("default", "gpu")
 LIMIT = 4
@@ -30,9 +30,9 @@ class Crowd:
         tokens: Every token that was ever given out, with its session.
     """
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, member: AnyMembers, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.member = Member()
+        self.member = member
         self.wanted: dict[int, int] = {}
         self.tokens: dict[int, int] = {}
         self._sessions = 0
@@ -79,20 +79,18 @@ class Crowd:
             Txn(success=[Put(b"k", b"v")], guard=guard),
             TopicPublish("default", "t", b"x", guard=guard),
         )
-        answer = self.member.propose(self.rng.choice(bodies))
-        self.member.settle()
         try:
-            answer.result()
+            self.member.execute(self.rng.choice(bodies))
         except GuardFailed:
             return False
         return True
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_11_held_permits_never_exceed_the_limit(seed: int):
+def test_11_held_permits_never_exceed_the_limit(member: AnyMembers, seed: int):
     """The permits held stay within the limit, also after restarts, and only live grants let a write
     through."""
-    crowd, most = Crowd(seed), 0
+    crowd, most = Crowd(member, seed), 0
     for number in range(80):
         crowd.step()
         if number % 20 == 19:
@@ -107,9 +105,9 @@ def test_11_held_permits_never_exceed_the_limit(seed: int):
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_12_permits_are_granted_in_request_order(seed: int):
+def test_12_permits_are_granted_in_request_order(member: AnyMembers, seed: int):
     """No holder has overtaken an earlier waiter, and no waiter waits for permits that are free."""
-    crowd = Crowd(seed)
+    crowd = Crowd(member, seed)
     for _ in range(80):
         crowd.step()
         holders = crowd.holders()

@@ -6,13 +6,12 @@ import random
 
 import pytest
 
-from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import GuardFailed
 from coordinator_sdk.protocol.kv import Guard, Put
 from coordinator_sdk.protocol.locks import LockAcquire, LockCancel, LockForceRelease, LockRelease
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import GRANTED, TicketState
-from tests.replica.member import MEMBER, Member
+from tests.promises.members import AnyMembers
 
 NAMES = ("a", "b", "c")
 
@@ -25,10 +24,10 @@ class Crowd:
         tokens: Every token that was ever given out, with its session and locks.
     """
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, member: AnyMembers, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.member = Member()
-        self.member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:2380"]))
+        self.member = member
+        self.member.upgrade()
         self.wanted: dict[int, list[str]] = {}
         self.tokens: dict[int, tuple[int, list[str]]] = {}
         self._sessions = 0
@@ -66,20 +65,18 @@ class Crowd:
     def passes(self, name: str, session: int, token: int) -> bool:
         """Tell whether a write goes through that is guarded by one lock."""
         guard = Guard("locks", "default", name, token, session, "me")
-        answer = self.member.propose(Put(b"k", b"v", guard=guard))
-        self.member.settle()
         try:
-            answer.result()
+            self.member.execute(Put(b"k", b"v", guard=guard))
         except GuardFailed:
             return False
         return True
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_49_a_lock_set_is_held_entirely_or_not_at_all(seed: int):
+def test_49_a_lock_set_is_held_entirely_or_not_at_all(member: AnyMembers, seed: int):
     """However a set loses a lock, and after restarts, either all its locks guard its writes or none
     does, no other owner holds any of them, and the first in the queues holds all."""
-    crowd, most = Crowd(seed), 0
+    crowd, most = Crowd(member, seed), 0
     for number in range(80):
         crowd.step()
         if number % 20 == 19:

@@ -5,14 +5,18 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import Counter, defaultdict
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from coordinator.domains import apis
 from coordinator.domains.topics.signals.exchange import Exchange, exchange_of
 from coordinator.node.peers.relay import Relay
 from coordinator.wire.peer import decode_frame
-from coordinator_sdk.errors import NotApplied
+from coordinator_sdk import Client
+from coordinator_sdk.errors import CoordinatorError, NotApplied
 from coordinator_sdk.protocol.signals import (
     SignalItem,
     SignalSend,
@@ -23,6 +27,7 @@ from coordinator_sdk.protocol.signals import (
     TopicRequest,
     TopicServe,
 )
+from tests.api.together import NAMES, together
 from tests.domains.small_node import Small, TestedConnection, turns
 
 NS = "default"
@@ -208,3 +213,52 @@ async def test_54_signals_arrive_in_order_and_never_twice(seed: int):
         for item in listener.items(id, SignalItem)
     )
     assert told == sum(each.lost for one in exchanges for each in one._listeners.values()) > 0
+
+
+async def test_54_requests_and_signals_cross_members_at_most_once(tmp_path: Path):
+    """Between clients of different members whose link breaks, no request is handled twice, every
+    outcome is true, and signals keep their order."""
+    handled: Counter[bytes] = Counter()
+    answered, refused, heard = list[bytes](), list[bytes](), list[int]()
+    async with together(tmp_path, apis()) as cluster, asyncio.timeout(50):
+        near, far = (name for name in NAMES if name != cluster.leader())
+        async with (
+            Client(cluster.url(near)) as caller,
+            Client(cluster.url(far)) as server,
+            server.topics.serve("work") as questions,
+            server.topics.listen("news") as listener,
+        ):
+
+            async def serve() -> None:
+                async for question in questions:
+                    handled[question.payload] += 1
+                    if int(question.payload) % 10 == 9:
+                        cluster.switchboard.break_link(far, near)
+                    with suppress(CoordinatorError):
+                        await question.reply(question.payload)
+
+            async def listen() -> None:
+                async for signal in listener:
+                    heard.append(int(signal.payload))
+
+            tasks = [asyncio.create_task(serve()), asyncio.create_task(listen())]
+            number = 0
+            while min(len(answered), len(heard)) < 30:
+                number += 1
+                payload = b"%d" % number
+                await caller.topics.signal("news", payload)
+                try:
+                    answer = await caller.topics.request("work", payload, timeout=0.2)
+                except NotApplied:
+                    refused.append(payload)
+                except (CoordinatorError, TimeoutError):
+                    continue  # It may have been handled.
+                else:
+                    assert answer.payload == payload
+                    answered.append(payload)
+            for task in tasks:
+                task.cancel()
+    assert set(handled.values()) == {1}
+    assert handled.keys() >= set(answered)
+    assert handled.keys().isdisjoint(refused)
+    assert heard == sorted(set(heard))

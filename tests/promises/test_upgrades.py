@@ -11,8 +11,10 @@ from coordinator.wire.command import FORMAT, ClientsSeen
 from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
-from tests.releases.released import FORMATS, Release, unpack
-from tests.releases.stored import open_backup, open_directory
+from coordinator_sdk.testing import ClusterProcess
+from tests.chaos.running import START_SECONDS
+from tests.releases.released import FORMATS, Release, today, unpack
+from tests.releases.stored import check, contents, fill, open_backup, open_directory
 from tests.releases.upgrade import upgrade_under_load
 from tests.replica.member import MEMBER, Member
 from tests.replica.raw import raw_of
@@ -63,3 +65,26 @@ def test_31_data_of_earlier_releases_opens_intact(opens, release: Release, tmp_p
     """The data directory of an earlier release, whose process was killed, opens complete with this
     one, and so does a backup."""
     opens(release, tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.process
+@pytest.mark.timeout(300)
+def test_31_three_members_open_the_data_of_the_last_release(tmp_path: Path):
+    """After all members of the last release were killed, each serves their data with this one."""
+    release = unpack(max(FORMATS), tmp_path / "released")
+    cluster = ClusterProcess(tmp_path, options=release.options)
+    try:
+        for member in cluster.members:
+            release.take(member)
+        cluster.start(START_SECONDS)
+        fill(release, cluster.members[0], 0, 100)
+        before = contents(cluster.urls[1], release)
+        for member in cluster.members:
+            member.kill()
+            today(member)
+        cluster.start(START_SECONDS)
+        for url in cluster.urls:
+            check(release, before, contents(url, release))
+    finally:
+        cluster.kill()

@@ -15,9 +15,9 @@ from coordinator.keyspace.records import SYSTEM
 from coordinator_sdk import Client, RetryPolicy, ops
 from coordinator_sdk.errors import Compacted, ConnectionLost, TopicTruncated
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
-from tests.api.member import running, until
+from tests.api.member import until
 from tests.api.together import NAMES, together
-from tests.replica.member import Member
+from tests.promises.members import AnyMembers, serving, url_of
 
 QUICK = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
 CHANGES = 120
@@ -30,15 +30,14 @@ def break_off(client: Client, rng: random.Random) -> None:
         socket.abort(ConnectionLost("by a test"))
 
 
-async def test_20_a_watch_sees_every_change_once(tmp_path: Path):
+async def test_20_a_watch_sees_every_change_once(size: int, tmp_path: Path):
     """With its connection broken again and again, a watch reports each change once, in order, and
     those of one transaction in one revision; if its history is compacted, it gets an error."""
     rng = random.Random(1)
     async with (
-        running(tmp_path, domains=apis()) as member,
-        asyncio.timeout(50),
-        Client(f"http://127.0.0.1:{member.port}", retry=QUICK) as writer,
-        Client(f"http://127.0.0.1:{member.port}", retry=QUICK) as reader,
+        serving(size, tmp_path) as members,
+        Client(url_of(members[-1]), retry=QUICK) as writer,
+        Client(*map(url_of, members), retry=QUICK) as reader,
     ):
         made: list[tuple[int, bytes, bytes]] = []
         seen: list[tuple[int, bytes, bytes]] = []
@@ -58,6 +57,7 @@ async def test_20_a_watch_sees_every_change_once(tmp_path: Path):
                 if len(seen) == 2 * CHANGES:
                     break
             await writing
+            assert watch.resumes
         assert seen == made
         await writer.kv.compact(made[-1][0])
         with pytest.raises(Compacted):
@@ -65,15 +65,14 @@ async def test_20_a_watch_sees_every_change_once(tmp_path: Path):
                 await anext(watch)
 
 
-async def test_21_a_subscription_sees_every_message_once(tmp_path: Path):
+async def test_21_a_subscription_sees_every_message_once(size: int, tmp_path: Path):
     """With its connection broken again and again, a subscription gets each message of its topics
     once, in revision order; messages that retention removed first are reported."""
     rng = random.Random(2)
     async with (
-        running(tmp_path, domains=apis()) as member,
-        asyncio.timeout(50),
-        Client(f"http://127.0.0.1:{member.port}", retry=QUICK) as writer,
-        Client(f"http://127.0.0.1:{member.port}", retry=QUICK) as reader,
+        serving(size, tmp_path) as members,
+        Client(url_of(members[-1]), retry=QUICK) as writer,
+        Client(*map(url_of, members), retry=QUICK) as reader,
     ):
         made: list[tuple[str, bytes]] = []
 
@@ -93,6 +92,7 @@ async def test_21_a_subscription_sees_every_message_once(tmp_path: Path):
                 if len(seen) == CHANGES:
                     break
             await publishing
+            assert subscription.resumes
         assert seen == made
         await writer.topics.create("short", max_messages=3)
         for _ in range(5):
@@ -102,10 +102,10 @@ async def test_21_a_subscription_sees_every_message_once(tmp_path: Path):
                 await anext(subscription)
 
 
-def test_22_messages_are_kept_for_their_maximum_age():
+def test_22_messages_are_kept_for_their_maximum_age(member: AnyMembers):
     """Whatever wall clocks say, a message is removed no earlier than the maximum age of its topic,
     and no later than an eighth of that, or a second, afterwards."""
-    rng, member, age_ms = random.Random(3), Member(), 16_000
+    rng, age_ms = random.Random(3), 16_000
     member.execute(TopicCreate("default", "t", Retention(max_age_ms=age_ms)))
     published: dict[bytes, int] = {}
 
@@ -120,7 +120,7 @@ def test_22_messages_are_kept_for_their_maximum_age():
             member.execute(TopicPublish("default", "t", payload))
             published[payload] = member.now_ms
             number += 1
-        member.wall_ms += rng.choice((0, 0, 86_400_000, -86_400_000))
+        member.shift_clock(rng.choice((0, 0, 86_400_000, -86_400_000)))
         member.advance(500)
         for payload in set(published) - kept():
             age = member.now_ms - published.pop(payload)

@@ -21,8 +21,8 @@ from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.node.running import value
 from tests.node.virtual import Members, play
-from tests.replica.member import Member, state_of
-from tests.replica.test_clock import upgraded
+from tests.promises.members import AnyMembers
+from tests.replica.member import state_of
 from tests.simulation.cluster import Host
 from tests.simulation.doubt import LATE_SECONDS
 
@@ -93,10 +93,10 @@ def test_02_a_retry_is_applied_once():
 
 
 @pytest.mark.parametrize("over", [False, True])
-def test_02_large_results_are_kept_up_to_their_bounds(over: bool):
+def test_02_large_results_are_kept_up_to_their_bounds(member: AnyMembers, over: bool):
     """A retry gets the result of its first try, within the documented bounds; beyond them it learns
     that the change was applied, and at which revision. Nothing is applied twice."""
-    member = upgraded()
+    member.upgrade()
     member.register(CLIENT)
     size = LARGE_RESULT_BYTES_MAX // 2 + (1 if over else -1000)
     member.execute(Txn(success=[Put(b"a", b"x" * size), Put(b"b", b"x" * size)]))
@@ -114,19 +114,20 @@ def test_02_large_results_are_kept_up_to_their_bounds(over: bool):
     assert CLIENT_BYTES_MAX >= 4 * LARGE_RESULT_BYTES_MAX
 
 
-def test_03_a_connected_client_is_never_evicted(monkeypatch: pytest.MonkeyPatch):
+def test_03_a_connected_client_is_never_evicted(
+    member: AnyMembers, monkeypatch: pytest.MonkeyPatch
+):
     """However many clients connect and leave, a connected one stays known, and a disconnected one
     stays known until three quarters of the bound have connected after it."""
     most = 80
     monkeypatch.setattr(requests, "CLIENTS_MAX", most)
-    member = upgraded()
+    member.upgrade()
 
     def propose(body: Any, /, *, done: Any) -> None:
         member.execute(body)
         done(Outcome(1))
 
     presence = ConnectedClients(lambda: member.machine, propose)
-    known = member.machine.requests.knows
     now_ms = 0
     left: dict[int, int] = {}
     for client in range(1, 6 * most):
@@ -138,6 +139,7 @@ def test_03_a_connected_client_is_never_evicted(monkeypatch: pytest.MonkeyPatch)
             leaves = max(client - 7, 2)  # Each of them stays for a while.
             presence.disconnected(leaves, is_goodbye=False)
             left.setdefault(leaves, client)
+        known = member.machine.requests.knows
         assert known(1)
         for one, since in left.items():
             assert known(one) or client - since >= most - most // 4, (one, since, client)
@@ -228,12 +230,11 @@ def test_05_a_write_in_doubt_is_decided_before_later_writes(stands: str):
     play(scene)
 
 
-def test_06_transactions_and_session_ends_are_atomic():
+def test_06_transactions_and_session_ends_are_atomic(member: AnyMembers):
     """A transaction that fails at any of its operations leaves no trace, and a session ends in one
     revision with everything attached to it."""
-    member = Member()
     for session in (5, 6):
-        member.open_session(session)
+        member.open_session(session, 60_000)
     before = state_of(member.machine)["live"]
     for place in range(5):
         operations: list[Any] = [Put(b"%d" % number, b"x") for number in range(5)]
@@ -244,6 +245,6 @@ def test_06_transactions_and_session_ends_are_atomic():
         for session in (5, 6):
             member.execute(LockAcquire("default", f"l{number}", session, "me", f"t{session}"))
     revision = member.machine.keyspace.revision
-    member.published.clear()
-    member.advance(11_000)
-    assert member.machine.keyspace.revision <= revision + 2
+    member.advance(61_000)
+    assert member.machine.keyspace.leases.by_id == {}
+    assert member.machine.keyspace.revision == revision + 2

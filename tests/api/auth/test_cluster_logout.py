@@ -34,7 +34,7 @@ async def test_every_member_and_front_end_refuses_the_token(tmp_path: Path, kind
     if kind == "external":
         settings = {"oidc_issuer": "https://id", "oidc_audience": "us", "oidc_jwks_file": file}
     async with together(tmp_path, password_cost=COST, **settings) as cluster:
-        first, second, third = await guard(cluster)
+        first, second, third = await guard(cluster.members.values())
         await first.add_user("ana", KEYS)
         token, other = await first.token("ana"), await first.token("ana")
         if kind == "external":
@@ -69,7 +69,7 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
     """A member that is cut off renews no cookie, and answers a logout with an error although it
     refuses the token itself. Repeated later, the logout reaches the others."""
     async with together(tmp_path, password_cost=COST) as cluster:
-        houses = dict(zip(NAMES, await guard(cluster), strict=True))
+        houses = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
         name = cluster.follower()
         alone, leader = houses[name], houses[cluster.leader()]
         token = await alone.token("root")
@@ -101,7 +101,7 @@ async def test_a_simple_token_stays_revoked_after_its_logout_has_expired(
     ahead_ms, now_ms = 0, authentication.now_ms
     monkeypatch.setattr(authentication, "now_ms", lambda: now_ms() + ahead_ms)
     async with together(tmp_path, password_cost=COST, auth_token="simple,ttl=10m") as cluster:
-        houses = dict(zip(NAMES, await guard(cluster), strict=True))
+        houses = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
         name = cluster.follower()
         alone, leader = houses[name], houses[cluster.leader()]
         token = await alone.token("root")
