@@ -1,11 +1,12 @@
-"""Parses and validates a PostgreSQL connection URL in libpq's syntax."""
+"""Parses and validates a PostgreSQL connection URL in libpq's syntax, or in SQLAlchemy's."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Final
-from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
+from urllib.parse import quote, unquote, unquote_plus, urlencode, urlsplit
 
 RULE: Final = "written as postgresql://USER@HOST:PORT/DATABASE, with libpq's parameters"
 
@@ -19,18 +20,48 @@ _PASSED_TO_DRIVER: Final = frozenset(
 )
 _IGNORED: Final = frozenset(
     (
-        *("connect_timeout", "keepalives", "keepalives_idle", "keepalives_interval"),
+        *("keepalives", "keepalives_idle", "keepalives_interval"),
         *("keepalives_count", "tcp_user_timeout", "client_encoding", "fallback_application_name"),
         *("load_balance_hosts", "sslsni", "sslcompression"),
+        *("pgbouncer", "connection_limit", "pool_timeout", "supa", "prepared_statement_cache_size"),
     )
 )
-"""Parameters that are accepted and ignored; silent servers, for example, time out sooner here."""
+"""Parameters that are accepted and ignored, because a replica handles the matter itself.
+
+Silent servers, for example, time out sooner here, and a connection pooler is detected.
+"""
 _SUPPORTED_VALUES: Final = {
     "channel_binding": ("disable", "prefer"),
     "gssencmode": ("disable", "prefer"),
     "target_session_attrs": ("any", "primary", "read-write"),
+    "sslmode": ("disable", "allow", "prefer", "require", "verify-ca", "verify-full"),
 }
 """Parameters of which only some values are supported."""
+_ADVICE: Final = {
+    "channel_binding": "remove it, and authenticate the server with "
+    "sslmode=verify-full&sslrootcert=system",
+    "gssencmode": "remove it, and encrypt with sslmode=verify-full",
+    "target_session_attrs": "remove it, as the primary is always used",
+    "sslmode": "choose one of them",
+    "schema": "remove it, and use --postgres-schema",
+}
+"""What to do about an unsupported parameter or value, if there is more to say than to remove it."""
+_VARIABLES: Final = {
+    "user": "PGUSER",
+    "dbname": "PGDATABASE",
+    "password": "PGPASSWORD",
+    "passfile": "PGPASSFILE",
+    "connect_timeout": "PGCONNECT_TIMEOUT",
+    "channel_binding": "PGCHANNELBINDING",
+    "gssencmode": "PGGSSENCMODE",
+    "sslcert": "PGSSLCERT",
+    "sslkey": "PGSSLKEY",
+    "sslrootcert": "PGSSLROOTCERT",
+    "sslcrl": "PGSSLCRL",
+    "ssl_min_protocol_version": "PGSSLMINPROTOCOLVERSION",
+    "ssl_max_protocol_version": "PGSSLMAXPROTOCOLVERSION",
+}
+"""The environment variables of libpq that the driver ignores, or that are needed beside it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,38 +73,86 @@ class PostgresAddress:
         hosts: The servers, one of which is the primary: names, addresses or directories of
             sockets, each with its port. An empty host or a None port is taken from the environment.
         trusts_system: Whether the server's certificate is verified with the system's CAs.
+        connect_seconds: The timeout for connecting to one server; 0 if none is given.
+        parameters: All parameters by libpq's names, with the defaults of the environment.
     """
 
-    url: str
+    url: str = field(repr=False)
     hosts: tuple[tuple[str, int | None], ...]
-    trusts_system: bool = False
+    trusts_system: bool
+    connect_seconds: int
+    parameters: Mapping[str, str] = field(repr=False)
 
 
-def parse_postgres_url(url: str) -> PostgresAddress:
+def parse_postgres_url(url: str, environment: Mapping[str, str] | None = None) -> PostgresAddress:
     """Parse a PostgreSQL connection URL.
+
+    Args:
+        url: The URL.
+        environment: Its ``PG*`` variables supply what the URL omits.
 
     Raises:
         ValueError: It is invalid. The message does not quote it, as it may hold a password.
     """
     try:
         parts = urlsplit(url)
-        pairs = parse_qsl(parts.query, keep_blank_values=True, strict_parsing=bool(parts.query))
     except ValueError:
         raise ValueError(RULE) from None
-    parameters = dict(pairs)
-    if parts.scheme not in ("postgresql", "postgres") or parts.fragment:
+    scheme, _, driver = parts.scheme.partition("+")
+    if scheme == "jdbc":
+        raise ValueError(f"{RULE}; remove the leading jdbc:")
+    if scheme not in ("postgresql", "postgres"):
+        raise ValueError(RULE)
+    if parts.fragment:
         raise ValueError(f"{RULE}; in a user or password, # is written %23, / is %2F, ? is %3F")
+    parameters = _parameters(parts.query, is_from_sqlalchemy=bool(driver))
     credentials, _, host_list = parts.netloc.rpartition("@")
     hosts = _hosts(host_list or parameters.pop("host", ""), parameters.pop("port", ""))
-    trusts_system = parameters.get("sslrootcert") == "system"
+    for name, value in parameters.items():
+        _check(name, value, name)
+    user, colon, password = map(unquote, credentials.partition(":"))
+    in_path = {"user": user, "password": password, "dbname": unquote(parts.path[1:])}
+    resolved = parameters | {name: value for name, value in in_path.items() if value}
+    for name, variable in _VARIABLES.items():
+        if name not in resolved and environment and (value := environment.get(variable, "")):
+            _check(name, value, f"the environment variable {variable}")
+            resolved[name] = value
+    trusts_system = resolved.get("sslrootcert") == "system"
     if trusts_system:
-        del parameters["sslrootcert"]
-    user, colon, password = credentials.partition(":")
-    netloc = quote(unquote(user), safe="") + colon + quote(unquote(password), safe="")
-    query = urlencode(_driver_parameters(parameters))
-    return PostgresAddress(
-        f"postgresql://{netloc}@{parts.path}{'?' if query else ''}{query}", hosts, trusts_system
+        parameters.pop("sslrootcert", None)
+    netloc = quote(user, safe="") + colon + quote(password, safe="")
+    query = urlencode(
+        {name: text for name, text in parameters.items() if name in _PASSED_TO_DRIVER}
     )
+    return PostgresAddress(
+        f"postgresql://{netloc}@{parts.path}{'?' if query else ''}{query}",
+        hosts,
+        trusts_system,
+        max(0, int(resolved.get("connect_timeout") or 0)),
+        resolved,
+    )
+
+
+def _parameters(query: str, *, is_from_sqlalchemy: bool) -> dict[str, str]:
+    """Decode the query of a URL into parameters with libpq's names."""
+    parameters: dict[str, str] = {}
+    for pair in filter(None, query.split("&")):
+        name, equals, text = pair.partition("=")
+        if not equals:
+            raise ValueError(f"{RULE}; in a user or password, ? is written %3F, & is %26")
+        # For libpq a plus sign is itself. SQLAlchemy writes one for a space, and so do the tools
+        # that build `options`.
+        value = unquote_plus(text) if is_from_sqlalchemy or name == "options" else unquote(text)
+        name = unquote(name)
+        if name == "ssl":  # The spelling of asyncpg and JDBC.
+            name, value = (
+                "sslmode",
+                {"true": "require", "false": "disable"}.get(value.lower(), value),
+            )
+        if name == "host" and name in parameters:  # SQLAlchemy repeats it for several hosts.
+            value = f"{parameters[name]},{value}"
+        parameters[name] = value
+    return parameters
 
 
 def _hosts(hosts: str, ports: str) -> tuple[tuple[str, int | None], ...]:
@@ -94,23 +173,27 @@ def _hosts(hosts: str, ports: str) -> tuple[tuple[str, int | None], ...]:
     return tuple(pairs)
 
 
-def _driver_parameters(parameters: dict[str, str]) -> dict[str, str]:
-    """Return the parameters for the driver; raise `ValueError` for unsupported ones."""
-    for name, value in parameters.items():
-        if name in _SUPPORTED_VALUES and value not in _SUPPORTED_VALUES[name]:
-            raise ValueError(f"{name}: only {' or '.join(_SUPPORTED_VALUES[name])} is supported")
-        if name not in _PASSED_TO_DRIVER | _IGNORED | _SUPPORTED_VALUES.keys():
-            raise ValueError(f"{name}: unsupported parameter")
-    return {name: value for name, value in parameters.items() if name in _PASSED_TO_DRIVER}
+def _check(name: str, value: str, source: str) -> None:
+    """Raise `ValueError` for an unsupported parameter; the message begins with ``source``."""
+    advice = _ADVICE.get(name, "remove it")
+    if name == "connect_timeout":
+        if not re.fullmatch(r"\s*([+-]?[0-9]{1,9})?\s*", value) or value.isspace():
+            raise ValueError(f"{source}: a whole number of seconds")
+    elif name in _SUPPORTED_VALUES:
+        if value and value.replace("_", "-") not in _SUPPORTED_VALUES[name]:
+            supported = " or ".join(_SUPPORTED_VALUES[name])
+            raise ValueError(f"{source}: only {supported} is supported; {advice}")
+    elif name not in _PASSED_TO_DRIVER | _IGNORED:
+        raise ValueError(f"{source}: unsupported parameter; {advice}")
 
 
-def problems(url: str, schema: str) -> list[str]:
+def problems(url: str, schema: str, environment: Mapping[str, str] | None = None) -> list[str]:
     """Return the problems of ``--postgres-url`` and ``--postgres-schema``."""
     complaints = []
     if not url:
         return [f"--postgres-url: is needed, {RULE}"]
     try:
-        parse_postgres_url(url)
+        parse_postgres_url(url, environment)
     except ValueError as error:
         # The URL is not quoted: it may hold a password.
         complaints.append(f"--postgres-url: {error}")

@@ -30,7 +30,7 @@ BATCH_BYTES_MAX: Final = 1 << 20
 """No further revision is added to a watch item that has reached this size."""
 
 Source = Callable[[int], "Events | None"]
-"""The events of a revision; None only below the compact revision."""
+"""The events of a revision; None only if it was skipped, or is below the compact revision."""
 
 _CohortKey = tuple["Span", "WatchFilter", int, int | None]
 
@@ -134,12 +134,20 @@ class LaggingWatchers:
             del self.deep[watcher]
         return taken
 
-    def feed(self, watchers: list[Watcher], source: Source, last: int, budget: int | None) -> int:
+    def feed(
+        self,
+        watchers: list[Watcher],
+        source: Source,
+        following: Callable[[int], int],
+        last: int,
+        budget: int | None,
+    ) -> int:
         """Deliver missed events to watchers, up to a revision, and advance their positions.
 
         Args:
             watchers: Dequeued watchers; the caller must then requeue them, or mark them synced.
             source: Returns the events of a revision.
+            following: Returns the next revision that was not skipped.
             last: The last revision to deliver.
             budget: Approximate limit on the events examined; None for no limit.
 
@@ -167,7 +175,7 @@ class LaggingWatchers:
             if events is not None:
                 examined += len(events)
                 unclosed -= _match_revision(revision, events, matcher)
-            revision += 1
+            revision = following(revision) if events is None else revision + 1
         for cohort in cohorts.values():
             _deliver(cohort, revision)
         return examined

@@ -30,7 +30,7 @@ TIME_SAMPLE_MS: Final = 1000
 
 
 class RevisionLog:
-    """A tail of (revision, events) without gaps, bounded in bytes.
+    """A tail of (revision, events), complete but for `gaps`, and bounded in bytes.
 
     A revision is evicted only after it was declared `persisted`. Until then this is its only copy,
     and the tail may exceed its bound; the queue of unpersisted entries limits it instead. Revisions
@@ -49,6 +49,32 @@ class RevisionLog:
         self.first = last + 1
         """The oldest revision held; one above `last` if none is."""
         self.last = last
+        self.gaps: list[tuple[int, int]] = []
+        """Ranges of revisions that were skipped, oldest first, also those before the tail. Each is
+        the revision before the range and the last one in it. Nothing happened at these."""
+
+    def skip_to(self, revision: int) -> None:
+        """Skip the revisions after `last`, up to and including ``revision``."""
+        assert revision > self.last, "revisions only rise"
+        self.gaps.append((self.last, revision))
+        if self.first > self.last:
+            self.first = revision + 1
+        self.last = revision
+
+    def following(self, revision: int) -> int:
+        """Return the first revision after ``revision`` that was not skipped."""
+        for before, last in self.gaps:
+            if before <= revision < last:
+                revision = last
+        return revision + 1
+
+    def count_back(self, count: int) -> int:
+        """Return the revision that is followed by ``count`` revisions that were not skipped."""
+        revision = self.last - count
+        for before, last in reversed(self.gaps):
+            if revision < last:
+                revision -= last - before
+        return revision
 
     def append(self, revision: int, events: Events, size: int) -> None:
         """Add the changes of the next revision; ``size`` is their size in bytes."""
@@ -99,7 +125,7 @@ class RevisionLog:
         while self.bytes_held > self.bytes_max and self.first <= limit:
             events, size = self._held.pop(self.first)
             self.bytes_held -= size
-            self.first += 1
+            self.first = self.following(self.first) if self.gaps else self.first + 1
             freed += len(events)
             if freed > FREED_AT_ONCE_MAX:
                 self._evicted += events

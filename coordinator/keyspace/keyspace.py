@@ -174,6 +174,12 @@ class Keyspace:
         self.log = RevisionLog(self.revision, self.log.bytes_max)
         self.times = TimeIndex()
 
+    def raise_revision(self, revision: int) -> None:
+        """Jump to a later revision, and keep the history; the watch hub must then be reset."""
+        assert self.open is None, "no entry is half applied"
+        self.log.skip_to(revision)
+        self.revision = revision
+
     def sweep(self, limit: int) -> list[RowPosition]:
         """Drop at most ``limit`` versions that compaction has released, oldest first.
 

@@ -62,7 +62,11 @@ class PinnedSpace:
         keyspace, budget = self._keyspace, CHANGES_PER_STEP
         while self._seen < keyspace.revision:
             events = keyspace.log.events(self._seen + 1)
-            assert events is not None, "the log holds what is still to be read"
+            if events is None:
+                skipped = keyspace.log.following(self._seen) - 1
+                assert skipped > self._seen, "the log holds what is still to be read"
+                self._seen = skipped
+                continue
             budget = self._save_previous(events, budget)
             if not budget:
                 return False

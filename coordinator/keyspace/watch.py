@@ -6,7 +6,8 @@ Pure. Contract with its owner:
 2. Call `catch_up` while `is_lagging`, between other work. It feeds lagging watchers from the tail
    of history, and returns what must be read from the state database.
 3. Answer each `Fetch` with `feed`, or `abandon` it if reading failed.
-4. Call `compacted` after a compaction, and `reset` after a snapshot replaced the keyspace.
+4. Call `compacted` after a compaction, and `reset` after a snapshot replaced the keyspace or
+   revisions were skipped.
 5. Call `begin_turn` after yielding to other work. Deliveries per turn are limited: of very many
    watchers of one span, only some get an event at once, and the rest get it from `catch_up`.
 
@@ -439,10 +440,10 @@ class WatchHub:
         """
         if self._is_publishing:
             return []
-        lagging = self._lagging
+        lagging, following = self._lagging, self._log.following
         lagging.wake_sinks()
         while budget > 0 and (watchers := lagging.take(self._log.first)):
-            budget -= lagging.feed(watchers, self._tail_events, self.revision, budget)
+            budget -= lagging.feed(watchers, self._tail_events, following, self.revision, budget)
             budget -= DELIVERY_EVENTS * len(watchers)
             self._deliveries += len(watchers)
             self._settle_fed(watchers)
@@ -450,7 +451,7 @@ class WatchHub:
         if self._fetch is not None or not lagging.deep:
             return []
         first = min(watcher.next_revision for watcher in lagging.deep)
-        last = min(first + FETCH_REVISIONS_MAX, self._log.first) - 1
+        last = min(following(first - 1) + FETCH_REVISIONS_MAX, self._log.first) - 1
         prev_kv = any(watcher.needs_prev_kv for watcher in lagging.deep)
         self._fetch = Fetch(first, last, prev_kv)
         return [self._fetch]
@@ -480,12 +481,13 @@ class WatchHub:
         # Nothing happened at the revision that a keyspace starts with, be it new or restored;
         # a restored one counts everything before it as compacted.
         first = max(fetch.first, self.compact_revision + 1, FIRST_REVISION + 1)
-        for revision in range(first, last + 1):
+        revision, following = first - 1, self._log.following
+        while (revision := following(revision)) <= last:
             if revision not in events_by_revision:
                 raise refusals.damaged(f"revision {revision} of the history is missing")
         self._end_all_compacted()
         watchers = self._lagging.take_for_fetch(fetch.first, last, fetch.prev_kv)
-        self._lagging.feed(watchers, events_by_revision.get, last, None)
+        self._lagging.feed(watchers, events_by_revision.get, following, last, None)
         self._settle_fed(watchers)
 
     def abandon(self, fetch: Fetch) -> None:

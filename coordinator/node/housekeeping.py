@@ -139,7 +139,7 @@ class Housekeeping:
             now_ms = self._steady.time_ms(min(keep.age_ms, STEADY_MS))
             targets.append(keyspace.times.revision_at(min(machine.clock_ms, now_ms) - keep.age_ms))
         if keep.revisions:
-            targets.append(keyspace.revision - keep.revisions)
+            targets.append(keyspace.log.count_back(keep.revisions))
         if keep.history_bytes and keyspace.history_bytes > keep.history_bytes or machine.is_full:
             # Drop about half of the history. Rounding up lets repeated halving drop all of it,
             # which is needed: the last deleted value is kept up to the revision that deleted it.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -22,7 +23,7 @@ def open_log(config: Config) -> PostgresLog:
         ConfigError: The settings are wrong.
         LogRefused: The driver is not installed.
     """
-    errors = problems(config.postgres_url, config.postgres_schema)
+    errors = problems(config.postgres_url, config.postgres_schema, os.environ)
     password_file = Path(config.postgres_password_file)
     if config.postgres_password_file and not password_file.is_file():
         errors.append(f"--postgres-password-file {password_file}: no such file")

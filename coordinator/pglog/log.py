@@ -14,7 +14,7 @@ from coordinator.pglog import server_settings
 from coordinator.pglog.connection import PostgresConnection
 from coordinator.pglog.errors import CREATED_CONCURRENTLY, state_of
 from coordinator.pglog.server import PostgresServer, ReadPassword
-from coordinator.pglog.tables import Statements, creation_script
+from coordinator.pglog.tables import RELATIONS, TABLES, Statements, creation_script
 from coordinator.pglog.wakeup import PollInterval, Wakeup
 from coordinator.sharedlog.ports import (
     WINDOW,
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 LONG_SECONDS: Final = 30.0
 """Timeout of statements that may move much data."""
+SESSIONS_MAX: Final = 8
+"""The most database sessions of a replica: four connections, and an abandoned statement of each."""
 OWN_MAX: Final = 8
 """How many batches that this process appended are cached for `follow`."""
 
@@ -45,7 +47,8 @@ class PostgresLog:
     """A `coordinator.sharedlog.ports.SharedLog` in PostgreSQL.
 
     All tables are in one schema. A replica has four connections: one to append, one to query the
-    end, one to follow the log, and one for snapshots.
+    end, one to follow the log, and one for snapshots. Whatever it returns is on the synchronous
+    standbys, if there are any.
 
     Args:
         url: The connection URL.
@@ -60,15 +63,17 @@ class PostgresLog:
         self._server = PostgresServer(url, read_password)
         self._schema = schema
         self._statements = Statements.of(schema)
-        self._writer = PostgresConnection(self._server)
-        self._reader = PostgresConnection(self._server)
-        self._follower = PostgresConnection(self._server, on_connect=self._listen)
-        self._snapshots = PostgresConnection(self._server)
+        self._writer = PostgresConnection(self._server, schema, "writer")
+        self._reader = PostgresConnection(self._server, schema, "reader")
+        self._follower = PostgresConnection(self._server, schema, "follower", self._listen)
+        self._snapshots = PostgresConnection(self._server, schema, "snapshots")
         self._cluster = 0
         self._newest = LoggedBatch(0, "", 0)
         """The last batch seen in the log. If the log lacks it, the database was rewound."""
         self._end = 0
         """The last reported end of the log."""
+        self._confirmed_end = 0
+        """The last end that `end` returned; the standbys have the log up to there."""
         self._wakeup = Wakeup()
         self._own: dict[int, LoggedBatch] = {}
         """Batches appended by this process, by position, so that `follow` need not read them."""
@@ -97,8 +102,15 @@ class PostgresLog:
         return self._cluster
 
     async def _has_tables(self) -> bool:
-        query = "SELECT FROM pg_tables WHERE schemaname = $1 AND tablename = 'cluster'"
-        return bool(await self._snapshots.fetch(query, self._schema))
+        """Return whether the schema holds a log; refuse one where its names are taken."""
+        (row,) = await self._snapshots.fetch(RELATIONS, self._schema, TABLES)
+        if row["names"] and not (row["has_layout"] and len(row["names"]) == len(TABLES)):
+            raise LogRefused(
+                f"{self._server.name}: the schema {self._schema} has the table "
+                f"{' and '.join(row['names'])}, but no complete log of Coordinator: choose a "
+                "schema of its own with --postgres-schema"
+            )
+        return bool(row["names"])
 
     async def _make_tables(self) -> None:
         query = "SELECT FROM pg_namespace WHERE nspname = $1"
@@ -110,6 +122,10 @@ class PostgresLog:
         except LogError as error:
             if state_of(error.__cause__ or error) not in CREATED_CONCURRENTLY:
                 raise
+            if not await self._has_tables():
+                raise LogRefused(
+                    f"{error}: choose a schema of its own with --postgres-schema"
+                ) from error
 
     async def close(self) -> None:
         """Close all connections; calls in progress raise `LogUnreachable`."""
@@ -117,16 +133,18 @@ class PostgresLog:
             connection.close()
         self._wakeup.notify()
         if self._announcing is not None:
+            self._announcing.cancel()  # It may be connecting.
             await asyncio.wait((self._announcing,))
 
     # ------------------------------------------------------------ the log
 
-    async def append(self, name: str, seen: int, data: bytes) -> Appended:
-        """Append a batch durably, unless its name is in the log or ``seen`` is too old."""
+    async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Appended:
+        """Append a batch durably, unless it is there, is stale, or is for another timeline."""
         newest = self._newest
-        row = await self._writer.write(
+        (row,) = await self._writer.fetch(
             self._statements.append,
             *(self._cluster, newest.position, newest.name, name, seen, data, seen + WINDOW),
+            timeline,
         )
         if not row["is_same"]:
             raise self._rewound(newest.position)
@@ -142,16 +160,18 @@ class PostgresLog:
                 del self._own[next(iter(self._own))]
             self._announce(position)
         self._wakeup.notify()
-        return Appended(position, is_new=row["is_new"])
+        return Appended(position, is_new=row["is_new"], timeline=row["timeline"])
 
     async def end(self) -> int:
         """Return the last position, including all appends acknowledged before this call."""
         newest = self._newest
+        confirmed = max(newest.position, self._confirmed_end)
         rows = await self._reader.fetch(
-            self._statements.end, self._cluster, newest.position, newest.name
+            self._statements.end, self._cluster, newest.position, newest.name, confirmed
         )
         row = self._first_row(rows, newest, self._reader)
         position: int = row["log_end"]
+        self._confirmed_end = position
         if position > newest.position:
             self._end = max(self._end, position)
             self._wakeup.notify()
@@ -185,7 +205,7 @@ class PostgresLog:
         """
         is_done = False
         while not is_done:
-            row = await self._snapshots.write(self._statements.trim, until, seconds=LONG_SECONDS)
+            (row,) = await self._snapshots.fetch(self._statements.trim, until, seconds=LONG_SECONDS)
             is_done = row["is_done"]
 
     async def _read(self, after: int) -> tuple[list[LoggedBatch], int]:
@@ -230,7 +250,7 @@ class PostgresLog:
         self, new: SnapshotManifest, former: SnapshotManifest | None
     ) -> bool:
         """Atomically make a snapshot the current one, and remove the former one."""
-        row = await self._snapshots.write(
+        (row,) = await self._snapshots.fetch(
             self._statements.publish_snapshot,
             *(new.name, _encode_manifest(new), new.pieces, former.name if former else None),
             seconds=LONG_SECONDS,

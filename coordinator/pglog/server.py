@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import ssl
+import asyncio
+import os
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
@@ -10,28 +11,23 @@ from typing import Any, Final
 import asyncpg
 
 from coordinator.config.postgres_rules import parse_postgres_url
+from coordinator.pglog.certificates import require_files, system_context
 from coordinator.pglog.errors import log_error
+from coordinator.pglog.passfile import password_from_file
 from coordinator.sharedlog.ports import LogError, LogRefused, LogUnreachable
 
 ReadPassword = Callable[[], str]
 CONNECT_SECONDS: Final = 1.5
-"""Timeout for one server, short enough to leave time for another."""
+"""Initial timeout for one server without ``connect_timeout``; short, for quick failovers."""
+CONNECT_SECONDS_MAX: Final = 24.0
+"""The timeout doubles up to this value while servers do not answer in time."""
 DURABLY: Final = """
 set_config('synchronous_commit',
     CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
     ELSE current_setting('synchronous_commit') END, true)
 """
 """Makes the transaction sync before it is acknowledged, whatever the user's settings say."""
-_GREETING: Final = f"""
-SELECT pg_backend_pid() AS process, pg_is_in_recovery() AS is_standby, {DURABLY},
-    CASE WHEN NOT pg_is_in_recovery()
-    THEN pg_logical_emit_message(true, 'coordinator', '')::text END
-"""
-"""Identifies the session, and commits an empty change.
-
-A restarted primary exposes commits that its synchronous standbys may not have yet, and that a
-failover would lose. After this commit the standbys have everything that the connection can see.
-"""
+_GREETING: Final = "SELECT pg_backend_pid() AS process, pg_is_in_recovery() AS is_standby"
 
 
 class PostgresServer:
@@ -50,16 +46,13 @@ class PostgresServer:
 
     def __init__(self, url: str, read_password: ReadPassword | None = None) -> None:
         try:
-            address = parse_postgres_url(url)
+            address = parse_postgres_url(url, os.environ)
         except ValueError as error:
             raise LogRefused(f"the URL of PostgreSQL: {error}") from None
-        self._url = address.url
+        self._address = address
         self._hosts = deque(address.hosts)
-        self._options: dict[str, Any] = {}
-        if read_password is not None:
-            self._options["password"] = read_password
-        if address.trusts_system:
-            self._options["ssl"] = ssl.create_default_context()
+        self._read_password = read_password
+        self._connect_seconds = CONNECT_SECONDS
         self.is_pooled = True
         self.loses_statements = False
         self._has_connected = False
@@ -79,29 +72,47 @@ class PostgresServer:
             LogRefused: All servers refuse with a permanent error, and none ever accepted.
         """
         errors: list[LogError] = []
+        timeouts = 0
+        now = asyncio.get_running_loop().time
         for _ in range(len(self._hosts)):
+            server, name, began = self._hosts[0], self.name, now()
             try:
-                connection = await self._connect_to(*self._hosts[0])
+                async with asyncio.timeout(self._address.connect_seconds or self._connect_seconds):
+                    connection = await self._connect_to(*server)
             except Exception as error:
-                errors.append(log_error(error, self.name))
-                self._hosts.rotate(-1)
+                errors.append(log_error(error, name))
+                timeouts += isinstance(error, TimeoutError)
+                if self._hosts[0] == server:  # Else another connection has moved on already.
+                    self._hosts.rotate(-1)
             else:
                 self._has_connected = True
+                self._allow(2 * (now() - began))
                 return connection
+        # A silent former primary must not slow down the search while its standby is promoted.
+        if timeouts == len(errors) or (timeouts and not self._has_connected):
+            self._allow(2 * self._connect_seconds)
         text = "; ".join(map(str, errors))
         if not self._has_connected and all(isinstance(error, LogRefused) for error in errors):
             raise LogRefused(text)
         raise LogUnreachable(text)
 
+    def _allow(self, seconds: float) -> None:
+        self._connect_seconds = min(max(seconds, CONNECT_SECONDS), CONNECT_SECONDS_MAX)
+
     async def _connect_to(self, host: str, port: int | None) -> Any:
-        connection = await asyncpg.connect(
-            self._url,
-            host=host or None,
-            port=port,
-            timeout=CONNECT_SECONDS,
-            statement_cache_size=0 if self.is_pooled else 100,
-            **self._options,
-        )
+        try:
+            connection = await asyncpg.connect(
+                self._address.url,
+                host=host or None,
+                port=port,
+                timeout=None,
+                statement_cache_size=0 if self.is_pooled else 100,
+                **await asyncio.to_thread(self._credentials, host, port),
+            )
+        except (FileNotFoundError, PermissionError, IsADirectoryError, NotADirectoryError):
+            if not host.startswith("/"):
+                require_files(self._address.parameters)  # The error of OpenSSL names no file.
+            raise
         try:
             greeting = await connection.fetchrow(_GREETING)
             if greeting["is_standby"]:
@@ -113,3 +124,11 @@ class PostgresServer:
         has_other_pid = greeting["process"] != connection.get_server_pid()
         self.is_pooled = has_other_pid or self.loses_statements
         return connection
+
+    def _credentials(self, host: str, port: int | None) -> dict[str, Any]:
+        """Return the driver's arguments that come from files, which may change. Blocks."""
+        parameters = self._address.parameters
+        return {
+            "password": self._read_password or password_from_file(parameters, host, port),
+            "ssl": system_context(parameters) if self._address.trusts_system else None,
+        }

@@ -15,6 +15,15 @@ from coordinator.sharedlog.ports import BATCH_BYTES_MAX, WINDOW
 
 LAYOUT: Final = 1
 """Version of the tables and functions. Only extend them: two releases share them in an upgrade."""
+TABLES: Final = ("cluster", "log", "snapshots")
+RELATIONS: Final = """
+SELECT array_agg(relname::text ORDER BY relname) AS names, bool_or(relname = 'cluster' AND EXISTS (
+    SELECT FROM pg_attribute WHERE attrelid = pg_class.oid AND attname = 'snapshot_place'
+)) AS has_layout
+FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+WHERE nspname = $1 AND relname = ANY($2::text[])
+"""
+"""Which of some names are taken in a schema, and whether ``cluster`` is the table of a log."""
 READ_BYTES: Final = 4 * BATCH_BYTES_MAX
 READ_ROWS: Final = 1000
 TRIM_ROWS: Final = 2000
@@ -29,6 +38,25 @@ _SAME: Final = r"""
 If not, the database was restored to an earlier state, or a standby that lacked the last changes has
 taken over.
 """
+
+_WARNINGS: Final = "set_config('client_min_messages', 'warning', true)"
+"""Makes PostgreSQL report a cancelled wait for its standbys, whatever the user's settings say."""
+_CONFIRM: Final = rf"""
+    (SELECT CASE WHEN (\1) AND current_setting('synchronous_standby_names') <> ''
+        AND NOT pg_is_in_recovery()
+    THEN concat({DURABLY}, {_WARNINGS}, pg_logical_emit_message(true, 'coordinator', '')) END)
+"""
+"""If a condition holds, makes a query wait until the synchronous standbys have all that it sees.
+
+A commit becomes visible without them when its wait is cancelled, its session is terminated, or the
+server restarts. So the query commits an empty change, which follows all visible commits in the WAL.
+It does so in its own transaction, because a second statement might reach another server.
+"""
+_TIMELINE: Final = """
+    CASE WHEN NOT pg_is_in_recovery()
+    THEN ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint END
+"""
+"""The server's timeline, with which the name of a WAL file begins. A promotion changes it."""
 
 _CREATE: Final = """
 CREATE TABLE $schema.cluster (
@@ -128,14 +156,21 @@ $body$;
 class Statements:
     """The parameterized statements for the tables of one schema."""
 
-    cluster: str = "SELECT id FROM $schema.cluster"
-    append: str = "SELECT * FROM $schema.append_batch($1, $2, $3, $4, $5, $6, $7)"
+    cluster: str = "SELECT id, $confirm[true] FROM $schema.cluster"
+    append: str = f"""
+        SELECT appended.*, timeline, {_WARNINGS}
+        FROM (SELECT {_TIMELINE} AS timeline) AS server, $schema.append_batch(
+            $1, $2, $3, $4, $5, $6, CASE WHEN $8::bigint IN (0, timeline) THEN $7::bigint ELSE 0 END
+        ) AS appended
+    """
     end: str = """
         SELECT pg_is_in_recovery() AS is_standby, $same($1, $2, $3) AS is_same,
+            $confirm[(SELECT max(position) FROM $schema.log) > $4],
             (SELECT coalesce(max(position), 0) FROM $schema.log) AS log_end FROM $schema.cluster
     """
     read: str = f"""
         SELECT pg_is_in_recovery() AS is_standby, $same($1, $2, $3) AS is_same,
+            $confirm[(SELECT max(position) FROM $schema.log) > $2],
             trimmed, (SELECT coalesce(max(position), 0) FROM $schema.log) AS log_end, batch.*
         FROM $schema.cluster LEFT JOIN (
             SELECT position, name, seen, data FROM (
@@ -146,14 +181,14 @@ class Statements:
             ) AS sized WHERE nbytes <= {READ_BYTES} OR position = $4 + 1
         ) AS batch ON true ORDER BY position
     """
-    trim: str = f"SELECT * FROM $schema.trim_log($1, {WINDOW}, {TRIM_ROWS})"
+    trim: str = f"SELECT *, {_WARNINGS} FROM $schema.trim_log($1, {WINDOW}, {TRIM_ROWS})"
     save_piece: str = """
         INSERT INTO $schema.snapshots SELECT $1, $2, $3, snapshot FROM $schema.cluster
         ON CONFLICT (name, number) DO UPDATE SET data = excluded.data, former = excluded.former
     """
     load_piece: str = "SELECT data FROM $schema.snapshots WHERE name = $1 AND number = $2"
-    snapshot: str = "SELECT snapshot_place FROM $schema.cluster"
-    publish_snapshot: str = "SELECT * FROM $schema.publish_snapshot($1, $2, $3, $4)"
+    snapshot: str = "SELECT snapshot_place, $confirm[snapshot IS NOT NULL] FROM $schema.cluster"
+    publish_snapshot: str = f"SELECT *, {_WARNINGS} FROM $schema.publish_snapshot($1, $2, $3, $4)"
     discard_snapshots: str = """
         DELETE FROM $schema.snapshots USING $schema.cluster
         WHERE name IS DISTINCT FROM snapshot AND former IS DISTINCT FROM snapshot
@@ -178,6 +213,7 @@ def creation_script(schema: str, cluster: int, *, with_schema: bool) -> str:
 
 
 def _expand(text: str, schema: str) -> str:
-    """Expand the placeholders ``$schema``, ``$same`` and ``$durably``."""
+    """Expand the placeholders ``$schema``, ``$same``, ``$confirm`` and ``$durably``."""
+    text = re.sub(r"\$confirm\[(.+?)\]", _CONFIRM, text)
     text = re.sub(r"\$same\((.+?), (.+?), (.+?)\)", _SAME, text).replace("$durably", DURABLY)
     return text.replace("$schema", '"' + schema.replace('"', '""') + '"')

@@ -10,7 +10,7 @@ from coordinator.grpc.texts import MEMBER_NOT_FOUND, NO_SPACE
 from coordinator.keyspace import execute
 from coordinator.keyspace.check import check_id
 from coordinator.keyspace.records import SYSTEM, USER, upper_bound
-from coordinator.replica import membership
+from coordinator.replica import membership, restore
 from coordinator.replica.entry import EntryTxn
 from coordinator.replica.fencing import check_fencing_token
 from coordinator.replica.members import Member
@@ -24,6 +24,7 @@ from coordinator.wire.command import (
     QuotaSet,
     ReplicasChange,
     Sweep,
+    TimelineBegin,
     TimerFire,
 )
 from coordinator_sdk.errors import NoSpace, NotFound
@@ -185,6 +186,18 @@ def apply_replicas_change(txn: EntryTxn, command: ReplicasChange) -> None:
     membership.change_replicas(txn.machine, command.here, command.gone)
 
 
+def apply_timeline_begin(txn: EntryTxn, command: TimelineBegin) -> None:
+    """Raise the revision after a failover; as for a compaction, the transaction is reopened."""
+    machine = txn.machine
+    if command.timeline == machine.timeline:
+        return
+    txn.keys.rollback()
+    try:
+        restore.begin_timeline(machine, command.timeline)
+    finally:
+        txn.keys = machine.keyspace.begin(txn.meta.clock_ms)
+
+
 def apply_quota_set(txn: EntryTxn, command: QuotaSet) -> None:
     """Set the quota for all members."""
     txn.machine.quota_bytes = command.quota_bytes
@@ -235,6 +248,7 @@ CORE: dict[type[Any], Callable[[EntryTxn, Any], Any]] = {
     MemberPublish: apply_member_publish,
     MemberUpdate: apply_member_update,
     ReplicasChange: apply_replicas_change,
+    TimelineBegin: apply_timeline_begin,
     QuotaSet: apply_quota_set,
     AlarmSet: apply_alarm_set,
     **dict.fromkeys(access_commands.COMMANDS, apply_access_command),

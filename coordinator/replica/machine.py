@@ -36,7 +36,7 @@ from coordinator.replica.requests import Outcome, RequestTable, StoredOutcome
 from coordinator.replica.runs import plain_puts
 from coordinator.replica.timers import TimerRecord, TimerTable
 from coordinator.wire import systemkey
-from coordinator.wire.command import CommandCodec, Envelope
+from coordinator.wire.command import FIRST_TIMELINE, CommandCodec, Envelope
 from coordinator.wire.raft import ConfState, Entry
 from coordinator_sdk.errors import Internal, NoSpace, NotApplied, OutcomeUnknown
 from coordinator_sdk.protocol.kv import KeyValue, Put
@@ -149,7 +149,8 @@ class Machine:
         self.is_just_restored = False
         """Whether the state was restored, and no command has been applied since."""
         self.on_life: Callable[[], None] | None = None
-        """Called when a restored cluster has jumped to its new revision, before any write there."""
+        """Called when the revision has jumped, after a restore or a failover, before any write."""
+        self.timeline = FIRST_TIMELINE  # The revision was last raised for this one.
         self.index = 0
         self.term = 0
         self.clock_ms = 0
@@ -219,6 +220,7 @@ class Machine:
             "alarms": [list(alarm) for alarm in self.alarms],
             "removed": list(self.removed),
             "life": [self.life, self.is_just_restored],
+            "timeline": [self.timeline, [list(gap) for gap in self.keyspace.log.gaps]],
             "auth": self.auth.meta(),
             "trail": self.audit_log.meta(),
         }
@@ -240,6 +242,8 @@ class Machine:
         self.alarms = dict.fromkeys((member, alarm) for member, alarm in meta["alarms"])
         self.removed = dict.fromkeys(meta.get("removed", ()))
         self.life, self.is_just_restored = meta.get("life", (0, False))
+        self.timeline, gaps = meta.get("timeline", (FIRST_TIMELINE, ()))
+        self.keyspace.log.gaps = [(before, last) for before, last in gaps]
 
     def apply(self, entry: Entry) -> Applied | Generator[None, None, Applied]:
         """Apply the next entry.

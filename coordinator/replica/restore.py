@@ -8,7 +8,7 @@ So it cannot know the time, or how often this backup was restored before. That i
 `begin_life`, which runs with the first command of the new log and uses its timestamp. Revisions,
 and everything derived from them, continue at the microseconds since 1970. No cluster makes a
 million revisions a second, so each life of a cluster starts above all earlier ones, whichever
-backup it comes from.
+backup it comes from. `begin_timeline` does the same after a failover that may have lost commits.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from coordinator.keyspace.records import SYSTEM
 from coordinator.replica.domain import Meta
 from coordinator.replica.entry import EntryTxn
 from coordinator.wire import systemkey
-from coordinator.wire.command import FORMAT
+from coordinator.wire.command import FIRST_TIMELINE, FORMAT
 from coordinator.wire.raft import ConfState, Entry
 
 if TYPE_CHECKING:
@@ -79,6 +79,7 @@ def reset_for_restore(
     machine.conf_state = ConfState(voters=tuple(sorted(voters)))
     keyspace.skip_revisions(REVISIONS_SKIPPED if keyspace.revision < LIVES_BEGIN else 0)
     machine.is_just_restored = True
+    machine.timeline = FIRST_TIMELINE
     machine.format = FORMAT  # All members of the new cluster run this release.
     entry = Entry(max(term, machine.term), machine.index + 1)
     txn = EntryTxn(machine, Meta(entry.index, entry.term, 0, 0, "", "", machine.clock_ms))
@@ -138,6 +139,22 @@ def begin_life(machine: Machine, stamp_ms: int, entry: bytes) -> None:
     machine.is_just_restored = False
     machine.auth.invalidate_logins(begin)
     machine.extend_chain_with_auth()
+    if machine.on_life is not None:
+        machine.on_life()
+
+
+def begin_timeline(machine: Machine, timeline: int) -> None:
+    """Move the revisions above all that were issued on other timelines of the shared log.
+
+    Nobody can tell whether the failover lost anything, so sessions, logins and history are kept.
+    """
+    keyspace = machine.keyspace
+    begin = machine.clock_ms * 1000
+    if not max(keyspace.revision, LIVES_BEGIN) < begin < LIVES_END:
+        begin = keyspace.revision + REVISIONS_SKIPPED  # The clock is wrong.
+    keyspace.raise_revision(begin)
+    machine.timeline = timeline
+    machine.note_effect(timeline)
     if machine.on_life is not None:
         machine.on_life()
 

@@ -25,6 +25,7 @@ class AppendBatch(Struct, frozen=True):
     name: str
     seen: int
     data: bytes
+    timeline: int
 
 
 class BatchAppender:
@@ -78,7 +79,7 @@ class BatchAppender:
         assert own is not None
         own.is_in_flight = True
         own.tries += 1
-        return AppendBatch(own.name, own.seen, own.data)
+        return AppendBatch(own.name, own.seen, own.data, own.timeline)
 
     def answer(self, request: AppendBatch, answer: Appended | LogError) -> LoggedBatch | None:
         """Handle the result of an attempt; return the batch if this attempt wrote it."""

@@ -36,8 +36,9 @@ from coordinator.sharedlog.outgoing import (
     PendingExpiry,
     prefix_of,
 )
-from coordinator.sharedlog.ports import WINDOW, Appended, LoggedBatch, LogUnreachable
+from coordinator.sharedlog.ports import RETRY_MS, WINDOW, Appended, LoggedBatch, LogUnreachable
 from coordinator.sharedlog.progress import EndQuery, GetEnd, SharedStanding
+from coordinator.sharedlog.timelines import can_raise, is_raise_pending
 from coordinator.sharedlog.validation import BatchValidator
 from coordinator.wire.command import TimerFire
 from coordinator.wire.raft import ConfState, Entry, EntryType
@@ -122,6 +123,8 @@ class SharedOrder:
         self._in_flight: dict[int, Proposal] = {}
         self._end_query = EndQuery()
         self._is_caught_up = False
+        self._timeline: int
+        """The log's timeline as of the last append."""
         self._duty_term = 0
         """The last term that began with this very process on duty. A term of an earlier process
         with the same id does not count: this process's clock means nothing there."""
@@ -136,6 +139,7 @@ class SharedOrder:
         """Start serving a replica."""
         self._replica = replica
         replica.machine.has_shared_log = True
+        self._timeline = replica.machine.timeline
         self._outgoing = BatchMaker(replica, self._writer)
         self._appending = BatchAppender(replica, self._outgoing)
         replica.clock = SharedClock(replica.machine, self._on_time, self._on_lease_expired)
@@ -166,7 +170,14 @@ class SharedOrder:
         if not self._is_caught_up or not self._appending.is_idle:
             return False
         is_requested = self._is_beat_due or self._claimed_term or self._is_goodbye_due
-        return bool(is_requested) or self._outgoing.is_batch_due(self._replica.now_ms)
+        if is_requested:
+            return True
+        machine, now_ms = self._replica.machine, self._replica.now_ms
+        is_due = self._outgoing.is_batch_due(now_ms)
+        if is_raise_pending(machine, self._timeline):
+            # Commands that have to wait stay due, so batches need a pause between them.
+            return (is_due or can_raise(machine)) and now_ms - self._wrote_ms >= RETRY_MS
+        return is_due
 
     def requests(self) -> list[LogRequest]:
         """Return the requests to run now. At most one append and one end query are in flight."""
@@ -190,7 +201,7 @@ class SharedOrder:
             batch.duty_replica = self._member
         self._is_beat_due = self._is_goodbye_due = False
         self._claimed_term = 0
-        return self._outgoing.make(batch, self._validator.place)
+        return self._outgoing.make(batch, self._validator.place, self._timeline)
 
     def answer(self, request: LogRequest, answer: Appended | int | LogError) -> None:
         """Report the result of a request: once for each, in any order.
@@ -207,6 +218,10 @@ class SharedOrder:
                 self._check_caught_up()
             return
         assert not isinstance(answer, int)
+        if isinstance(answer, Appended) and answer.timeline != request.timeline:
+            self._timeline = answer.timeline
+            self._is_beat_due = True  # The refused batch may have been a hello or a heartbeat.
+            self._is_goodbye_due = self._is_leaving
         logged = self._appending.answer(request, answer)
         if logged is not None and logged.position == self._validator.next_position:
             self.take([logged])  # It is the next batch, so skip reading it back.
@@ -478,7 +493,12 @@ class SharedOrder:
         self._replica.refuse(proposal, InvalidRequest(text))
 
     def ask_read_index(self) -> bool:
-        """Query the end of the log; False if a query is in flight or has just failed."""
+        """Query the end of the log; False if a query is in flight or has just failed.
+
+        After a failover, reads wait for the raise of the revision, unless nothing can be written.
+        """
+        if is_raise_pending(self._replica.machine, self._timeline) and not self.is_full:
+            return False
         return self._end_query.ask(self._replica.now_ms)
 
     def turn(self) -> Effects:

@@ -17,6 +17,7 @@ from msgspec import Struct
 from coordinator.grpc.texts import TIMED_OUT
 from coordinator.replica.effects import Proposal, no_leader, refuse_late, too_late
 from coordinator.replica.replica import QUEUE_MAX
+from coordinator.sharedlog import timelines
 from coordinator.sharedlog.batch import (
     COMMAND_BYTES_MAX,
     COMMANDS_MAX,
@@ -26,6 +27,7 @@ from coordinator.sharedlog.batch import (
     encode_batch,
 )
 from coordinator.sharedlog.clocks import SharedClock
+from coordinator.wire.command import TimelineBegin
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,
@@ -74,6 +76,7 @@ class OwnBatch(Struct):
     """A batch of this replica, from its creation until it is read from the log.
 
     Attributes:
+        timeline: The only timeline of the log to which it may be appended.
         retry_at_ms: When it may be sent again.
         tries: How often it has been sent.
         is_in_flight: Whether the last attempt is still unanswered.
@@ -82,6 +85,7 @@ class OwnBatch(Struct):
     name: str
     seen: int
     since_ms: int
+    timeline: int
     data: bytes = b""
     commands: list[Proposal] = []
     duties: list[Proposal] = []
@@ -198,18 +202,23 @@ class BatchMaker:
 
     # ------------------------------------------------------------ batches
 
-    def make(self, batch: BatchContents, seen: LogPlace) -> OwnBatch:
+    def make(self, batch: BatchContents, seen: LogPlace, timeline: int) -> OwnBatch:
         """Fill a batch from the queues, and encode it.
 
         Args:
             batch: The batch, with the fields about its writer already set.
             seen: How far this replica has read the log.
+            timeline: The log's timeline, as far as this replica knows.
         """
         now_ms = self._replica.now_ms
         self._count += 1
-        own = OwnBatch(f"{prefix_of(self._writer)}{self._count:x}", seen.position, now_ms)
+        name = f"{prefix_of(self._writer)}{self._count:x}"
+        own = OwnBatch(name, seen.position, now_ms, timeline)
         batch.term = seen.term
-        if self.expiries:
+        if timelines.is_raise_pending(self._replica.machine, timeline):
+            self._put_raise(batch, own)
+            self._put_renewals(batch, own)
+        elif self.expiries:
             self._put_expiries(batch, own)
         else:
             self._put_commands(batch, own)
@@ -217,6 +226,18 @@ class BatchMaker:
         self._put_messages(batch)
         own.data = encode_batch(batch)
         return own
+
+    def _put_raise(self, batch: BatchContents, own: OwnBatch) -> None:
+        """Add the raise of the revision, and what it waits for; all other commands stay queued."""
+        commands, duties, needed = self.commands, self.duties, timelines.NEEDED_FOR_RAISE
+        self.commands = [each for each in commands if type(each.body) in needed]
+        self.duties = [each for each in duties if type(each[0].body) in needed]
+        if timelines.can_raise(self._replica.machine):
+            begin = TimelineBegin(own.timeline)
+            self.commands.insert(0, Proposal(begin, None, cause="failover", since_ms=own.since_ms))
+        self._put_commands(batch, own)
+        self.commands += [each for each in commands if type(each.body) not in needed]
+        self.duties += [each for each in duties if type(each[0].body) not in needed]
 
     def _put_expiries(self, batch: BatchContents, own: OwnBatch) -> None:
         replica, clock = self._replica, self._clock
@@ -297,7 +318,8 @@ class BatchMaker:
 
     def take_back(self, own: OwnBatch) -> None:
         """Requeue the commands and renewals of a batch that will never be in the log."""
-        self.commands[:0] = own.commands
+        # A raise holds only for the timeline of its batch; `make` adds a new one if needed.
+        self.commands[:0] = [each for each in own.commands if type(each.body) is not TimelineBegin]
         self.renewals[:0] = own.renewals
         for proposal in own.duties:  # They will become due again.
             self._replica.refuse(proposal, _unreachable())

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec import Struct
 
+from coordinator.wire.command import FIRST_TIMELINE
+
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
@@ -73,11 +75,14 @@ class Appended(Struct, frozen=True):
     Attributes:
         position: The end of the log; that is this batch's position if it was appended.
         is_new: Whether this attempt appended it. If not, either an earlier attempt did, or the
-            batch is stale; reading the log up to ``position`` shows which.
+            batch is stale or meant for another timeline; reading the log up to ``position`` shows
+            which.
+        timeline: The log's timeline. It changes with each failover that may have lost batches.
     """
 
     position: int
     is_new: bool
+    timeline: int = FIRST_TIMELINE
 
 
 class SnapshotManifest(Struct, frozen=True):
@@ -120,12 +125,15 @@ class SharedLog(Protocol):
     async def close(self) -> None:
         """Close all connections; calls in progress raise `LogUnreachable`."""
 
-    async def append(self, name: str, seen: int, data: bytes) -> Appended:
+    async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Appended:
         """Append a batch durably, unless its name is in the log or ``seen`` is too old.
 
         ``seen`` is too old once ``WINDOW`` or more batches follow it. Both checks and the write are
         atomic. So the batch is stored at most once, however often it is retried and however late an
         attempt arrives.
+
+        A system that can lose batches in a failover also refuses the batch unless it is on
+        ``timeline``; 0 stands for any timeline.
 
         Raises:
             LogFull: There is no space.

@@ -83,9 +83,32 @@ async def administer(server: LocalPostgres, *statements: str) -> Any:
 
 
 async def end_sessions(server: LocalPostgres) -> None:
-    """End all connections of the user, as a restart does."""
+    """End all connections of the user, as a restart does, and wait until they are gone."""
     sessions = "pg_stat_activity WHERE usename = 'coordinator'"
-    await administer(server, f"SELECT count(pg_terminate_backend(pid)) FROM {sessions}")
+    ended = await administer(
+        server, f"SELECT array_agg(pid) FILTER (WHERE pg_terminate_backend(pid)) FROM {sessions}"
+    )
+    while ended and await administer(
+        server, f"SELECT count(*) FROM {sessions} AND pid = ANY(ARRAY{ended})"
+    ):
+        pass
+
+
+async def interrupt_commits(server: LocalPostgres, function: str = "pg_cancel_backend") -> int:
+    """Cancel or terminate the sessions that wait for the standby, and return their number."""
+    waiting = "pg_stat_activity WHERE usename = 'coordinator' AND wait_event = 'SyncRep'"
+    return int(await administer(server, f"SELECT count({function}(pid)) FROM {waiting}"))
+
+
+@contextlib.asynccontextmanager
+async def locked_log(server: LocalPostgres, schema: str = "coordinator") -> AsyncIterator[None]:
+    """Hold the lock on the log's table that VACUUM FULL takes."""
+    connection = await asyncpg.connect(server.admin_url)
+    try:
+        await connection.execute(f'BEGIN; LOCK TABLE "{schema}".log')
+        yield
+    finally:
+        await connection.close()
 
 
 @contextlib.asynccontextmanager
@@ -163,6 +186,12 @@ class Pair:
         self.primary.stop(signal.SIGQUIT)
         await self.promote()
         await self.add_standby()
+
+    async def promote_stopped_standby(self) -> None:
+        """Cut the primary's power, and promote the standby without what it has missed."""
+        self.primary.stop(signal.SIGQUIT)
+        await asyncio.to_thread(self.standby.start)
+        await self.promote()
 
     def stop(self) -> None:
         """End both."""

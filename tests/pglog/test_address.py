@@ -27,6 +27,18 @@ from coordinator.config.postgres_rules import parse_postgres_url, problems
             "postgresql://@/shop",
             [("/run/postgresql", None)],
         ),
+        ("postgresql+psycopg://db/shop", "postgresql://@/shop", [("db", None)]),
+        (
+            "postgresql+asyncpg:///shop?host=a:1&host=b:2&ssl=require&password=a+b",
+            "postgresql://@/shop?sslmode=require&password=a+b",
+            [("a", 1), ("b", 2)],
+        ),
+        ("postgres://db?pgbouncer=true&connection_limit=1", "postgresql://@", [("db", None)]),
+        (
+            "postgres://db?password=a+b&options=-c+a%3Db",
+            "postgresql://@?password=a%2Bb&options=-c+a%3Db",
+            [("db", None)],
+        ),
         ("postgresql://?service=shop", "postgresql://@?service=shop", [("", None)]),
         ("postgresql://me:a@b@db/shop", "postgresql://me:a%40b@/shop", [("db", None)]),
         (
@@ -44,6 +56,16 @@ def test_libpq_addresses_are_parsed(
     assert (address.url, list(address.hosts)) == (driver_url, hosts)
 
 
+def test_the_environment_supplies_what_the_url_omits() -> None:
+    """libpq's variables count like parameters, including unsupported values; the URL overrides."""
+    environment = {"PGCONNECT_TIMEOUT": "7", "PGCHANNELBINDING": "require"}
+    (problem,) = problems("postgresql://db/shop", "coordinator", environment)
+    assert "PGCHANNELBINDING: only disable or prefer" in problem
+    url = "postgresql://db/shop?channel_binding=prefer"
+    assert parse_postgres_url(url, environment).connect_seconds == 7
+    assert parse_postgres_url(f"{url}&connect_timeout=3", environment).connect_seconds == 3
+
+
 def test_sslrootcert_system_uses_the_system_authorities() -> None:
     """`sslrootcert=system` is not treated as a file name."""
     address = parse_postgres_url("postgresql://db/shop?sslmode=verify-full&sslrootcert=system")
@@ -56,14 +78,19 @@ def test_sslrootcert_system_uses_the_system_authorities() -> None:
     [
         ("", "written as postgresql://USER@HOST"),
         ("host=db dbname=shop", "written as postgresql://USER@HOST"),
-        ("postgresql+asyncpg://db/shop", "written as postgresql://USER@HOST"),
+        ("mysql://db/shop", "written as postgresql://USER@HOST"),
+        ("jdbc:postgresql://db/shop", "remove the leading jdbc:"),
+        ("postgresql://db/shop?schema=public", "remove it, and use --postgres-schema"),
+        ("postgresql://db/shop?channel_binding=require", "remove it, and authenticate the server"),
+        ("postgresql://db/shop?sslmode=no-verify", "require or verify-ca or verify-full"),
+        ("postgresql://db/shop?connect_timeout=soon", "connect_timeout: a whole number"),
         ("postgresql://me:sec#ret@db/shop", "# is written %23"),
         ("postgresql://db:x/shop", "written as postgresql://USER@HOST"),
         ("postgresql://db:70000/shop", "port: a number from 1 to 65535"),
         ("postgresql://a,b/shop?port=1,2,3", "port: one for all hosts, or one for each"),
         ("postgresql://db/shop?channel_binding=require", "channel_binding: only disable or prefer"),
         ("postgresql://db/shop?target_session_attrs=standby", "target_session_attrs: only any"),
-        ("postgresql://db/shop?sslmod=require", "sslmod: unsupported parameter"),
+        ("postgresql://db/shop?sslmod=require", "sslmod: unsupported parameter; remove it"),
     ],
 )
 def test_address_errors_do_not_reveal_the_password(url: str, rule: str) -> None:

@@ -317,3 +317,35 @@ async def test_a_password_rotation_is_a_temporary_error(
         assert await log.end() == 0
     finally:
         await log.close()
+
+
+async def test_reading_commits_nothing_without_a_synchronous_standby(
+    make_log: MakeLog, postgres: LocalPostgres
+) -> None:
+    """Without synchronous standbys, connecting and reading begin no writing transaction."""
+    writer, reader = make_log(schema="unreplicated"), make_log(schema="unreplicated")
+    await writer.open()
+    await writer.append("1", 0, b"x")
+    await writer.close()
+    # Analyzing tables takes transaction ids, too.
+    await administer(postgres, "ALTER SYSTEM SET autovacuum = off", "SELECT pg_reload_conf()")
+    next_id = "SELECT pg_snapshot_xmax(pg_current_snapshot())::text"
+    before = await administer(postgres, next_id)
+    await reader.open()
+    assert (await reader.end(), len(await read(reader, 0, 1))) == (1, 1)
+    assert await administer(postgres, next_id) == before
+
+
+@pytest.mark.parametrize("table", ["log", "cluster", "snapshots"])
+async def test_a_foreign_table_in_the_schema_is_named(
+    make_log: MakeLog, postgres: LocalPostgres, table: str
+) -> None:
+    """A schema in which another application uses one of the names is refused, with the remedy."""
+    schema = f"foreign_{table}"
+    await administer(
+        postgres,
+        f"CREATE SCHEMA {schema} AUTHORIZATION coordinator",
+        f"CREATE TABLE {schema}.{table} (id bigint)",
+    )
+    with pytest.raises(LogRefused, match=f"has the table {table}, .* --postgres-schema"):
+        await make_log(schema=schema).open()

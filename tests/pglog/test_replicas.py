@@ -1,7 +1,9 @@
-"""Whole replicas on a PostgreSQL that refuses writes, or was rolled back."""
+"""Whole replicas on a PostgreSQL that refuses writes, fails over, or was rolled back."""
 
 from __future__ import annotations
 
+import asyncio
+import signal
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -11,7 +13,8 @@ import pytest
 from coordinator_sdk import Client, RetryPolicy
 from coordinator_sdk.errors import NoSpace, OutcomeUnknown
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.pglog.servers import put_back, take_no_changes
+from tests.pglog.servers import Pair, put_back, take_no_changes
+from tests.releases.answers import ask
 from tools.postgres import LocalPostgres
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(120)]
@@ -99,3 +102,44 @@ async def test_a_rolled_back_database_stops_the_replica(
     replica.start()
     assert await value_of(client, "kept") == b"1"
     assert await value_of(client, "lost") is None
+
+
+async def token_of(url: str) -> int:
+    """Take a lock once, and return its fencing token."""
+    async with Client(url, retry=RetryPolicy(deadline=30)) as client:
+        async with client.locks.lock("prices", ttl=2) as lock:
+            return lock.token
+
+
+async def test_tokens_rise_across_failovers(folder: Path, tmp_path: Path) -> None:
+    """A failover that loses nothing keeps locks, watches and history. After one that loses commits,
+    a replica with an empty directory issues only higher tokens."""
+    pair = Pair(folder, is_synchronous=False)
+    try:
+        await pair.start()
+        options = ["--engine=postgres", f"--postgres-url={pair.url}"]
+        with CoordinatorProcess(tmp_path / "replica", options=options) as replica:
+            async with (
+                Client(replica.url, retry=RetryPolicy(deadline=30)) as client,
+                client.locks.lock("held", ttl=60) as lock,
+            ):
+                before = (await client.kv.put("key", b"1")).revision
+                assert ask(replica.url, "GET", "/metrics")[0] == 200  # Tallies follow from now on.
+                async with client.kv.watch("key", start_revision=before) as watch:
+                    await asyncio.to_thread(pair.primary.stop)  # It sends all WAL first.
+                    await pair.promote()
+                    await client.kv.put("key", b"2", guard=lock)
+                    assert [(await anext(watch)).kv.value for _ in range(2)] == [b"1", b"2"]
+                assert (await client.kv.range("key", revision=before)).kvs[0].value == b"1"
+                assert ask(replica.url, "GET", "/metrics")[0] == 200
+                assert "Traceback" not in replica.output()
+            await pair.add_standby()
+            pair.standby.stop(signal.SIGQUIT)
+            highest = max([await token_of(replica.url) for _ in range(5)])
+            await pair.promote_stopped_standby()
+            assert replica.wait_until_ended(30) == 1
+            replica.wipe()
+            replica.start()
+            assert await token_of(replica.url) > highest
+    finally:
+        pair.stop()

@@ -38,25 +38,26 @@ class MemorySystem:
         self.batches: dict[int, LoggedBatch] = {}
         self.end = self.trimmed = 0
         self.is_full = self.only_appends = False
+        self.timeline = 1
         self.snapshot: SnapshotManifest | None = None
         self.pieces: dict[tuple[str, int], bytes] = {}
         self._names: dict[str, int] = {}
         self._readers: list[asyncio.Future[None]] = []
 
-    def append(self, name: str, seen: int, data: bytes) -> Appended:
+    def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Appended:
         """Append a batch, if it may be; see `SharedLog.append`."""
         if self.is_full:
             raise LogFull("there is no space left")
         if seen > self.end:
             raise LogRewound(f"the log ends at {self.end}, and had {seen}")
         is_refused = name in self._names or self.end - seen >= ports.WINDOW
-        if is_refused and not self.only_appends:
-            return Appended(self.end, False)
+        if (is_refused and not self.only_appends) or timeline not in (0, self.timeline):
+            return Appended(self.end, False, self.timeline)
         self.end += 1
         self._names[name] = self.end
         self.batches[self.end] = LoggedBatch(self.end, name, seen, data)
         self.wake()
-        return Appended(self.end, True)
+        return Appended(self.end, True, self.timeline)
 
     def read(self, after: int, until: int) -> list[LoggedBatch]:
         """Give some batches; see `SharedLog.read`."""
@@ -118,10 +119,10 @@ class MemoryLog:
         if self._is_closed:
             raise LogUnreachable("the log is closed")
 
-    async def append(self, name: str, seen: int, data: bytes) -> Appended:
+    async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Appended:
         """See `SharedLog.append`."""
         self._require_open()
-        return self.system.append(name, seen, data)
+        return self.system.append(name, seen, data, timeline)
 
     async def end(self) -> int:
         """See `SharedLog.end`."""

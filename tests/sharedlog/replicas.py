@@ -88,7 +88,7 @@ class HandReplica:
         if not isinstance(request, AppendBatch):
             return system.end
         try:
-            answer = system.append(request.name, request.seen, request.data)
+            answer = system.append(request.name, request.seen, request.data, request.timeline)
         except LogError as error:
             return error
         return LogUnreachable("no answer") if self.loses_answers else answer

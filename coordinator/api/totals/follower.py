@@ -148,7 +148,11 @@ class TallyFollower:
         log, last, budget = keyspace.log, keyspace.revision, WORK_PER_TURN
         while self._revision < last and budget > 0:
             events = log.events(self._revision + 1)
-            assert events is not None, "the log holds what is still to be counted"
+            if events is None:
+                skipped = log.following(self._revision) - 1
+                assert skipped > self._revision, "the log holds what is still to be counted"
+                self._revision = skipped
+                continue
             if len(events) == 1 and events[0][0] != SYSTEM:  # Most of what busy clients write.
                 self._revision += 1
                 budget -= 1

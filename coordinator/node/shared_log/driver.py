@@ -33,8 +33,9 @@ _log = logging.getLogger("coordinator.node.shared_log")
 
 REWOUND: Final = (
     "{error}. What this replica has read is not in the log any more: its system was put back to an "
-    "earlier state. To go on with that state, start every replica with an empty --data-dir. To "
-    "keep the later one, restore a backup into an empty log, with `coordctl snapshot restore`"
+    "earlier state. To continue with that state, start every replica with an empty --data-dir; "
+    "fencing tokens may then be issued again, except after a failover of PostgreSQL. To keep the "
+    "later state, restore a backup into an empty log, with `coordctl snapshot restore`"
 )
 
 
@@ -120,7 +121,9 @@ class LogDriver:
     async def _run_request(self, request: LogRequest) -> None:
         try:
             if isinstance(request, AppendBatch):
-                appended = await self._log.append(request.name, request.seen, request.data)
+                appended = await self._log.append(
+                    request.name, request.seen, request.data, request.timeline
+                )
                 self.end = max(self.end, appended.position)
                 self._order.answer(request, appended)
             else:

@@ -47,12 +47,12 @@ class CuttableLog(MemoryLog):
         """Give the end, unless it is cut."""
         return self._answer(await super().end())
 
-    async def append(self, name: str, seen: int, data: bytes) -> Any:
+    async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Any:
         """Append, unless it is cut, or has lost what the writer has read."""
         self._answer(None)
         if seen > self.system.end:
             raise LogRewound(f"the log ends at batch {self.system.end}, before {seen}")
-        return await super().append(name, seen, data)
+        return await super().append(name, seen, data, timeline)
 
     async def load_piece(self, snapshot: str, number: int) -> bytes | None:
         """Count what is read."""

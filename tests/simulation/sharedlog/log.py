@@ -102,7 +102,7 @@ class SimulatedLog(MemoryLog):
         outside = contextvars.Context()
         self._loop.call_later(seconds, self._write, name, seen, data, context=outside)
 
-    async def append(self, name: str, seen: int, data: bytes) -> Appended:
+    async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Appended:
         """See `SharedLog.append`."""
         chance, weather = self._rng.random(), self._weather
         if chance < weather.lost_requests:

@@ -1,0 +1,37 @@
+"""Decides when commands must wait for the revision to be raised after a failover.
+
+A failover of the log's system begins a new *timeline*, and may lose the last batches. Their
+revisions were fencing tokens, and a replica with an empty directory knows nothing of them. So a
+batch is appended only to the timeline for which it was made, and on a new timeline `TimelineBegin`
+comes before every command that could make a revision.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from coordinator.replica import formats
+from coordinator.wire.command import MemberPublish, ReplicasChange, TimelineBegin
+
+if TYPE_CHECKING:
+    from coordinator.replica.machine import Machine
+
+NEEDED_FOR_RAISE: Final = (MemberPublish, ReplicasChange)
+"""The commands by which a cluster reaches the format of the raise. They make no revision."""
+
+
+def can_raise(machine: Machine) -> bool:
+    """Return whether all replicas understand `TimelineBegin`."""
+    return machine.format >= formats.CORE[TimelineBegin]
+
+
+def is_raise_pending(machine: Machine, timeline: int) -> bool:
+    """Return whether commands and reads must wait until the revision is raised for a timeline.
+
+    A new cluster reaches the format of the raise within seconds, which is worth the wait. With a
+    replica of an older release it never would, so there the raise is put off until that is gone.
+    """
+    if machine.timeline == timeline:
+        return False
+    needed = formats.CORE[TimelineBegin]
+    return can_raise(machine) or all(member.format >= needed for member in machine.members.values())

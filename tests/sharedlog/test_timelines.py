@@ -1,0 +1,72 @@
+"""Revisions are raised after the log's system has failed over."""
+
+from coordinator.replica.restore import LIVES_BEGIN
+from coordinator.wire.command import FORMAT, MemberPublish
+from coordinator_sdk.protocol.kv import LeaseGrant, Put
+from tests.sharedlog.replicas import Cluster
+
+PUT = Put(b"key", b"value")
+
+
+def cluster_of(*formats: int) -> Cluster:
+    """Run replicas that have published their formats."""
+    cluster = Cluster(len(formats))
+    for replica, format in zip(cluster.replicas, formats, strict=True):
+        replica.execute(MemberPublish(replica.member, "", [], replica.member, format))
+    cluster.advance(3000)
+    return cluster
+
+
+def test_no_command_precedes_the_raise() -> None:
+    """A write that meets a new timeline is applied once, above the raise. There is one raise for
+    all replicas, it survives a restart, and leases and history stay."""
+    cluster = cluster_of(FORMAT, FORMAT)
+    first, second = cluster.replicas
+    first.execute(LeaseGrant(ttl_ms=60_000, lease=7))
+    assert first.execute(PUT).revision < 10
+    cluster.system.timeline = 2
+    answers = [replica.propose(PUT) for replica in cluster.replicas]
+    cluster.advance(500)
+    low, high = sorted(answer.result().revision for answer in answers)
+    assert LIVES_BEGIN < low == high - 1
+    second.save()
+    second.start()
+    cluster.advance(500)
+    assert second.execute(PUT).revision == high + 1
+    cluster.advance(500)
+    assert len(cluster.chains) == 1
+    keyspace = second.machine.keyspace
+    assert keyspace.log.gaps == first.machine.keyspace.log.gaps != []
+    assert keyspace.leases.get(7) is not None
+    assert keyspace.compact_revision == 0
+
+
+def test_a_new_cluster_waits_for_the_format_of_the_raise() -> None:
+    """If the failover lost even the rise of the format, writes and reads wait until it is back."""
+    cluster = Cluster(1)
+    (replica,) = cluster.replicas
+    assert replica.machine.format < FORMAT
+    cluster.system.timeline = 2
+    answer = replica.propose(PUT)
+    cluster.advance(300)
+    revisions = []
+    replica.replica.read(lambda error: revisions.append(replica.machine.keyspace.revision))
+    cluster.advance(300)
+    replica.propose(MemberPublish(1, "", [], 1, FORMAT))
+    cluster.advance(3000)
+    assert answer.result().revision > LIVES_BEGIN
+    assert revisions[0] > LIVES_BEGIN
+
+
+def test_the_raise_waits_for_replicas_of_an_older_release() -> None:
+    """With an older replica, writes go on without a command that it does not know; the revision is
+    raised when it has been upgraded."""
+    cluster = cluster_of(5, FORMAT)
+    older, newer = cluster.replicas
+    cluster.system.timeline = 2
+    answer = newer.propose(PUT)
+    cluster.advance(500)
+    assert answer.result().revision < 10
+    older.execute(MemberPublish(1, "", [], 1, FORMAT))
+    cluster.advance(500)
+    assert newer.execute(PUT).revision > LIVES_BEGIN
