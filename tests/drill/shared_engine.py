@@ -37,11 +37,14 @@ Trouble = Callable[[str, Callable[[], Awaitable[None]]], Awaitable[None]]
 async def replicas(
     scratch: Path, options: Sequence[str], environment: dict[str, str] | None = None
 ) -> AsyncIterator[list[CoordinatorProcess]]:
-    """Run replicas of one cluster."""
+    """Run replicas of one cluster; ``{name}`` in an option stands for the replica's name."""
     processes = [
         CoordinatorProcess(
             scratch / f"r{number}",
-            options=("--name", f"r{number}", "--log-level", "info", *options),
+            options=[
+                option.replace("{name}", f"r{number}")
+                for option in ("--name", "{name}", "--log-level", "info", *options)
+            ],
             environment=environment,
         )
         for number in range(REPLICAS)
@@ -107,6 +110,7 @@ async def engine_drill(
         "faults": caused,
         "acknowledged_changes": notes.acknowledged,
         "guarded_writes": notes.guarded,
+        "tokens_granted": len(notes.grants),
         "locks_kept": KEEPERS,
         "locks_lost": keepers.lost,
         "sessions_lost": notes.sessions_lost,

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.pglog.log import SESSIONS_MAX
 from tests.drill.postgres_engine import postgres_engine
 
 
@@ -13,11 +14,13 @@ from tests.drill.postgres_engine import postgres_engine
 @pytest.mark.process
 @pytest.mark.timeout(400)
 async def test_replicas_on_postgresql_lose_nothing(tmp_path: Path) -> None:
-    """After one round of each fault, including a crash and a failover of the primary, everything
-    acknowledged is there once, reads were linearizable, and no lock or session was lost; when the
-    database is rolled back, the replicas stop."""
+    """After one round of each fault, including failovers, interrupted commits and table locks,
+    everything acknowledged is there once, reads were linearizable, no lock or session was lost, and
+    the database sessions stayed bounded; when the database is rolled back, the replicas stop."""
     report = await postgres_engine(tmp_path, seconds=1)
     assert report["violations"] == []
     assert report["locks_lost"] == []
     assert report["sessions_lost"] == 0
+    assert report["commits_interrupted"] > 0
+    assert 0 < report["most_database_sessions_of_a_replica"] <= SESSIONS_MAX
     assert report["after_it_was_put_back"] == "all stopped"
