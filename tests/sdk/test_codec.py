@@ -12,7 +12,14 @@ from hypothesis import strategies as st
 
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, NoLeader, UnknownOperation
 from coordinator_sdk.protocol import REQUESTS, kv, locks
-from coordinator_sdk.protocol.codec import CODECS, JSON, MSGPACK, Codec, RequestDecoder
+from coordinator_sdk.protocol.codec import (
+    CODECS,
+    DECODE_ERRORS,
+    JSON,
+    MSGPACK,
+    Codec,
+    RequestDecoder,
+)
 from coordinator_sdk.protocol.frames import Closing, Failure, Header, Result, Stream
 from tests.sdk.structs import every_struct, struct_value, struct_values
 
@@ -334,11 +341,11 @@ def test_a_corrupted_frame_is_decoded_or_rejected(data: st.DataObject) -> None:
 @BOTH
 @given(st.binary(max_size=100))
 def test_a_client_survives_any_frame(codec: Codec, data: bytes) -> None:
-    """Whatever a server sends, reading it gives a frame, ValueError or RecursionError."""
+    """Whatever a server sends, reading it gives a frame or one of the documented errors."""
     for frame in (data, b"\x92" + data):
         try:
             codec.decode_frame(frame)
-        except (ValueError, RecursionError):
+        except DECODE_ERRORS:
             continue
 
 

@@ -6,6 +6,8 @@ import sys
 import tomllib
 from importlib.metadata import packages_distributions
 
+from packaging.requirements import Requirement
+
 from tests.shape.source import ROOT
 
 
@@ -30,6 +32,34 @@ def test_every_dependency_has_a_reason() -> None:
     first_cells = re.findall(r"^\| (`[^|]+) \|", section, re.MULTILINE)
     named = set(re.findall("`([^`]+)`", "\n".join(first_cells)))
     assert {name for name in declared() if not name.startswith("types-")} - named == set()
+
+
+def server_requirements() -> list[Requirement]:
+    """Return what the server's package requires."""
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    return [Requirement(entry) for entry in settings["project"]["dependencies"]]
+
+
+def test_upper_bounds_match_their_documented_reasons() -> None:
+    """The server's dependencies with an upper bound are those whose internals the page lists."""
+    page = (ROOT / "docs/adr/README.md").read_text(encoding="utf-8")
+    table = page.partition("| with an upper bound |")[2].partition("\n\n")[0]
+    explained = set(re.findall(r"^\| `([^`]+)` \|", table, re.MULTILINE))
+    bounded = {
+        needed.name
+        for needed in server_requirements()
+        if any(bound.operator == "<" for bound in needed.specifier)
+    }
+    assert bounded == explained
+    assert {"fastapi", "starlette", "uvicorn", "websockets"} <= bounded
+
+
+def test_locked_versions_are_within_the_declared_bounds() -> None:
+    """Both lock files hold versions that the server's package admits."""
+    for lock in ("requirements.lock", "requirements-dev.lock"):
+        locked = dict(re.findall(r"^([\w.-]+)==([\w.]+)", (ROOT / lock).read_text(), re.MULTILINE))
+        for needed in server_requirements():
+            assert locked[needed.name] in needed.specifier, f"{lock}: {needed}"
 
 
 def test_make_run_installs_what_the_examples_import() -> None:

@@ -7,7 +7,7 @@ from tests.shape.source import ROOT, files
 
 PROMISED = (
     "run test test-full check fix ci bench drill sim soak raft-referee cluster demo dist "
-    "system-deps clean lock dashboard"
+    "system-deps clean lock dashboard fuzz-parsers fuzz-requests"
 ).split()
 
 MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")

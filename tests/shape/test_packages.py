@@ -2,7 +2,10 @@
 
 import re
 import tomllib
+from itertools import chain
 from typing import Any
+
+from packaging.requirements import Requirement
 
 import coordinator
 import coordinator_sdk
@@ -27,11 +30,26 @@ def test_no_package_asks_an_index_for_another_of_ours() -> None:
 
 
 def test_the_server_declares_its_bundled_sdks_requirements() -> None:
-    """The server carries the SDK: the same version, dependencies and scheduler for Celery."""
-    assert set(SDK["dependencies"]) <= set(SERVER["dependencies"])
+    """The server carries the SDK: the same version, dependencies and scheduler for Celery.
+
+    The server may need newer versions of those dependencies than the SDK, but never admits older.
+    """
+    of_server = {needed.name: needed for needed in map(Requirement, SERVER["dependencies"])}
+    for needed in map(Requirement, SDK["dependencies"]):
+        bounds = {bound.operator: bound.version for bound in of_server[needed.name].specifier}
+        assert bounds[">="] in needed.specifier, needed.name
     assert coordinator.__version__ == coordinator_sdk.__version__
     group = "celery.beat_schedulers"
     assert SERVER["entry-points"][group] == SDK["entry-points"][group]
+
+
+def test_the_sdk_admits_old_and_future_versions() -> None:
+    """The SDK admits versions that other libraries are limited to, and has no upper bounds."""
+    entries = [*SDK["dependencies"], *chain.from_iterable(SDK["optional-dependencies"].values())]
+    ranges = {needed.name: needed.specifier for needed in map(Requirement, entries)}
+    assert "15.0" in ranges["websockets"]
+    assert "0.19.0" in ranges["msgspec"]
+    assert {bound.operator for bounds in ranges.values() for bound in bounds} == {">="}
 
 
 def test_package_metadata_is_complete() -> None:

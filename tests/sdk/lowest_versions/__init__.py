@@ -1,0 +1,1 @@
+"""The SDK at the lowest versions that its package declares."""
